@@ -1,0 +1,1 @@
+//! Mounts a directory of a Gabion cluster through FUSE.
