@@ -6,10 +6,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_protocol::ids::UploadGeneration;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
-    CopyFiles, Entry, FileVersion, Op, PlacementRequest, Response, SizeHint, UploadOptions,
+    ChangeOptions, CopyFiles, Entry, FileVersion, Metadata, Op, PlacementRequest, Response, SizeHint, UploadOptions,
 };
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
+use crate::edit::{self, publishing};
 use crate::error::{Context as _, unexpected_from_master};
 use crate::masters::Session;
 use crate::options::setters;
@@ -64,6 +65,28 @@ impl Client {
     /// long, [`ErrorCode::ReadOnly`] if `to` is in a snapshot, [`ErrorCode::QuotaExceeded`], and any error of reaching
     /// the masters ([`Error`]).
     pub async fn copy(&self, sources: &[FsPath], to: &FsPath, options: CopyOptions) -> Result<Entry, Error> {
+        Ok(edit::entry(self.copy_with(sources, to, options, None).await?)?)
+    }
+
+    /// Creates the file `to` as [`Self::copy`] does, and compares and sets what `options` say in the same step. It replaces
+    /// a file unless the precondition forbids that, and creates missing directories above.
+    ///
+    /// # Errors
+    /// As [`Self::copy`] and [`Self::require_change_options`]; [`ErrorCode::PreconditionFailed`].
+    pub async fn compose(&self, sources: &[FsPath], to: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
+        let copy = CopyOptions::default().replace(true).parents(true);
+        Ok(edit::metadata(
+            self.copy_with(sources, to, copy, Some(&options)).await?,
+        )?)
+    }
+
+    async fn copy_with(
+        &self,
+        sources: &[FsPath],
+        to: &FsPath,
+        options: CopyOptions,
+        change: Option<&ChangeOptions>,
+    ) -> Result<Response, Error> {
         let what = || match sources {
             [source] => format!("cannot copy {source} to {to}"),
             _ => format!("cannot make {to} of other files"),
@@ -78,16 +101,24 @@ impl Client {
                     parents: options.parents,
                     keep_time: options.keep_time,
                 });
-                match self.inner.masters.command(op).await {
-                    Ok(Response::Entry(entry)) => return Ok(entry),
-                    Ok(_) => return Err(unexpected_from_master()).context(what),
+                match self.inner.masters.command(publishing(op, to, change)).await {
+                    Ok(answer) => return Ok(answer),
                     Err(error) if error.code != ErrorCode::LimitExceeded => return Err(error).context(what),
                     Err(error) => Some(error),
                 }
             }
         };
-        let originals: Vec<Entry> = stream::iter(sources)
-            .map(|source| async move { self.resolve(source).await.map(|(_, entry)| entry) })
+        let no_symlinks = change.is_some_and(|change| change.no_symlinks);
+        let originals: Vec<Entry> = stream::iter(sources.iter().cloned())
+            .map(|source| async move {
+                match self.resolve(&source).await? {
+                    (found, _) if no_symlinks && found != source => Err(Error::new(
+                        ErrorCode::NotDirectory,
+                        format!("{source} leads over a symbolic link"),
+                    )),
+                    (_, entry) => Ok(entry),
+                }
+            })
             .buffered(AT_ONCE)
             .try_collect()
             .await?;
@@ -101,7 +132,9 @@ impl Client {
         {
             return Err(refused).context(what);
         }
-        self.copy_in_steps(sources, &originals, to, options).await.context(what)
+        self.copy_in_steps(sources, &originals, to, options, change)
+            .await
+            .context(what)
     }
 
     async fn copy_in_steps(
@@ -110,7 +143,8 @@ impl Client {
         originals: &[Entry],
         to: &FsPath,
         options: CopyOptions,
-    ) -> Result<Entry, WireError> {
+        change: Option<&ChangeOptions>,
+    ) -> Result<Response, WireError> {
         let first = originals.first().ok_or_else(unexpected_from_master)?;
         let length = originals.iter().map(|entry| entry.length).fold(0, u64::saturating_add);
         let open = Op::OpenSized {
@@ -141,7 +175,7 @@ impl Client {
             length: 0,
             crc: Some(0),
         };
-        let built = self.build(&mut draft, sources).await;
+        let built = self.build(&mut draft, sources, originals, to, change).await;
         if built.is_err() {
             // Best effort: the upload ends by itself when its lease does.
             let abort = Op::AbortUpload { upload, generation };
@@ -150,9 +184,23 @@ impl Client {
         built
     }
 
-    async fn build(&self, draft: &mut Draft, sources: &[FsPath]) -> Result<Entry, WireError> {
-        for source in sources {
-            self.take_over(draft, source).await?;
+    async fn build(
+        &self,
+        draft: &mut Draft,
+        sources: &[FsPath],
+        originals: &[Entry],
+        to: &FsPath,
+        change: Option<&ChangeOptions>,
+    ) -> Result<Response, WireError> {
+        for (source, original) in sources.iter().zip(originals) {
+            let copied = self.take_over(draft, source).await?;
+            // Only the file that was looked up is known to be reached without a symlink.
+            if copied != original.ino && change.is_some_and(|change| change.no_symlinks) {
+                return Err(WireError::new(
+                    ErrorCode::Conflict,
+                    format!("{source} was replaced meanwhile"),
+                ));
+            }
         }
         let commit = Op::Commit {
             upload: draft.upload,
@@ -161,13 +209,14 @@ impl Client {
             length: draft.length,
             crc: draft.crc.unwrap_or(0),
         };
-        match self.inner.masters.command_in(&draft.session, commit).await? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()),
-        }
+        self.inner
+            .masters
+            .command_in(&draft.session, publishing(commit, to, change))
+            .await
     }
 
-    async fn take_over(&self, draft: &mut Draft, source: &FsPath) -> Result<(), WireError> {
+    /// Appends the file `source` to the draft, and returns its inode.
+    async fn take_over(&self, draft: &mut Draft, source: &FsPath) -> Result<Ino, WireError> {
         let mut version: Option<FileVersion> = None;
         let mut offset = 0;
         loop {
@@ -191,7 +240,7 @@ impl Client {
             (draft.length, draft.crc) = (length, crc);
             (version, offset) = (Some(found), next);
             if !more {
-                return Ok(());
+                return Ok(found.ino);
             }
         }
     }

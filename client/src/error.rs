@@ -161,7 +161,10 @@ impl Error {
     /// Whether another client was faster: it has changed or replaced the file, or is its only writer.
     #[must_use]
     pub fn is_conflict(&self) -> bool {
-        matches!(self.code(), ErrorCode::Conflict | ErrorCode::Fenced)
+        matches!(
+            self.code(),
+            ErrorCode::Conflict | ErrorCode::Fenced | ErrorCode::PreconditionFailed
+        )
     }
 
     /// Whether bytes are damaged or lost, as far as this client can see.

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_protocol::limits::{FILE_BYTES_MAX, SMALL_CHUNK_BYTES, WRITE_LEASE_MS_MAX};
-use gabion_protocol::messages::master::{Change, Op, Response, SpliceAt};
+use gabion_protocol::messages::master::{Change, ChangeOptions, Entry, Metadata, Op, Response, SpliceAt};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::error::{retold, unexpected_from_master};
 use crate::inner::Inner;
-use crate::write::{Appender, CachedUploads, Target};
-use crate::{Client, Error};
+use crate::write::{Appender, CachedUploads, RangeWrite, Target};
+use crate::{Client, Error, KeptOpen};
 
 /// How long a write lease lasts without renewal. If a writer dies, others have to wait no longer than this.
 const LEASE_MS: u64 = WRITE_LEASE_MS_MAX / 4;
@@ -23,7 +23,9 @@ const RENEW: Duration = Duration::from_millis(LEASE_MS / 3);
 ///
 /// When a call succeeds, its bytes are on the disks of all replicas and part of the file. Calls on one handle may run
 /// at the same time: appends are then ordered one after another, each in one piece, like those of other writers. The
-/// handle stays with its file when that is renamed, and refuses to write when the file is removed or replaced.
+/// handle stays with its file when that is renamed, and refuses to write when the file is removed or replaced,
+/// unless it is kept open ([`File::keep_open`]).
+#[doc(alias = "OpenFile")]
 #[derive(Debug, Clone)]
 pub struct File(Arc<Shared>);
 
@@ -40,11 +42,17 @@ impl Client {
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::IsDirectory`] if it is a directory,
     /// [`ErrorCode::ReadOnly`] if it is in a snapshot, and any error of reaching the masters ([`Error`]).
     pub async fn open_file(&self, path: &FsPath) -> Result<File, Error> {
-        let target = self.target(path).await?;
-        Ok(File(Arc::new(Shared {
-            target,
-            upload: CachedUploads::default(),
-        })))
+        Ok(File::new(self.target(path).await?))
+    }
+
+    /// Opens a file that was looked up already, without a request. What was found in a snapshot has the inode of the
+    /// live file, and opens that.
+    ///
+    /// # Errors
+    /// [`ErrorCode::IsDirectory`] if it is no file.
+    pub fn file(&self, of: &Metadata) -> Result<File, Error> {
+        let name = FsPath::parse(&format!("/{}", of.entry.name))?;
+        Ok(File::new(self.target_of(&name, &of.entry)?))
     }
 
     /// Opens the file that `path` leads to for changes, and makes this client its only writer until the last clone of
@@ -58,12 +66,9 @@ impl Client {
         let lease = take_lease(&target).await;
         let lease = lease.map_err(|error| retold(format!("cannot become the only writer of {path}"), path, error))?;
         target.lease = Some(lease);
-        let shared = Arc::new(Shared {
-            target,
-            upload: CachedUploads::default(),
-        });
-        tokio::spawn(renew(Arc::downgrade(&shared)));
-        Ok(File(shared))
+        let file = File::new(target);
+        tokio::spawn(renew(Arc::downgrade(&file.0)));
+        Ok(file)
     }
 
     async fn target(&self, path: &FsPath) -> Result<Target, Error> {
@@ -77,6 +82,10 @@ impl Client {
                 .help("copy what you need out of it, and change that: gabion cp")
                 .into());
         }
+        self.target_of(path, &entry)
+    }
+
+    fn target_of(&self, path: &FsPath, entry: &Entry) -> Result<Target, Error> {
         if !entry.is_file() {
             let message = format!("cannot write to {path}: it is a directory");
             return Err(Error::new(ErrorCode::IsDirectory, message));
@@ -93,6 +102,11 @@ impl Client {
 }
 
 impl File {
+    fn new(target: Target) -> Self {
+        let upload = CachedUploads::default();
+        Self(Arc::new(Shared { target, upload }))
+    }
+
     /// Returns the path by which the file was opened.
     #[must_use]
     pub fn path(&self) -> &FsPath {
@@ -149,6 +163,50 @@ impl File {
         Ok(())
     }
 
+    /// Changes several ranges and the length of the file, and returns the file as it is then. The ranges ascend and do
+    /// not overlap. Without `length`, the file grows as far as they need.
+    ///
+    /// All of it is one step, together with `options`, if the bytes fit a chunk, lie in at most 256 places and replace at
+    /// most 1,000 extents. More is written in several steps, from the beginning on, and is refused under a precondition.
+    ///
+    /// # Errors
+    /// As [`Self::write_at`] and [`Client::require_change_options`]; [`ErrorCode::PreconditionFailed`];
+    /// [`ErrorCode::InvalidArgument`] if ranges are out of order or end behind `length`.
+    pub async fn write_ranges(
+        &self,
+        ranges: Vec<RangeWrite>,
+        length: Option<u64>,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.write_ranges_after(ranges, length, options, async { Ok(()) }).await
+    }
+
+    /// Writes as [`Self::write_ranges`] does, but changes the file only after `turn` has succeeded. Large amounts of bytes
+    /// travel meanwhile: so several writes can be under way, and still appear in their order.
+    ///
+    /// # Errors
+    /// As [`Self::write_ranges`], or the error of `turn`, after which nothing is changed.
+    pub async fn write_ranges_after(
+        &self,
+        ranges: Vec<RangeWrite>,
+        length: Option<u64>,
+        options: ChangeOptions,
+        turn: impl Future<Output = Result<(), Error>> + Send,
+    ) -> Result<Metadata, Error> {
+        let written = self
+            .0
+            .target
+            .write_ranges(&self.0.upload, ranges, length, options, Box::pin(turn));
+        written
+            .await
+            .map_err(|error| self.cannot(format!("write to {}", self.path()), error))
+    }
+
+    /// Keeps the file, which was removed or replaced with [`ChangeOptions::keep_open`], as long as the result lives.
+    pub fn keep_open(&self) -> KeptOpen {
+        KeptOpen::new(Arc::clone(&self.0.target.inner.masters), self.0.target.file)
+    }
+
     async fn put(&self, bytes: Bytes, at: SpliceAt) -> Result<u64, Error> {
         let Shared { target, upload } = &*self.0;
         Ok(target.put(upload, bytes, at).await?.offset)
@@ -163,14 +221,8 @@ impl File {
     /// [`ErrorCode::LimitExceeded`] if no file may be so long, [`ErrorCode::QuotaExceeded`], and any error of reaching
     /// the masters ([`Error`]).
     pub async fn truncate(&self, length: u64) -> Result<(), Error> {
-        let what = || format!("truncate {}", self.path());
-        loop {
-            match self.command(Change::Truncate { length }, what).await? {
-                Response::Truncated { length: now } if now == length => return Ok(()),
-                Response::Truncated { .. } => {}
-                _ => return Err(self.cannot(what(), unexpected_from_master())),
-            }
-        }
+        let truncated = self.0.target.truncate(length).await;
+        truncated.map_err(|error| self.cannot(format!("truncate {}", self.path()), error))
     }
 
     /// Sets how many replicas the file shall have. They are made or dropped in the background. Chunks that another file

@@ -34,6 +34,9 @@
 //!   when it is renamed.
 //! * A **record** is what one [`File::append`] adds: in one piece, behind the records of others, whoever appends at the
 //!   same time. An [`Appender`] takes a long stream instead, and puts it into the file in large pieces.
+//! * A **version** ([`FileVersion`]) stands for one content of one file. [`Client::put_if`] replaces a file only if it
+//!   still has the version that was read. [`Client::at`] has such calls for every change, with paths that begin at an
+//!   inode and attributes that are set in the same step.
 //! * A **snapshot** keeps a directory as it is at one moment. Making one takes no space and a few milliseconds; it is
 //!   read like any directory, at [`snapshot_path`].
 //! * A **lease** makes a client the only writer of a file ([`Client::open_exclusive`]). The client renews it, and it
@@ -85,6 +88,7 @@
 // functions without input or output, `inner` what all clones of a client and its open files share.
 
 mod admin;
+mod at;
 mod attributes;
 mod bandwidth;
 mod builder;
@@ -93,9 +97,11 @@ mod config;
 mod connection;
 mod copy;
 mod deprecated;
+mod edit;
 mod error;
 mod file;
 mod inner;
+mod kept_open;
 mod local;
 mod masters;
 mod memory;
@@ -116,6 +122,7 @@ mod walk;
 mod write;
 
 pub use admin::{CompactionStatus, Operator, ScrubStarted};
+pub use at::At;
 pub use builder::ClientBuilder;
 pub use client::{Client, Removed};
 pub use config::{Config, Settings};
@@ -135,12 +142,16 @@ pub use gabion_protocol::messages::master::{
     ServerPlan, ServerScrub, ServerState, SnapshotInfo, Status, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef,
     TrashTotals, TreeProgress, UnhealthyChunk, UpgradeStatus,
 };
+pub use gabion_protocol::messages::master::{
+    AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition,
+};
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{
     Action, ChunkId, ClusterId, ErrorCode, FsPath, Generation, IdParseError, Ino, MasterId, ReplicaNumber, ServerId,
     StateTime, Timeline, UploadGeneration, VolumeId, WireError,
 };
+pub use kept_open::KeptOpen;
 pub use local::local_crc;
 pub use options::DirOptions;
 pub use read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
@@ -149,7 +160,7 @@ pub use symlinks::{LinkAttributes, LinkOptions};
 pub use trash::Trashed;
 pub use tree::TreeCopier;
 pub use walk::Walk;
-pub use write::{Appender, CreateOptions, FileWriter, ResumedUpload, WriteStream};
+pub use write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};
 
 /// Compiles the examples of the manual as documentation tests of this crate.
 #[cfg(doctest)]

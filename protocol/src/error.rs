@@ -83,6 +83,8 @@ pub enum ErrorCode {
     ReadOnly,
     /// A directory would hold more than its quota allows.
     QuotaExceeded,
+    /// The path does not lead to what the caller has demanded.
+    PreconditionFailed,
 }
 
 impl ErrorCode {
@@ -145,6 +147,7 @@ impl ErrorCode {
             Self::LocalFile => ("LOCAL_FILE", 1, GiveUp),
             Self::ReadOnly => ("READ_ONLY", 4, GiveUp),
             Self::QuotaExceeded => ("QUOTA_EXCEEDED", 9, GiveUp),
+            Self::PreconditionFailed => ("PRECONDITION_FAILED", 4, GiveUp),
         }
     }
 }

@@ -34,6 +34,8 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub const ATTRIBUTES_BYTES_MAX: usize = 64 << 10;
 /// Names in a path: bounds each walk to the root.
 pub const DEPTH_MAX: usize = 128;
+/// Most names of extended attributes that a query asks for.
+pub const ATTRIBUTE_NAMES_MAX: usize = 64;
 /// Symlinks that are followed on the way down one path, as on Linux: more are taken for a loop.
 pub const LINKS_MAX: usize = 40;
 /// Names that are looked up on the way down one path, including those of its symlinks: bounds what a command costs the
@@ -55,6 +57,8 @@ pub const READ_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
 /// Rows that one command may change (extents, seals): keeps one log entry below [`MESSAGE_BYTES_MAX`].
 pub const BATCH_ROWS_MAX: usize = 1000;
+/// Most ranges of a file that one command changes. Each costs a search among the extents, while other commands wait.
+pub const WRITE_RANGES_MAX: usize = 256;
 /// Extents that one command may copy by reference: a few rows each, so that the entry takes the masters some ten
 /// milliseconds. A copy of more extents is made in steps.
 pub const COPY_EXTENTS_MAX: usize = 4000;
@@ -126,6 +130,8 @@ pub const RESUME_MS: u64 = 24 * 60 * 60 * 1000;
 pub const RESUME_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
 /// Milliseconds that a write lease lasts at most without renewal: a writer that died blocks others no longer than that.
 pub const WRITE_LEASE_MS_MAX: u64 = 60_000;
+/// How long a removed file stays for a client that has it open and is silent, milliseconds: longer than a network is cut.
+pub const KEEP_OPEN_MS: u64 = 15 * 60 * 1000;
 /// Milliseconds that a token is valid.
 pub const TOKEN_MS: u64 = 10 * 60 * 1000;
 /// Milliseconds that a client's token to read is valid at most: a client that continues to read asks for another one,

@@ -6,14 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use gabion_protocol::WireError;
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::limits::GRANT_CHUNKS_MAX;
-use gabion_protocol::messages::master::{ChunkGrant, Entry, Op, Response, Seal, UploadOptions};
-use gabion_protocol::{FsPath, WireError};
+use gabion_protocol::messages::master::{ChunkGrant, Op, Response};
 use parking_lot::Mutex;
 
 use super::leases::Leases;
-use crate::error::unexpected_from_master;
 use crate::masters::{Masters, Session};
 use crate::servers::Servers;
 
@@ -168,27 +167,6 @@ impl ChunkPool {
             grant,
         };
         grants.into_iter().enumerate().map(item).collect()
-    }
-
-    /// Makes the file `path` of one of the chunks, which is sealed, and returns its entry.
-    pub(crate) async fn put(
-        &self,
-        masters: &Masters,
-        path: &FsPath,
-        options: &UploadOptions,
-        seal: Seal,
-    ) -> Result<Entry, WireError> {
-        let op = Op::PutFile {
-            path: path.clone(),
-            options: options.clone(),
-            pool: self.ino,
-            generation: self.generation,
-            seal,
-        };
-        match self.used(masters, op).await? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()),
-        }
     }
 
     /// Runs a command that uses one of the chunks.

@@ -105,6 +105,7 @@ pub(super) fn is_seen(op: &Op) -> bool {
         | Op::RemoveSnapshot { .. }
         | Op::SetQuota { .. }
         | Op::CopyTree(TreeCopy::GoOn { .. })
+        | Op::Edit(_)
         | Op::Link(_) => true,
     }
 }

@@ -129,7 +129,8 @@ pub(super) async fn ask(
         };
         let is_old = error.code == ErrorCode::Protocol;
         let is_gone = error.code == ErrorCode::NotFound && wanted.handle.is_some();
-        if !is_old && !is_gone {
+        // A file that was opened by its inode has no path to ask for.
+        if (!is_old && !is_gone) || (wanted.handle.is_some() && wanted.path.is_root()) {
             return Err(error);
         }
         // What is at its path shows best what has become of a file: whether it was replaced or removed.

@@ -28,7 +28,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::{Entry, Extent, Located};
+use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
 
@@ -85,9 +85,14 @@ impl FileReader {
             ino: None,
             handle: None,
         };
-        let (mut located, handle) = locate::ask(inner, wanted, 0, PAGE)
+        let (located, handle) = locate::ask(inner, wanted, 0, PAGE)
             .await
             .context(|| format!("cannot open {path}"))?;
+        Ok(Self::new(inner, path, located, handle))
+    }
+
+    /// Returns the reader of a file whose first extents the masters have returned.
+    pub(crate) fn new(inner: &Arc<Inner>, path: &FsPath, mut located: Located, handle: Option<FileHandle>) -> Self {
         let entry = located.entry.clone();
         inner.servers.learn(std::mem::take(&mut located.servers));
         let mut map = Map::default();
@@ -99,7 +104,7 @@ impl FileReader {
             map: Mutex::new(map),
             distrusted: Mutex::default(),
         };
-        Ok(Self(Arc::new(shared)))
+        Self(Arc::new(shared))
     }
 
     /// Returns the file's entry as it was when the file was opened.

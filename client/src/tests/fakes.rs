@@ -610,6 +610,7 @@ impl State {
             | Op::ResumeSized { .. }
             | Op::SetQuota { .. }
             | Op::CopyTree(_)
+            | Op::Edit(_)
             | Op::Link(_) => panic!("no test needs it"),
         }
     }

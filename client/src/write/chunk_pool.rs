@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::messages::master::{
-    Change, Entry, FileChange, Op, PlacementRequest, RecordPosition, Replica, Response, Seal, SharedChunk,
+    Change, ChangeOptions, FileChange, Op, PlacementRequest, RecordPosition, Replica, Response, Seal, SharedChunk,
     UploadOptions,
 };
 use gabion_protocol::{ErrorCode, FsPath};
@@ -20,6 +20,7 @@ use super::chunk::{Attempts, push_record, push_small};
 use super::packet::Packet;
 use super::upload::{self, Needs, appeared};
 use crate::Error;
+use crate::edit::publishing;
 use crate::error::unexpected_from_master;
 use crate::inner::{ChunkPool, Inner, PooledChunk, ReadyChunks};
 use crate::policy::placement;
@@ -111,20 +112,28 @@ impl ReadyChunks {
     }
 }
 
-/// Writes a file that consists of one small packet, and returns its entry.
+/// Writes a file that consists of one small packet, and returns the answer.
 pub(super) async fn put_file(
     inner: &Arc<Inner>,
     path: &FsPath,
     options: &UploadOptions,
     packet: &Packet,
-) -> Result<Entry, Error> {
+    change: Option<&ChangeOptions>,
+) -> Result<Response, Error> {
     let defaults = inner.masters.session().await?.defaults();
     let replicas = options.replicas.unwrap_or(defaults.replicas);
     let ready = inner.chunk_pools.of(replicas);
     let mut is_again = false;
     loop {
         let (item, seal) = write_small_chunk(inner, &ready, replicas, None, packet).await?;
-        match item.pool.put(&inner.masters, path, options, seal).await {
+        let op = Op::PutFile {
+            path: path.clone(),
+            options: options.clone(),
+            pool: item.pool.ino,
+            generation: item.pool.generation,
+            seal,
+        };
+        match item.pool.used(&inner.masters, publishing(op, path, change)).await {
             // The lease of the pool has ended, as after a long sleep. Nothing has appeared, and the bytes are still
             // here.
             Err(error) if error.code == ErrorCode::Fenced && !is_again => {
@@ -132,7 +141,9 @@ pub(super) async fn put_file(
                 ready.forget(&item.pool);
             }
             Err(error) if error.code == ErrorCode::OutcomeUnknown => {
-                return appeared(inner, path, item.file).await.ok_or_else(|| error.into());
+                return appeared(inner, path, item.file, change)
+                    .await
+                    .ok_or_else(|| error.into());
             }
             put => return Ok(put?),
         }

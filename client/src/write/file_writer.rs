@@ -7,7 +7,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Buffer;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
-use gabion_protocol::messages::master::{Entry, Op, Response, Seal, SizeHint, SpliceAt, UploadOptions};
+use gabion_protocol::messages::master::{
+    ChangeOptions, Entry, Metadata, Op, Response, Seal, SizeHint, SpliceAt, UploadOptions,
+};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -21,7 +23,8 @@ use super::seals::Seals;
 use super::target::Target;
 use super::upload::{Progress, Upload};
 use crate::Error;
-use crate::error::{Context as _, retold, unexpected_from_master};
+use crate::edit::{self, publishing};
+use crate::error::{Context as _, retold};
 use crate::inner::Inner;
 use crate::memory::{GrowingChunk, OWN_BYTES, OpenFile};
 
@@ -408,15 +411,28 @@ impl FileWriter {
     /// # Errors
     /// As [`Client::create`](crate::Client::create), because the path may be taken or missing by now. The file has not
     /// appeared then, except that it may have after [`gabion_protocol::ErrorCode::OutcomeUnknown`].
-    pub async fn finish(mut self) -> Result<Entry, Error> {
+    pub async fn finish(self) -> Result<Entry, Error> {
+        Ok(edit::entry(self.publish(None).await?)?)
+    }
+
+    /// Finishes the file as [`Self::finish`] does, and compares and sets what `options` say in the same step. To replace
+    /// a file, the writer must have been created with [`CreateOptions::replace`].
+    ///
+    /// # Errors
+    /// As [`Self::finish`] and [`crate::Client::require_change_options`]; [`ErrorCode::PreconditionFailed`].
+    pub async fn finish_with(self, options: ChangeOptions) -> Result<Metadata, Error> {
+        Ok(edit::metadata(self.publish(Some(&options)).await?)?)
+    }
+
+    async fn publish(mut self, options: Option<&ChangeOptions>) -> Result<Response, Error> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
         self.begin()?;
-        match self.finish_all().await {
-            Ok(entry) => {
+        match self.finish_all(options).await {
+            Ok(answer) => {
                 self.is_finished = true;
-                Ok(entry)
+                Ok(answer)
             }
             Err(error) => {
                 let error = self.fail(error);
@@ -426,17 +442,17 @@ impl FileWriter {
         }
     }
 
-    fn finish_all(&mut self) -> BoxFuture<'_, Result<Entry, Error>> {
-        Box::pin(self.finish_here())
+    fn finish_all<'a>(&'a mut self, options: Option<&'a ChangeOptions>) -> BoxFuture<'a, Result<Response, Error>> {
+        Box::pin(self.finish_here(options))
     }
 
-    async fn finish_here(&mut self) -> Result<Entry, Error> {
+    async fn finish_here(&mut self, options: Option<&ChangeOptions>) -> Result<Response, Error> {
         if let Some((buffer, filled)) = self.filling.take() {
             self.take(Packet::new(buffer.freeze().slice(..filled))).await?;
         }
         let first = self.first.take();
         let Some(upload) = self.upload.clone() else {
-            return self.finish_small(first).await;
+            return self.finish_small(first, options).await;
         };
         if let Some(first) = first {
             let seal = chunk::put_small(&upload, first).await?;
@@ -452,25 +468,26 @@ impl FileWriter {
             upload.log_seals(batch).await?;
         }
         let (seals, length, crc) = self.seals.rest();
-        match upload.commit(seals, length, crc).await {
-            Err(error) if error.code == ErrorCode::OutcomeUnknown => {
-                upload.committed().await.ok_or_else(|| error.into())
-            }
-            committed => Ok(committed?),
-        }
+        Ok(upload.commit(seals, length, crc, options).await?)
     }
 
     /// Makes a file appear that consists of one small packet, or is empty.
-    async fn finish_small(&mut self, packet: Option<Packet>) -> Result<Entry, Error> {
+    async fn finish_small(
+        &mut self,
+        packet: Option<Packet>,
+        change: Option<&ChangeOptions>,
+    ) -> Result<Response, Error> {
         let options = self.options.clone().into();
         let Some(packet) = packet else {
-            return create_empty(&self.inner, &self.path, options).await;
+            let path = self.path.clone();
+            let op = publishing(Op::CreateFile { path, options }, &self.path, change);
+            return Ok(self.inner.masters.command(op).await?);
         };
-        let entry = chunk_pool::put_file(&self.inner, &self.path, &options, &packet).await?;
+        let answer = chunk_pool::put_file(&self.inner, &self.path, &options, &packet, change).await?;
         if let Some(progress) = &self.progress {
             progress(packet.bytes.len() as u64);
         }
-        Ok(entry)
+        Ok(answer)
     }
 
     /// Gives the file up: nothing appears, and what was stored is deleted.
@@ -531,9 +548,6 @@ pub(crate) async fn create_empty(inner: &Inner, path: &FsPath, options: UploadOp
         path: path.clone(),
         options,
     };
-    match inner.masters.command(op).await {
-        Ok(Response::Entry(entry)) => Ok(entry),
-        Ok(_) => Err(cannot_write(path, unexpected_from_master())),
-        Err(error) => Err(cannot_write(path, error)),
-    }
+    let answer = inner.masters.command(op).await;
+    answer.and_then(edit::entry).map_err(|error| cannot_write(path, error))
 }

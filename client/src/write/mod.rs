@@ -14,6 +14,7 @@
 //! | `local` | uploads local files |
 //! | `resume` | continues an upload that was interrupted |
 //! | `target`, `appender` | write to files that exist |
+//! | `ranges`, `range_steps` | write many ranges at once; cut them into what one command takes |
 //! | `append_progress` | knows how much an appender has put into its file |
 //! | `record_batcher` | appends small records in batches |
 //!
@@ -31,6 +32,8 @@ mod file_writer;
 mod local;
 mod options;
 mod packet;
+mod range_steps;
+mod ranges;
 mod record_batcher;
 mod resume;
 mod seals;
@@ -43,6 +46,7 @@ pub use file_writer::FileWriter;
 pub(crate) use file_writer::create_empty;
 pub(crate) use local::upload_file;
 pub use options::CreateOptions;
+pub use range_steps::RangeWrite;
 pub use resume::ResumedUpload;
 pub(crate) use resume::resume_file;
 pub use stream::WriteStream;

@@ -55,8 +55,24 @@ impl Target {
         })
     }
 
-    fn replicas(&self) -> u8 {
+    pub(super) fn replicas(&self) -> u8 {
         self.replicas.load(Ordering::Relaxed)
+    }
+
+    /// Sets the length of the file, in as many steps as the masters need.
+    pub(crate) async fn truncate(&self, length: u64) -> Result<(), WireError> {
+        loop {
+            match self
+                .inner
+                .masters
+                .command(self.change(Change::Truncate { length }))
+                .await?
+            {
+                Response::Truncated { length: now } if now == length => return Ok(()),
+                Response::Truncated { .. } => {}
+                _ => return Err(unexpected_from_master()),
+            }
+        }
     }
 
     /// Whether the file has another number of replicas than this client knew. Then a command that was refused for that
@@ -95,7 +111,18 @@ impl Target {
             Ok(Response::Resolved { path, .. }) => Ok(path),
             Err(error) if error.code == ErrorCode::Protocol => Ok(self.path.clone()),
             Ok(_) => Err(unexpected_from_master()),
+            Err(error) if error.code == ErrorCode::NotFound => self.stand_in_path().await.ok_or(error),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Returns a path for the uploads of a file that exists without a name, as one that is kept open does. Nothing ever
+    /// appears there: such an upload only provides chunks.
+    async fn stand_in_path(&self) -> Option<FsPath> {
+        let itself = Query::Stat { path: FsPath::root() };
+        match self.inner.masters.query_from(Some(self.file), itself).await {
+            Err(error) if error.code == ErrorCode::NotFound => None,
+            _ => FsPath::parse(&format!("/.unlinked-{}", self.file)).ok(),
         }
     }
 
@@ -197,7 +224,7 @@ impl Target {
     }
 
     /// Whether nothing was put into the file, and another attempt with other chunks may succeed.
-    async fn should_retry(&self, error: &Error) -> bool {
+    pub(super) async fn should_retry(&self, error: &Error) -> bool {
         // The lease of the chunks has ended, as after a long sleep. The bytes are still here.
         error.code() == ErrorCode::Fenced || self.has_other_replicas(error).await
     }
@@ -215,7 +242,7 @@ impl Target {
         let jobs = (0..chunks).map(|n| {
             let begin = n * chunk_bytes;
             let part = bytes.slice(begin..bytes.len().min(begin + chunk_bytes));
-            seal_part(Arc::clone(&upload), begin as u64, part)
+            seal_part(Arc::clone(&upload), begin as u64, vec![part])
         });
         let in_flight = self.inner.config.chunks_in_flight.max(1);
         let sealed = futures_util::stream::iter(jobs)
@@ -245,10 +272,11 @@ fn depends_on_path(code: ErrorCode) -> bool {
     )
 }
 
-/// Writes and seals the bytes of one chunk.
-async fn seal_part(upload: Arc<Upload>, file_offset: u64, bytes: Bytes) -> Result<Seal, Error> {
-    if bytes.len() as u64 <= SMALL_CHUNK_BYTES {
-        let seal = chunk::put_small(&upload, Packet::new(bytes)).await?;
+/// Writes and seals one chunk, which holds `parts` one after the other.
+pub(super) async fn seal_part(upload: Arc<Upload>, file_offset: u64, parts: Vec<Bytes>) -> Result<Seal, Error> {
+    let mut packets = packets_of(parts).peekable();
+    if let Some(packet) = packets.next_if(|first| first.bytes.len() as u64 <= SMALL_CHUNK_BYTES) {
+        let seal = chunk::put_small(&upload, packet).await?;
         return Ok(Seal { file_offset, ..seal });
     }
     let (pieces, live) = mpsc::channel(QUEUE_PACKETS);
@@ -259,10 +287,8 @@ async fn seal_part(upload: Arc<Upload>, file_offset: u64, bytes: Bytes) -> Resul
         feed: Feed::new(live, Replay::Kept(Vec::new()), chunk_bytes),
     };
     let feeding = async move {
-        let mut rest = bytes;
-        while !rest.is_empty() {
-            let packet = rest.split_to(rest.len().min(PACKET_BYTES));
-            if pieces.send(Piece::Packet(Packet::new(packet))).await.is_err() {
+        for packet in packets {
+            if pieces.send(Piece::Packet(packet)).await.is_err() {
                 // The job has ended, and returns the reason.
                 return;
             }
@@ -270,6 +296,32 @@ async fn seal_part(upload: Arc<Upload>, file_offset: u64, bytes: Bytes) -> Resul
         let _ = pieces.send(Piece::End).await;
     };
     tokio::join!(job.run(), feeding).0
+}
+
+/// Cuts `parts` into packets, all but the last of full length. Bytes are copied only where a packet spans parts.
+pub(super) fn packets_of(parts: Vec<Bytes>) -> impl Iterator<Item = Packet> {
+    let mut left: usize = parts.iter().map(Bytes::len).sum();
+    let (mut parts, mut part) = (parts.into_iter(), Bytes::new());
+    std::iter::from_fn(move || {
+        let length = left.min(PACKET_BYTES);
+        left -= length;
+        let mut joined = Vec::new();
+        loop {
+            while part.is_empty() {
+                part = parts.next()?;
+            }
+            let missing = length - joined.len();
+            let piece = part.split_to(part.len().min(missing));
+            if piece.len() == length {
+                return Some(Packet::new(piece));
+            }
+            joined.reserve_exact(missing);
+            joined.extend_from_slice(&piece);
+            if joined.len() == length {
+                return Some(Packet::new(joined.into()));
+            }
+        }
+    })
 }
 
 /// Converts the answer to a splice.
@@ -303,7 +355,7 @@ impl Default for CachedUploads {
 }
 
 impl CachedUploads {
-    fn of(&self, at: SpliceAt) -> &CachedUpload {
+    pub(super) fn of(&self, at: SpliceAt) -> &CachedUpload {
         match at {
             SpliceAt::End => &self.appended,
             SpliceAt::Offset(_) => &self.overwritten,
@@ -324,13 +376,13 @@ impl CachedUploads {
 
 /// One upload, which is opened when it is needed.
 #[derive(Debug)]
-struct CachedUpload {
+pub(super) struct CachedUpload {
     room: SizeHint,
     upload: tokio::sync::Mutex<Option<Arc<Upload>>>,
 }
 
 impl CachedUpload {
-    async fn get(&self, target: &Target) -> Result<Arc<Upload>, Error> {
+    pub(super) async fn get(&self, target: &Target) -> Result<Arc<Upload>, Error> {
         let mut cached = self.upload.lock().await;
         Ok(match &*cached {
             Some(upload) => Arc::clone(upload),
@@ -339,7 +391,7 @@ impl CachedUpload {
     }
 
     /// Drops `upload`, so that the next call opens another one.
-    async fn forget(&self, upload: &Arc<Upload>) {
+    pub(super) async fn forget(&self, upload: &Arc<Upload>) {
         let mut cached = self.upload.lock().await;
         if cached.as_ref().is_some_and(|kept| Arc::ptr_eq(kept, upload)) {
             *cached = None;

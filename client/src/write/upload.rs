@@ -9,7 +9,7 @@ use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, UploadGeneration};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, RESUME_MS};
 use gabion_protocol::messages::master::{
-    ChunkGrant, Entry, Op, PlacementRequest, Query, Response, Seal, SizeHint, UploadOptions,
+    ChangeOptions, ChunkGrant, Op, PlacementRequest, Query, Response, Seal, SizeHint, UploadOptions,
 };
 use gabion_protocol::{Action, ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use super::chain::Chain;
 use super::seals::Batch;
 use crate::Error;
+use crate::edit::{publishing, stat_inode};
 use crate::error::unexpected_from_master;
 use crate::inner::Inner;
 use crate::masters::Session;
@@ -121,9 +122,17 @@ async fn why_not_placed(inner: &Inner, needs: Needs) -> Option<WireError> {
 }
 
 /// Returns the file that the upload `ino` to `path` has become, or `None` if it has not become one or no master answers
-/// in time. The file may have another name by then.
-pub(super) async fn appeared(inner: &Inner, path: &FsPath, ino: Ino) -> Option<Entry> {
+/// in time. The file may have another name by then. The answer is of the kind that a command with `options` gets.
+pub(super) async fn appeared(
+    inner: &Inner,
+    path: &FsPath,
+    ino: Ino,
+    options: Option<&ChangeOptions>,
+) -> Option<Response> {
     let asked = async {
+        if options.is_some() {
+            return inner.masters.query(stat_inode(ino)).await;
+        }
         let itself = Query::Stat { path: FsPath::root() };
         match inner.masters.query_from(Some(ino), itself).await {
             // Masters of an older release know files by their paths only.
@@ -134,7 +143,9 @@ pub(super) async fn appeared(inner: &Inner, path: &FsPath, ino: Ino) -> Option<E
         }
     };
     match tokio::time::timeout(SHUTDOWN_TIMEOUT, asked).await {
-        Ok(Ok(Response::Entry(entry))) if entry.ino == ino => Some(entry),
+        Ok(Ok(Response::Entry(entry))) if entry.ino == ino => Some(Response::Entry(entry)),
+        // A later version is not the one that the caller has written, and no base for its next precondition.
+        Ok(Ok(Response::Metadata(found))) if found.generation == 0 => Some(Response::Metadata(found)),
         _ => None,
     }
 }
@@ -389,8 +400,14 @@ impl Upload {
         self.log_seals(nothing).await.is_ok()
     }
 
-    /// Makes the file appear and returns its entry.
-    pub(super) async fn commit(&self, seals: Vec<Seal>, length: u64, crc: u32) -> Result<Entry, WireError> {
+    /// Makes the file appear and returns the answer, also if that was lost and the file is found.
+    pub(super) async fn commit(
+        &self,
+        seals: Vec<Seal>,
+        length: u64,
+        crc: u32,
+        options: Option<&ChangeOptions>,
+    ) -> Result<Response, WireError> {
         let op = Op::Commit {
             upload: self.ino,
             generation: self.generation,
@@ -398,19 +415,16 @@ impl Upload {
             length,
             crc,
         };
-        let answer = self.command(op).await?;
+        let answer = match self.command(publishing(op, &self.path, options)).await {
+            Err(error) if error.code == ErrorCode::OutcomeUnknown => {
+                appeared(&self.inner, &self.path, self.ino, options)
+                    .await
+                    .ok_or(error)?
+            }
+            answer => answer?,
+        };
         self.close();
-        match answer {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()),
-        }
-    }
-
-    /// Returns the file's entry if it has appeared although its commit was not answered.
-    pub(super) async fn committed(&self) -> Option<Entry> {
-        let entry = appeared(&self.inner, &self.path, self.ino).await?;
-        self.close();
-        Some(entry)
+        Ok(answer)
     }
 
     /// Returns the chain of chunkservers of a granted chunk.

@@ -234,6 +234,7 @@ impl Master {
     async fn respond(&self, asker: &Identity, request: RequestId, outcome: Outcome) -> Result<Response, WireError> {
         Ok(same_answer!(outcome,
             Entry(entry),
+            Metadata(metadata),
             Removed { files, directories, bytes },
             Trashed { ino, files, directories, bytes, keep_ms },
             Snapshot(info),

@@ -60,6 +60,7 @@ mod leader;
 mod levels;
 mod listen;
 mod memory;
+mod metadata;
 mod open_files;
 mod order_results;
 mod peer_heartbeats;

@@ -27,7 +27,7 @@ use crate::store::state_db::View;
 const COUNT_WAIT: Duration = Duration::from_secs(2);
 
 /// Most bytes of entries in one page: a thousand long names would not fit one message.
-const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 4 * 3;
+pub(super) const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 4 * 3;
 
 /// Begins the error message of a query that names a file by its inode: the client knows the file by a path, and adds that.
 const CANNOT_ASK: &str = "cannot find the file";
@@ -170,6 +170,7 @@ impl Master {
                 })
                 .await
             }
+            Query::Metadata(query) => self.metadata(asker, view, query).await,
             Query::Status => self.status(view).await,
             Query::StateHash { index } => self.state_hash(index).await,
             Query::Trash { after, limit } => {
@@ -431,7 +432,7 @@ async fn find<W: Display + Send + 'static, T: Send + 'static>(
 }
 
 /// Turns an error of a read into one for the client. The message of a refusal begins with `cannot`.
-fn refused(cannot: &str, error: ReadError) -> WireError {
+pub(super) fn refused(cannot: &str, error: ReadError) -> WireError {
     match error {
         ReadError::Refused(refusal) => refusal.to_wire(cannot),
         ReadError::Rows(error) => error.into(),

@@ -6,7 +6,7 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::AttributeChange;
 use gabion_protocol::path::FsPath;
 
-use super::key::AttributesKey;
+use super::key::{Attributes, AttributesKey, InodeKey};
 use super::names;
 use super::reply::{Outcome, Refusal};
 use super::symlinks::{self, FinalSymlink};
@@ -16,14 +16,41 @@ use super::tx::{ApplyError, Tx};
 pub(super) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
     let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
     let ino = names::find(tx.rows(), &path)?.ino;
-    change_of(tx, &path, ino, change)?;
+    change_of(tx, &path, ino, std::slice::from_ref(change))?;
     names::answer(tx, &path, ino)
 }
 
 /// Changes the attributes of the inode `ino`. `path` is only for refusals.
-pub(super) fn change_of(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, change: &AttributeChange) -> Result<(), ApplyError> {
+pub(super) fn change_of(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    ino: Ino,
+    changes: &[AttributeChange],
+) -> Result<(), ApplyError> {
     let row = AttributesKey(ino);
     let mut attributes = tx.get(&row)?.unwrap_or_default();
+    for change in changes {
+        apply(&mut attributes, path, change)?;
+    }
+    let bytes = attributes.bytes();
+    if bytes > limits::ATTRIBUTES_BYTES_MAX {
+        return Err(Refusal::AttributesTooLarge { bytes: bytes as u64 }.into());
+    }
+    if attributes.is_empty() {
+        tx.remove(&row)?;
+    } else {
+        attributes.since = tx.moment();
+        tx.put(&row, &attributes);
+    }
+    if tx.change_ms.is_some() {
+        let mut inode = tx.require(&InodeKey(ino))?;
+        tx.put_changed(ino, &mut inode);
+    }
+    Ok(())
+}
+
+/// Makes one change of `attributes`, or refuses it.
+fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange) -> Result<(), ApplyError> {
     match change {
         AttributeChange::Owner { owner, group } => {
             for (slot, name) in [(&mut attributes.owner, owner), (&mut attributes.group, group)] {
@@ -40,10 +67,6 @@ pub(super) fn change_of(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, change: &Attri
                 return Err(Refusal::AttributeName.into());
             }
             attributes.extended.insert(name.clone(), value.clone());
-            let bytes = attributes.bytes();
-            if bytes > limits::ATTRIBUTES_BYTES_MAX {
-                return Err(Refusal::AttributesTooLarge { bytes: bytes as u64 }.into());
-            }
         }
         AttributeChange::Remove { name } => {
             if attributes.extended.remove(name).is_none() {
@@ -51,12 +74,6 @@ pub(super) fn change_of(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, change: &Attri
                 return Err(Refusal::NoAttribute { path }.into());
             }
         }
-    }
-    if attributes.is_empty() {
-        tx.remove(&row)?;
-    } else {
-        attributes.since = tx.moment();
-        tx.put(&row, &attributes);
     }
     Ok(())
 }

@@ -8,8 +8,8 @@
 //!
 //! A gap between extents is a hole, which reads as zeros: a file that is extended, or written beyond its end, has one.
 //!
-//! Invariants: a log entry changes a bounded number of extents; only a file that hangs under the root changes; the
-//! totals of the directories above count its current length.
+//! Invariants: a log entry changes a bounded number of extents; only a file that hangs under the root or is kept
+//! open changes; the totals of the directories above count its current length.
 
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{ChunkId, Ino, SessionId};
@@ -236,7 +236,7 @@ fn appended(
 }
 
 /// Marks a file as fragmented if small chunks were put into it.
-fn note_small(tx: &mut Tx<'_>, file: Ino, seals: &[Seal]) -> Result<(), RowsError> {
+pub(super) fn note_small(tx: &mut Tx<'_>, file: Ino, seals: &[Seal]) -> Result<(), RowsError> {
     match tx.get(&InodeKey(file))?.map(|inode| inode.body) {
         Some(Body::File(content)) => compaction::mark_fragmented(tx, file, &content, seals),
         Some(Body::Directory | Body::Upload(_) | Body::Link { .. }) | None => Ok(()),
@@ -304,13 +304,13 @@ fn shortened(rows: &dyn Rows, file: Ino, asked: u64, length: u64) -> Result<u64,
 
 /// How many extents a file has lost and gained.
 #[derive(Debug, Clone, Copy, Default)]
-struct Cleared {
-    removed: u64,
-    added: u64,
+pub(super) struct Cleared {
+    pub(super) removed: u64,
+    pub(super) added: u64,
 }
 
 /// Removes all extents, and parts of extents, between the offsets `from` and `to`.
-fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cleared, ApplyError> {
+pub(super) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cleared, ApplyError> {
     let mut cleared = Cleared::default();
     if from >= to {
         return Ok(cleared);
@@ -361,7 +361,12 @@ fn keep(tx: &mut Tx<'_>, key: &ExtentKey, extent: &Extent, skip: u64, length: u6
 
 /// Changes the content in a file's inode, and returns the file's length afterwards. Reads the inode again, because
 /// changes of the file's chunks may have changed it.
-fn update(tx: &mut Tx<'_>, file: Ino, wall_ms: i64, change: impl FnOnce(&mut Content)) -> Result<u64, RowsError> {
+pub(super) fn update(
+    tx: &mut Tx<'_>,
+    file: Ino,
+    wall_ms: i64,
+    change: impl FnOnce(&mut Content),
+) -> Result<u64, RowsError> {
     let mut inode = tx.require(&InodeKey(file))?;
     let Body::File(content) = &mut inode.body else {
         return Err(key::corrupt(&InodeKey(file).encode(), "it was a file"));
@@ -371,8 +376,7 @@ fn update(tx: &mut Tx<'_>, file: Ino, wall_ms: i64, change: impl FnOnce(&mut Con
     let after = content.length;
     inode.generation = inode.generation.saturating_add(1);
     inode.modified_ms = wall_ms;
-    inode.since = tx.moment();
-    tx.put(&InodeKey(file), &inode);
+    tx.put_changed(file, &mut inode);
     totals::resize(tx, inode.parent.ino, before, after)?;
     Ok(after)
 }

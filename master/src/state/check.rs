@@ -94,6 +94,7 @@ struct Loaded {
     unlinked: BTreeMap<Ino, (StateTime, Unlinked)>,
     unlinked_twice: BTreeSet<Ino>,
     readers: BTreeSet<Ino>,
+    kept_open: BTreeSet<Ino>,
     kept: BTreeMap<Ino, TrashRecord>,
     kept_paths: BTreeMap<TrashPathKey, Ino>,
     trash_total: Option<TrashTotal>,
@@ -174,6 +175,7 @@ impl Loaded {
                 }
             }),
             Kind::Readers => put(row, |ReadersKey(ino), _| self.readers.insert(ino)),
+            Kind::KeptOpen => put(row, |KeptOpenKey(ino), _| self.kept_open.insert(ino)),
             Kind::Trash => put(row, |TrashKey(ino), kept| self.kept.insert(ino, kept)),
             Kind::TrashPath => put(row, |key, TrashPath { ino }| self.kept_paths.insert(key, ino)),
             Kind::ReclaimProgress => put(row, |ReclaimProgressKey(ino), apart| {

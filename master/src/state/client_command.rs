@@ -5,8 +5,8 @@ use std::fmt::Display;
 use gabion_protocol::hello::LEVEL_FIRST;
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::messages::master::{
-    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, FileChange, LinkChange, Logged,
-    QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy,
+    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, EditAction, FileChange,
+    LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -171,6 +171,19 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             }
             Change::Truncate { .. } | Change::EndLease => on("change file ", file),
         },
+        Is::Edit(edit) => match &edit.action {
+            EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
+            EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
+            EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
+            EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
+            EditAction::Remove => on("remove ", &edit.path),
+            EditAction::MoveToTrash => on("remove ", &edit.path).needs_space(),
+            EditAction::Update if edit.options.attributes.changes.is_empty() => on("change ", &edit.path),
+            EditAction::Update => on("change ", &edit.path).needs_space(),
+            EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),
+            EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
+        }
+        .writes(&edit.path).needs_level(2),
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space.
         Is::ReportDamage { chunk, .. } => on("report damage of chunk ", chunk),

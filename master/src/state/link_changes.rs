@@ -3,7 +3,7 @@
 use gabion_protocol::messages::master::{AttributeChange, LinkChange};
 use gabion_protocol::path::FsPath;
 
-use super::key::{Body, Inode, InodeKey};
+use super::key::{Body, Inode};
 use super::reply::{Outcome, Refusal};
 use super::symlinks::{FinalSymlink, is_target, resolve_writable};
 use super::tx::{ApplyError, Tx};
@@ -39,13 +39,14 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i64) -> Resu
         LinkChange::ChangeAttributes { path, change } => {
             let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
             let ino = names::find(tx.rows(), path)?.ino;
-            attributes::change_of(tx, path, ino, change)?;
+            attributes::change_of(tx, path, ino, std::slice::from_ref(change))?;
             names::answer(tx, path, ino)
         }
     }
 }
 
-fn make(
+/// Creates a symlink to `target`.
+pub(super) fn make(
     tx: &mut Tx<'_>,
     place: targets::Place<'_>,
     target: &str,
@@ -74,18 +75,15 @@ fn set_symlink_attributes(
 ) -> Result<Outcome, ApplyError> {
     let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
     let ino = names::find(tx.rows(), path)?.ino;
-    if let Some(modified_ms) = modified_ms {
-        let mut inode = tx.require(&InodeKey(ino))?;
-        inode.modified_ms = modified_ms;
-        inode.since = tx.moment();
-        tx.put(&InodeKey(ino), &inode);
+    if modified_ms.is_some() {
+        names::set_mode_and_time(tx, ino, None, modified_ms)?;
     }
     if owner.is_some() || group.is_some() {
         let change = AttributeChange::Owner {
             owner: owner.cloned(),
             group: group.cloned(),
         };
-        attributes::change_of(tx, path, ino, &change)?;
+        attributes::change_of(tx, path, ino, &[change])?;
     }
     names::answer(tx, path, ino)
 }

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`level`] | the commands that may be logged while masters of several releases work together |
 //! | `sessions` | running each client's command exactly once |
+//! | `edits` | commands that begin at an inode, with a precondition and attributes |
 //! | `names`, `totals` | directories and their entries; totals of what each directory holds |
 //! | `symlinks`, `link_changes` | resolving paths over symlinks; creating and changing symlinks |
 //! | `targets` | where files and symlinks appear |
@@ -18,7 +19,7 @@
 //! | `holes` | ranges of files that no chunk holds |
 //! | `chunk_pools` | chunks allocated ahead for small files |
 //! | `file_copies`, `tree_copies` | copying files and directories by reference to their chunks |
-//! | `changes` | changing files: append, overwrite, truncate |
+//! | `changes`, `ranges` | changing files: append, overwrite, truncate; many ranges at once |
 //! | [`compaction`] | replacing many small chunks by a large one |
 //! | `write_leases` | the right to be the only writer of a file |
 //! | `quotas` | limits for what a directory holds, and space that writes under way reserve |
@@ -65,6 +66,7 @@ pub mod command;
 pub mod compaction;
 pub mod conditions;
 mod deadlines;
+mod edits;
 mod file_copies;
 mod history;
 mod holes;
@@ -77,6 +79,7 @@ mod moves;
 mod names;
 mod plans;
 mod quotas;
+mod ranges;
 pub mod read;
 mod reclaim;
 mod refusal;
@@ -246,6 +249,7 @@ fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
 
 /// Runs a client's command, with the checks that apply to all of them.
 fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
+    tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
     snapshots::check_written(&request.op)?;
     let outcome = carry_out(tx, request)?;
     totals::check(tx)?;
@@ -366,6 +370,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         }
         ClientCommand::SetQuota { path, change } => quotas::set(tx, path, *change),
         ClientCommand::CopyTree(step) => tree_copies::run(tx, session, step, request.wall_ms),
+        ClientCommand::Edit(edit) => edits::run(tx, session, edit, request.wall_ms),
         ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
     }
 }

@@ -121,14 +121,13 @@ pub(super) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode
         name: name.to_owned(),
         since,
     };
-    inode.since = since;
     let dentry = Dentry {
         ino,
         directory: inode.is_directory(),
         since,
     };
     tx.put(&DentryKey::new(parent, name), &dentry);
-    tx.put(&InodeKey(ino), &inode);
+    tx.put_changed(ino, &mut inode);
     let weight = Weight::of(tx.rows(), ino, &inode)?;
     totals::add(tx, parent, name, weight)?;
     Ok(inode)
@@ -253,17 +252,39 @@ pub(super) fn set_attributes(
     mode: Option<u32>,
     modified_ms: Option<i64>,
 ) -> Result<Outcome, ApplyError> {
-    if let Some(asked) = mode.filter(|mode| *mode > MODE_MAX) {
-        return Err(Refusal::Mode { asked }.into());
-    }
+    check_mode(mode)?;
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
     let ino = find(tx.rows(), path)?.ino;
+    set_mode_and_time(tx, ino, mode, modified_ms)?;
+    answer(tx, path, ino)
+}
+
+/// Refuses a mode that has other bits than permissions.
+pub(super) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
+    match mode {
+        Some(asked) if asked > MODE_MAX => Err(Refusal::Mode { asked }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Changes the permission bits and the modification time of an inode, where they are given.
+pub(super) fn set_mode_and_time(
+    tx: &mut Tx<'_>,
+    ino: Ino,
+    mode: Option<u32>,
+    modified_ms: Option<i64>,
+) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(ino))?;
     inode.mode = mode.unwrap_or(inode.mode);
     inode.modified_ms = modified_ms.unwrap_or(inode.modified_ms);
-    inode.since = tx.moment();
-    tx.put(&InodeKey(ino), &inode);
-    answer(tx, path, ino)
+    tx.put_changed(ino, &mut inode);
+    if modified_ms.is_some() && inode.is_directory() {
+        let mut total = tx.require(&TotalKey(ino))?;
+        if total.modified_ms.take().is_some() {
+            tx.put(&TotalKey(ino), &total);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the inode at a path without symlinks if it may be removed: a directory must be empty unless `recursive`, and
@@ -341,14 +362,28 @@ fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyEr
     Ok(())
 }
 
-/// Returns the content of a file that has a name. A file in the trash, or below a directory there, is refused: it stays
-/// as it was when it was removed.
+/// Returns the content of a file that has a name or is kept open. A file in the trash, or below a directory there, is
+/// refused: it stays as it was when it was removed.
 pub(super) fn reachable(tx: &Tx<'_>, file: Ino) -> Result<Content, ApplyError> {
     if let Some(inode) = tx.get(&InodeKey(file))?
         && let Body::File(content) = inode.body
-        && hangs_under_root(tx.rows(), &inode)?
+        && (hangs_under_root(tx.rows(), &inode)? || unlinked::is_kept_open(tx.rows(), file, tx.now())?)
     {
         return Ok(content);
     }
     Err(Refusal::FileGone { file }.into())
+}
+
+/// Returns the path from the root that `path`, relative to the inode `base`, stands for. Refuses a base to which no path
+/// leads: an entry in a removed directory would break the totals, and with them every master.
+pub(super) fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, ApplyError> {
+    if base == Ino::ROOT {
+        return Ok(path.clone());
+    }
+    let above = lookup::path_of(rows, base)?.ok_or(Refusal::FileGone { file: base })?;
+    let whole = match path.is_root() {
+        true => above,
+        false => format!("{above}{path}"),
+    };
+    Ok(FsPath::parse(&whole).map_err(|_| Refusal::PathsTooLong)?)
 }

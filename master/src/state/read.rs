@@ -2,6 +2,7 @@
 //! command.
 
 mod handles;
+pub mod metadata;
 
 use gabion_protocol::ids::{Ino, RequestId, ServerId};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
@@ -186,6 +187,21 @@ fn page_limit(asked: u32, most: usize) -> usize {
 /// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn list(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, ReadError> {
+    let (found, more) = children(rows, path, after, limit)?;
+    let entries = found
+        .iter()
+        .map(|(name, place)| entry_at(rows, name, place.ino, &place.inode, place.at));
+    Ok(Page {
+        entries: entries.collect::<Result<_, _>>()?,
+        more,
+    })
+}
+
+/// Names with their inodes, and whether more follow.
+type Children = (Vec<(String, Place)>, bool);
+
+/// Returns the names and inodes of a page of [`list`].
+fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
     let limit = page_limit(limit, LIST_PAGE_MAX);
     let (directory, at) = match snapshots::resolve(rows, path, FinalSymlink::Follow)? {
         ResolvedEntry::Entry { ino, at } => (ino, at),
@@ -202,13 +218,14 @@ pub fn list(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
     let mut entries = Vec::with_capacity(names.len());
     for (DentryKey { name, .. }, dentry) in names {
         let inode = history::require(rows, &InodeKey(dentry.ino), at)?;
-        entries.push(entry_at(rows, &name, dentry.ino, &inode, at)?);
+        let ino = dentry.ino;
+        entries.push((name, Place { ino, inode, at }));
     }
-    Ok(Page { entries, more })
+    Ok((entries, more))
 }
 
 /// Returns a page of the snapshots of the directory `root`, each as an entry that shows the directory as it was then.
-fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize) -> Result<Page, RowsError> {
+fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize) -> Result<Children, RowsError> {
     let after = after.map(|after| SnapshotKey {
         root,
         name: after.to_owned(),
@@ -219,9 +236,9 @@ fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize)
     for (SnapshotKey { name, .. }, snapshot) in found {
         let at = Some(snapshot.moment);
         let inode = history::require(rows, &InodeKey(root), at)?;
-        entries.push(entry_at(rows, &name, root, &inode, at)?);
+        entries.push((name, Place { ino: root, inode, at }));
     }
-    Ok(Page { entries, more })
+    Ok((entries, more))
 }
 
 /// Returns at most `limit` snapshots after `after`, of the directory `of` or of all directories.

@@ -3,11 +3,12 @@
 //! A refusal is stored as part of a reply. It holds facts; its text is made when the reply leaves the master.
 
 mod advice;
+mod code;
 
-use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ServerId, StateTime, UploadGeneration};
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::TrashRef;
+use gabion_protocol::messages::master::{FileVersion, TrashRef};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -482,6 +483,21 @@ pub enum Refusal {
         u64::MAX
     )]
     TooManyBytes,
+    /// The place does not hold what the client has demanded.
+    #[error("the precondition does not hold: {} is there", .found.map_or_else(|| "nothing".to_owned(), |found| format!("version {found}")))]
+    PreconditionFailed {
+        /// What is there.
+        found: Option<FileVersion>,
+    },
+    /// The ranges of a write break a rule.
+    #[error("ranges must ascend without overlap, end within the file, and hold the bytes of their chunk")]
+    Ranges,
+    /// The path leads over a symlink, which the client has forbidden.
+    #[error("{path} leads over a symbolic link")]
+    Symlink {
+        /// The path that was asked for.
+        path: FsPath,
+    },
 }
 
 fn what(is_bytes: &bool) -> &'static str {
@@ -517,78 +533,6 @@ impl Refusal {
         match self.help() {
             Some(help) => error.help(help),
             None => error,
-        }
-    }
-
-    /// Returns the error code, on which programs branch.
-    #[must_use]
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            Self::NotReady => ErrorCode::Busy,
-            Self::Malformed => ErrorCode::Protocol,
-            Self::Level { .. } => ErrorCode::WrongVersion,
-            Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,
-            Self::WindowExceeded { .. }
-            | Self::TooMany { .. }
-            | Self::FileTooLong
-            | Self::TooManyPieces { .. }
-            | Self::AttributesTooLarge { .. }
-            | Self::TooManySnapshots
-            | Self::TooManyBytes
-            | Self::TooManyLinks { .. } => ErrorCode::LimitExceeded,
-            Self::NotFound { .. }
-            | Self::ServerUnknown { .. }
-            | Self::NotInTrash { .. }
-            | Self::NoPlaceToRestore { .. }
-            | Self::NoAttribute { .. }
-            | Self::FileGone { .. } => ErrorCode::NotFound,
-            Self::Exists { .. } | Self::PlaceTaken { .. } => ErrorCode::Exists,
-            Self::IsDirectory { .. } => ErrorCode::IsDirectory,
-            Self::NotDirectory { .. } => ErrorCode::NotDirectory,
-            Self::NotEmpty { .. } | Self::HasSnapshots { .. } => ErrorCode::NotEmpty,
-            Self::PathsTooLong | Self::SnapshotName | Self::LinkTarget => ErrorCode::InvalidPath,
-            Self::Root
-            | Self::IntoItself
-            | Self::Replicas { .. }
-            | Self::ChunkBytes { .. }
-            | Self::ChunkNotOpen { .. }
-            | Self::SealOutOfOrder { .. }
-            | Self::SealLength { .. }
-            | Self::SealMember { .. }
-            | Self::Settings
-            | Self::ServerName
-            | Self::PoolReplicas { .. }
-            | Self::Mode { .. }
-            | Self::MaintenanceTime { .. }
-            | Self::NoSource
-            | Self::ReplicaCountsDiffer { .. }
-            | Self::OwnerName
-            | Self::AttributeName
-            | Self::NoLimit
-            | Self::LeaseTime { .. } => ErrorCode::InvalidArgument,
-            Self::TooFewServers { .. } | Self::TooFewMembers { .. } => ErrorCode::TooFewServers,
-            Self::UploadGone { .. }
-            | Self::UploadCommitted { .. }
-            | Self::UploadFenced { .. }
-            | Self::ChunkFenced { .. }
-            | Self::LeaseLost { .. } => ErrorCode::Fenced,
-            Self::Length { .. } | Self::Crc { .. } | Self::ReplicaDiffers { .. } => ErrorCode::ChecksumMismatch,
-            Self::InSnapshot { .. } => ErrorCode::ReadOnly,
-            Self::QuotaExceeded { .. } => ErrorCode::QuotaExceeded,
-            Self::Bootstrapped => ErrorCode::WrongCluster,
-            Self::LevelDown { .. }
-            | Self::ChunkNotSealed { .. }
-            | Self::ReplicasChanged { .. }
-            | Self::ReplicaTarget { .. }
-            | Self::ReplicasNeeded { .. }
-            | Self::SourceChanged { .. }
-            | Self::BalanceStopped
-            | Self::ExtentsChanged { .. }
-            | Self::Leased { .. } => ErrorCode::Conflict,
-            Self::ServerForeign { .. }
-            | Self::ServerStale { .. }
-            | Self::ServerRetired { .. }
-            | Self::ServerRemoved { .. } => ErrorCode::StaleDirectory,
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{Entry, FileVersion, SnapshotInfo, TreeProgress};
+use gabion_protocol::messages::master::{Entry, FileVersion, Metadata, SnapshotInfo, TreeProgress};
 use serde::{Deserialize, Serialize};
 
 pub use super::refusal::Refusal;
@@ -159,6 +159,8 @@ pub enum Outcome {
     Snapshot(SnapshotInfo),
     /// Progress of copying a directory by reference.
     TreeCopied(TreeProgress),
+    /// What is at the place of an edit afterwards.
+    Metadata(Box<Metadata>),
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

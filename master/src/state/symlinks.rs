@@ -101,6 +101,14 @@ pub(super) fn resolve_writable(rows: &dyn Rows, path: &FsPath, last: FinalSymlin
     }
 }
 
+/// Refuses a path on which a symlink is followed.
+pub(super) fn refuse_any(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<(), ApplyError> {
+    match walk(rows, path, last)?.path == *path {
+        true => Ok(()),
+        false => Err(Refusal::Symlink { path: path.clone() }.into()),
+    }
+}
+
 /// A walk down a path.
 struct Walk<'a> {
     rows: &'a dyn Rows,

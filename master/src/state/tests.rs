@@ -15,6 +15,7 @@ mod balance;
 mod changes;
 mod conditions;
 mod copies;
+mod edits;
 mod exactly_once;
 mod fleet;
 mod golden;

@@ -81,7 +81,10 @@ pub(super) fn add(tx: &mut Tx<'_>, directory: Ino, name: &str, weight: Weight) -
     let mut deepest = weight.deepest;
     let mut longest = weight.longest;
     let mut name_bytes = name.len();
+    let mut modified_ms = tx.change_ms;
     climb(tx, directory, |total, next_name_bytes| {
+        // Only the first directory has other entries than before.
+        total.modified_ms = modified_ms.take().or(total.modified_ms);
         deepest = deepest.saturating_add(1);
         longest = longest.saturating_add(u16::try_from(name_bytes + 1).unwrap_or(u16::MAX));
         name_bytes = next_name_bytes;
@@ -93,7 +96,9 @@ pub(super) fn add(tx: &mut Tx<'_>, directory: Ino, name: &str, weight: Weight) -
 
 /// Subtracts the weight of an inode that was unlinked from `directory` from the totals of that directory and all above.
 pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Result<(), RowsError> {
+    let mut modified_ms = tx.change_ms;
     climb(tx, directory, |total, _| {
+        total.modified_ms = modified_ms.take().or(total.modified_ms);
         // No decision that cannot be undone depends on totals. So a wrong one, which `check` reports, does not stop the
         // command.
         weight.count(total, u64::saturating_sub);
@@ -103,9 +108,10 @@ pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Resul
     })
 }
 
-/// Changes the totals above a file in `directory` whose length changes from `before` to `after` bytes.
+/// Changes the totals above a file in `directory` whose length changes from `before` to `after` bytes. A file that is
+/// kept open without a name counts nowhere.
 pub(super) fn resize(tx: &mut Tx<'_>, directory: Ino, before: u64, after: u64) -> Result<(), RowsError> {
-    if before == after {
+    if before == after || directory == key::Parent::NOWHERE {
         return Ok(());
     }
     climb(tx, directory, |total, _| {

@@ -311,11 +311,13 @@ fn directory(
 ) -> Result<Ino, RowsError> {
     let at = Some(row.pin.moment);
     let target = tx.next_ino()?;
+    let copied_total = history::require(tx.rows(), &TotalKey(source), at)?;
     let total = Total {
         reserved: 0,
         reserved_entries: 0,
         since: Revision::default(),
-        ..history::require(tx.rows(), &TotalKey(source), at)?
+        modified_ms: copied_total.modified_ms.filter(|_| row.keep_times),
+        ..copied_total
     };
     tx.put(&TotalKey(target), &total);
     let time = (!row.keep_times).then_some(wall_ms);

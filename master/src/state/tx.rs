@@ -4,7 +4,8 @@
 use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
 
 use super::key::{
-    self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Key, LevelKey, Replica, ReplicaState, Revision, Value,
+    self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
+    Revision, Value,
 };
 use super::reply::Refusal;
 use super::rows::Rows;
@@ -72,6 +73,8 @@ impl ApplyContext {
 /// The rows as one command sees them. Its changes count only if it succeeds.
 pub(super) struct Tx<'b> {
     pub(super) world: ApplyContext,
+    /// The time that inodes and directories get which a client's command changes; `None` where no such times are stored.
+    pub(super) change_ms: Option<i64>,
     batch: Batch<'b>,
 }
 
@@ -80,6 +83,7 @@ impl<'b> Tx<'b> {
     pub(super) fn new(world: ApplyContext, base: &'b dyn Rows) -> Self {
         Self {
             world,
+            change_ms: None,
             batch: Batch::new(base),
         }
     }
@@ -127,6 +131,13 @@ impl<'b> Tx<'b> {
     /// Stores `value` under `key`.
     pub(super) fn put<K: Key>(&mut self, key: &K, value: &K::Value) {
         self.batch.put(key.encode(), value.encode());
+    }
+
+    /// Stores an inode whose content, attributes or name a client has changed.
+    pub(super) fn put_changed(&mut self, ino: Ino, inode: &mut Inode) {
+        inode.since = self.moment();
+        inode.changed_ms = self.change_ms.or(inode.changed_ms);
+        self.put(&InodeKey(ino), inode);
     }
 
     /// Stores an encoded row.

@@ -9,6 +9,9 @@
 //! client is known to read only if it is told so. A client that reads such a file gets an error, and never other bytes:
 //! no number of a chunk or replica is used twice.
 //!
+//! A client that removes a file which it has open may keep it open ([`keep_open`]): then the file can be written, too, and
+//! is never freed early, because its bytes may be all that a running program has.
+//!
 //! All this needs feature level 2. Below it, unlinked inodes are reclaimed at once, and garbage chunks wait for tokens
 //! that are valid for long.
 //!
@@ -19,8 +22,8 @@ use gabion_protocol::limits::{DEPTH_MAX, READ_GRACE_MS, SNAPSHOTS_MAX};
 
 use super::deadlines::TICK_ROWS_MAX;
 use super::key::{
-    self, Body, ClockKey, ExtentKey, HistoryKey, Inode, InodeKey, Key, KeyOnly, Parent, Readers, ReadersKey,
-    ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked, UnlinkedKey,
+    self, Body, ClockKey, ExtentKey, HistoryKey, Inode, InodeKey, KeptOpen, KeptOpenKey, Key, KeyOnly, Parent, Readers,
+    ReadersKey, ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked, UnlinkedKey,
 };
 use super::reply::Outcome;
 use super::rows::{Rows, RowsError};
@@ -50,14 +53,30 @@ pub(super) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, Row
         Body::Directory => settings.replicas,
         Body::Link { .. } | Body::Upload(_) => return Ok(false),
     };
+    let deadline = tx.now().plus(stay_ms(&settings));
+    // Only the command that unlinks a file can begin to keep it open, so that the store need not be asked.
+    if tx.changes().contains_key(&KeptOpenKey(ino).encode()) {
+        tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
+        return Ok(true);
+    }
     let bytes = Weight::of(tx.rows(), ino, inode)?.bytes;
     if bytes == 0 {
         return Ok(false);
     }
-    let deadline = tx.now().plus(stay_ms(&settings));
     let bytes = bytes.saturating_mul(replicas.into());
     tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes });
     Ok(true)
+}
+
+/// Keeps a file that is unlinked, or that this command unlinks, open for `ms` from this moment on.
+pub(super) fn keep_open(tx: &mut Tx<'_>, file: Ino, ms: u64) {
+    let until = tx.now().plus(ms);
+    tx.put(&KeptOpenKey(file), &KeptOpen { until });
+}
+
+/// Returns whether `file` is unlinked and a client keeps it open beyond the state time `now`.
+pub(super) fn is_kept_open(rows: &dyn Rows, file: Ino, now: StateTime) -> Result<bool, RowsError> {
+    Ok(key::get(rows, &KeptOpenKey(file))?.is_some_and(|kept| kept.until > now))
 }
 
 /// Passes unlinked inodes to `reclaim` that no client has asked for in time, at most `limit`. Returns whether more are
@@ -65,8 +84,13 @@ pub(super) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, Row
 pub(super) fn expire(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) -> Result<bool, RowsError> {
     let (due, more) = deadlines::due::<UnlinkedKey>(tx, swept, limit)?;
     for row in due {
-        match tx.get(&ReadersKey(row.ino))? {
-            Some(Readers { until }) if until > tx.now() => {
+        let until = match is_kept_open(tx.rows(), row.ino, tx.now())? {
+            // Not until its end: the client may give it up at any time.
+            true => Some(tx.now().plus(stay_ms(&tx.world.cluster.settings).max(1))),
+            false => tx.get(&ReadersKey(row.ino))?.map(|readers| readers.until),
+        };
+        match until {
+            Some(until) if until > tx.now() => {
                 let unlinked = tx.require(&row)?;
                 tx.delete(&row);
                 let later = UnlinkedKey { deadline: until, ..row };
@@ -83,6 +107,7 @@ fn give_up(tx: &mut Tx<'_>, row: UnlinkedKey) -> Result<(), RowsError> {
     let (deadline, ino) = (tx.now(), row.ino);
     tx.delete(&row);
     tx.remove(&ReadersKey(ino))?;
+    tx.remove(&KeptOpenKey(ino))?;
     tx.put(&ReclaimKey { deadline, ino }, &KeyOnly);
     Ok(())
 }
@@ -138,6 +163,9 @@ pub(super) fn reclaim_early(tx: &mut Tx<'_>, bytes: u64, with_readers: bool) -> 
             more = true;
             break;
         }
+        if is_kept_open(tx.rows(), row.ino, tx.now())? {
+            continue;
+        }
         if with_readers || !is_read(tx.rows(), row.ino, tx.now())? {
             give_up(tx, row)?;
             freed = freed.saturating_add(unlinked.bytes);
@@ -186,6 +214,9 @@ pub fn waiting(rows: &dyn Rows) -> Result<Waiting, RowsError> {
         read: false,
     };
     for (row, _) in oldest(rows, SCANNED_MAX)? {
+        if is_kept_open(rows, row.ino, now)? {
+            continue;
+        }
         match is_read(rows, row.ino, now)? {
             true => found.read = true,
             false => found.unread = true,

@@ -14,6 +14,7 @@ mod batches;
 mod changes;
 mod chunks;
 mod conditions;
+mod edits;
 mod healing;
 mod holes;
 mod links;
@@ -139,6 +140,8 @@ fn golden_messages() {
     all.extend(holes::holes());
     all.extend(links::attributes());
     all.extend(batches::batches());
+    all.extend(edits::edits());
+    all.extend(edits::metadata());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -30,13 +30,16 @@ impl Loaded {
                 Some(Body::Directory) => self.totals.get(ino).map_or(0, |total| total.bytes),
                 Some(Body::Link { .. } | Body::Upload(_)) | None => 0,
             };
-            let is_right = bytes > 0 && unlinked.bytes >= bytes;
+            let is_right = self.kept_open.contains(ino) || bytes > 0 && unlinked.bytes >= bytes;
             let is_alone = !self.trash.contains_key(ino) && !self.unlinked_twice.contains(ino);
             if !is_right || !is_alone || self.kept.contains_key(ino) || self.taken_apart.contains_key(ino) {
                 report.find(format!(
                     "inode {ino} with {bytes} bytes waits for readers as {unlinked:?}"
                 ));
             }
+        }
+        for ino in self.kept_open.iter().filter(|ino| !self.unlinked.contains_key(ino)) {
+            report.find(format!("inode {ino} is kept open and is not unlinked"));
         }
         for ino in &self.readers {
             let is_lost = self.trash.contains_key(ino) || self.unlinked.contains_key(ino);

@@ -4,7 +4,7 @@ use gabion_protocol::ids::{ChunkId, Ino, SessionId, StateTime, UploadGeneration}
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::{DentryKey, Revision};
+use super::{DentryKey, Revision, Value, decode_postcard, unknown_version, versioned};
 
 /// Number of the first inode that is created after the root.
 pub const INO_FIRST: u64 = Ino::ROOT.0 + 1;
@@ -25,6 +25,32 @@ pub struct Inode {
     pub since: Revision,
     /// Counts the changes of a file's content after its upload (append, overwrite, truncate).
     pub generation: u32,
+    /// Time of the last change of content, attributes or name, in milliseconds since 1970; set from feature level 2 on.
+    #[serde(skip)]
+    pub changed_ms: Option<i64>,
+}
+
+/// An inode without a change time is written in version 1, as masters of the first release write it.
+impl Value for Inode {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match self.changed_ms {
+            Some(changed_ms) => versioned(Self::VERSION, &(self, changed_ms)),
+            None => versioned(1, self),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(|(inode, ms)| Self {
+                changed_ms: Some(ms),
+                ..inode
+            }),
+            Some((1, rest)) => decode_postcard(rest),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
 }
 
 /// The directory entry that leads to an inode. With the history of these, the tree as of any snapshot can be walked up.
@@ -138,6 +164,7 @@ impl Inode {
             parent: Parent::nowhere(since),
             since,
             generation: 0,
+            changed_ms: None,
         }
     }
 

@@ -46,7 +46,7 @@ pub use server::{Condition, Named, Server};
 pub use session::{Answered, Session};
 pub use table::*;
 pub use total::Total;
-pub use trash::{Readers, ReclaimProgress, TrashPath, TrashRecord, Unlinked};
+pub use trash::{KeptOpen, Readers, ReclaimProgress, TrashPath, TrashRecord, Unlinked};
 pub use upload::{Resumable, UploadTarget, WriteLease};
 
 /// The typed key of a row.

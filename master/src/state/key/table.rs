@@ -79,9 +79,10 @@ macro_rules! table {
     };
 }
 
-/// Says that a value is its version byte and postcard. Two have rules of their own.
+/// Says that a value is its version byte and postcard. Three have rules of their own.
 macro_rules! value {
     (KeyOnly) => {};
+    (Inode) => {};
     (Total) => {};
     ($value:ident) => {
         impl Value for $value {}
@@ -389,6 +390,9 @@ table! {
 
     /// The directories in which uploads will appear.
     UploadTarget = 43: UploadTargetKey(Ino) => UploadTarget,
+
+    /// Unlinked files that a client keeps open: they can be written, and stay also when chunkservers lack space.
+    KeptOpen = 44: KeptOpenKey(Ino) => KeptOpen,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -23,6 +23,10 @@ pub struct Total {
     pub since: Revision,
     /// Number of files and directories that writes under way reserve against quotas.
     pub reserved_entries: u64,
+    /// When the directory last gained or lost an entry, in milliseconds since 1970, unless its modification time was set
+    /// since; from feature level 2 on. It is here and not in the inode, because such a command writes this row anyway.
+    #[serde(skip)]
+    pub modified_ms: Option<i64>,
 }
 
 /// The fields of version 1, from `files` to `longest`. Later versions add one field each.
@@ -50,18 +54,21 @@ impl Total {
             longest,
             since,
             reserved_entries: 0,
+            modified_ms: None,
         }
     }
 }
 
 /// Each value is written in the oldest version that can hold it: version 1 while there are no snapshots, version 2
-/// where no write under way reserves entries against a quota.
+/// where no write under way reserves entries against a quota, version 3 without a modification time.
 impl Value for Total {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
 
     fn encode(&self) -> Vec<u8> {
-        if self.reserved_entries != 0 {
-            versioned(Self::VERSION, self)
+        if let Some(modified_ms) = self.modified_ms {
+            versioned(Self::VERSION, &(self, modified_ms))
+        } else if self.reserved_entries != 0 {
+            versioned(3, self)
         } else if self.since != Revision::default() {
             versioned(2, &(self.sums(), self.since))
         } else {
@@ -71,6 +78,10 @@ impl Value for Total {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
+            Some((4, rest)) => decode_postcard(rest).map(|(total, ms)| Self {
+                modified_ms: Some(ms),
+                ..total
+            }),
             Some((3, rest)) => decode_postcard(rest),
             Some((2, rest)) => decode_postcard(rest).map(|(sums, since)| Self::of(sums, since)),
             Some((1, rest)) => decode_postcard(rest).map(|sums| Self::of(sums, Revision::default())),

@@ -46,3 +46,10 @@ pub struct Readers {
     /// State time until which it is kept, unless a client asks for it again.
     pub until: StateTime,
 }
+
+/// How long an unlinked file is kept for the client that has it open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptOpen {
+    /// State time from which it is an unlinked file like any other, unless the client renews this.
+    pub until: StateTime,
+}

@@ -5,14 +5,14 @@ use gabion_protocol::limits::{DEPTH_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{Entry, FileHandle, TrashRef};
 use gabion_protocol::path::FsPath;
 
-use super::{Place, ReadError, entry, path_of, resolve};
+use super::{Place, ReadError, entry, now, resolve};
 use crate::state::key;
 use crate::state::key::{InodeKey, Parent};
 use crate::state::reply::Refusal;
 use crate::state::rows::Rows;
 use crate::state::symlinks::{self, FinalSymlink};
 use crate::state::tx::if_allowed;
-use crate::state::{names, trash};
+use crate::state::{names, trash, unlinked};
 
 /// A file that is to be read, with the handle by which the client finds it again.
 #[derive(Debug, Clone)]
@@ -32,12 +32,7 @@ pub struct Opened {
 /// [`Refusal::FileGone`] if no path leads to `base`: it was removed, is in the trash, or is an upload.
 /// [`Refusal::PathsTooLong`] if the path exceeds the limits.
 pub fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, ReadError> {
-    let above = path_of(rows, base)?.ok_or(Refusal::FileGone { file: base })?;
-    let whole = match path.is_root() {
-        true => above,
-        false => format!("{above}{path}"),
-    };
-    Ok(FsPath::parse(&whole).map_err(|_| Refusal::PathsTooLong)?)
+    Ok(names::absolute(rows, base, path)?)
 }
 
 /// Returns the live inode `ino`, whatever its name is.
@@ -47,7 +42,7 @@ pub fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, Rea
 /// steps, and the missing ones would read as zeros.
 ///
 /// # Errors
-/// [`Refusal::FileGone`] if it was removed for good, or never had a name.
+/// [`Refusal::FileGone`] if it was removed for good and is not kept open, or never had a name.
 pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
     let gone = || Refusal::FileGone { file: ino };
     let inode = key::get(rows, &InodeKey(ino))?.ok_or_else(gone)?;
@@ -58,7 +53,9 @@ pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
             return Ok(Place { ino, inode, at });
         }
         if above == Parent::NOWHERE {
-            if_allowed(trash::find(rows, &TrashRef::Ino(top)))?.ok_or_else(gone)?;
+            if !unlinked::is_kept_open(rows, top, now(rows)?)? {
+                if_allowed(trash::find(rows, &TrashRef::Ino(top)))?.ok_or_else(gone)?;
+            }
             return Ok(Place { ino, inode, at: None });
         }
         top = above;
@@ -77,7 +74,7 @@ pub fn stat_inode(rows: &dyn Rows, ino: Ino) -> Result<Entry, ReadError> {
 }
 
 /// Returns the name that the inode has in its directory.
-fn own_name(place: &Place) -> &str {
+pub(super) fn own_name(place: &Place) -> &str {
     match place.ino {
         Ino::ROOT => "/",
         _ => &place.inode.parent.name,

@@ -13,6 +13,7 @@ impl Refusal {
             Self::NoPlaceToRestore { .. } => "restore it to another place with --to PATH, or make the directory first",
             Self::PlaceTaken { .. } => "restore it under another name: --to PATH",
             Self::ReplicaCountsDiffer { .. } => "give it as many replicas as the others have: gabion setrep",
+            Self::PreconditionFailed { .. } => "nothing was changed; see what is there: gabion stat",
             Self::SourceChanged { .. } => "copy it again",
             Self::ReplicaDiffers { .. } => "it is copied again by itself; check that server's disk",
             Self::FileGone { .. } => "open it anew to write to what has its name now",

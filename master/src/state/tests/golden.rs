@@ -18,6 +18,7 @@ use crate::state::key::{Upload, *};
 use crate::state::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
 mod balance;
+mod edits;
 mod holes;
 mod inventory;
 mod merges;
@@ -106,6 +107,7 @@ fn inode(body: Body) -> Inode {
         },
         since: Revision(5),
         generation: 0,
+        changed_ms: None,
     }
 }
 
@@ -155,6 +157,7 @@ fn names(golden: &mut Golden) {
         longest: 6,
         since: Revision(0),
         reserved_entries: 0,
+        modified_ms: None,
     };
     golden.row("total", &TotalKey(Ino(2)), &total);
     let deadline = StateTime(0x55);
@@ -711,6 +714,7 @@ fn snapshots(golden: &mut Golden) {
         longest: 6,
         since: Revision(300),
         reserved_entries: 0,
+        modified_ms: None,
     };
     golden.row("total.since", &TotalKey(Ino(2)), &total);
     let row = SnapshotKey {
@@ -942,6 +946,7 @@ fn bytes_are_frozen() {
         unlinked::all,
         holes::all,
         upload_targets::all,
+        edits::all,
     ] {
         part(&mut golden);
     }
@@ -959,7 +964,7 @@ fn bytes_are_frozen() {
 
 #[test]
 fn refusals_are_numbered_in_order_and_say_what_to_do() {
-    for (number, refusal) in refusals().into_iter().enumerate() {
+    for (number, refusal) in refusals().into_iter().chain(edits::refusals()).enumerate() {
         assert_eq!(
             gabion_protocol::messages::encode(&refusal)[0] as usize,
             number,

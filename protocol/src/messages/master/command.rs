@@ -334,6 +334,9 @@ pub enum ClientCommand<S: Stage> {
         /// Length of the file so far, bytes, with the hole behind the last chunk.
         length: u64,
     },
+    /// Changes a place that is named from an inode, under a precondition and with attributes. Needs feature level 2.
+    /// Answer: see each [`super::EditAction`].
+    Edit(Box<super::Edit>),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -389,7 +392,7 @@ impl Op {
                 RemoveSnapshot { path, name }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
-                (Copy, ChangeFile, CopyTree, Link)
+                (Copy, ChangeFile, CopyTree, Link, Edit)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },
             Self::OpenSized { path, options, room, .. } => ClientCommand::OpenSized { path, options, placements, room },

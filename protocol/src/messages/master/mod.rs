@@ -3,9 +3,7 @@
 //! A [`Request::Command`] changes the namespace and goes through the Raft log. It carries a [`RequestId`], and a client
 //! that got no answer sends the same request again. A [`Request::Query`] is linearizable unless it asks for less.
 //!
-//! [`Request`] and [`Response`] are here; `namespace`, `attributes`, `change`, `trash`, `fleet`, `cluster`, `chunk`,
-//! `command`, `condition`, `balance`, `disk`, `scrub`, `inventory`, `links`, `options`, `quota`, `record`, `snapshots`,
-//! `tree` and `upgrade` hold the types that they consist of.
+//! [`Request`] and [`Response`] are here; the modules hold the types that they consist of, by subject.
 
 mod attributes;
 mod balance;
@@ -15,9 +13,11 @@ mod cluster;
 mod command;
 mod condition;
 mod disk;
+mod edit;
 mod fleet;
 mod inventory;
 mod links;
+mod metadata;
 mod namespace;
 mod options;
 mod quota;
@@ -45,12 +45,16 @@ pub use cluster::{
 pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, Stage};
 pub use condition::{AdminState, AdminStateChange, ServerPlan, ServerState};
 pub use disk::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
+pub use edit::{
+    AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
+};
 pub use fleet::{
     CompactOrder, CompactionInput, Damage, Heartbeat, Load, Order, OrderResult, Registration, ReplicaSource,
     ReplicateOrder, ServerAccess,
 };
 pub use inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
 pub use links::LinkChange;
+pub use metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Replica, Seal, UploadOptions,
 };
@@ -462,4 +466,17 @@ pub enum Response {
     },
     /// The answers to [`Request::Commands`], in the same order.
     Answers(Vec<Result<Self, WireError>>),
+    /// A file, directory or symlink: the one asked for, or as an [`Edit`] left it.
+    Metadata(Box<Metadata>),
+    /// A page of a directory, with all that is known about its entries.
+    MetadataPage(MetadataPage),
+    /// A file that is to be read.
+    Opened {
+        /// The file.
+        metadata: Box<Metadata>,
+        /// Its first extents.
+        located: Located,
+        /// The handle by which to ask for more.
+        handle: FileHandle,
+    },
 }

@@ -66,6 +66,25 @@ pub struct FileVersion {
     pub generation: u32,
 }
 
+impl std::fmt::Display for FileVersion {
+    /// Writes inode and generation with a hyphen between them: `4711-2`.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.ino.0, self.generation)
+    }
+}
+
+impl std::str::FromStr for FileVersion {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parsed = text.trim().split_once('-').and_then(|(ino, generation)| {
+            let (ino, generation) = (Ino(ino.parse().ok()?), generation.parse().ok()?);
+            Some(Self { ino, generation })
+        });
+        parsed.ok_or("a version is two numbers, such as 4711-2")
+    }
+}
+
 /// A read of the masters' state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
@@ -174,6 +193,8 @@ pub enum Query {
     },
     /// Reads how much space on chunkservers will be free without any request. Answer: `Response::Reclaimable`.
     Reclaimable,
+    /// Reads entries together with their versions and attributes. Answer: see each [`super::MetadataRead`].
+    Metadata(super::MetadataQuery),
 }
 
 /// A replica of a chunk, and the right to use it.

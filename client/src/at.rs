@@ -1,0 +1,274 @@
+//! Calls whose paths begin at an inode, that take preconditions and attributes, and that return [`Metadata`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use gabion_protocol::messages::master::{
+    AttributeFilter, ChangeOptions, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead, Precondition,
+    Query, Response,
+};
+use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
+
+use crate::edit::{edit, metadata};
+use crate::error::{Context as _, unexpected_from_master};
+use crate::inner::Inner;
+use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
+
+/// The namespace as seen from one inode, as `openat` sees it from a descriptor: `/name` is an entry of that directory
+/// and `/` the inode itself, whatever it or a directory above is renamed to. Symlinks may lead out of it, unless
+/// [`At::no_symlinks`] forbids them.
+///
+/// Each change is one step together with its [`ChangeOptions`].
+///
+/// # Errors
+/// Each call fails as the one of [`Client`] with the same name does. Besides: [`ErrorCode::NotFound`] if the inode was
+/// removed, [`ErrorCode::PreconditionFailed`], and for changes as [`Client::require_change_options`].
+#[derive(Debug, Clone)]
+pub struct At {
+    inner: Arc<Inner>,
+    base: Ino,
+    no_symlinks: bool,
+}
+
+impl Client {
+    /// Returns the namespace as seen from the inode `base`; from [`Ino::ROOT`] paths are the ordinary ones.
+    #[must_use]
+    pub fn at(&self, base: Ino) -> At {
+        let inner = Arc::clone(&self.inner);
+        At {
+            inner,
+            base,
+            no_symlinks: false,
+        }
+    }
+
+    /// Checks that the cluster carries out changes with [`ChangeOptions`], by one that changes nothing.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongVersion`] if its masters or its feature level are those of the first release, and any error of
+    /// reaching the masters ([`Error`]).
+    pub async fn require_change_options(&self) -> Result<(), Error> {
+        match self
+            .at(Ino::ROOT)
+            .update(&FsPath::root(), ChangeOptions::default())
+            .await
+        {
+            Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => {
+                let error = WireError::new(ErrorCode::WrongVersion, "this needs a cluster at feature level 2");
+                Err(error
+                    .help("update all masters, then raise the level: gabion admin upgrade finish --apply")
+                    .into())
+            }
+            answer => answer.map(drop),
+        }
+    }
+
+    /// Stores `bytes` as the file `path` if `precondition` holds for what is there at that moment, and returns the new
+    /// file. Of clients that demand the same version, or that nothing is there, one succeeds.
+    ///
+    /// # Errors
+    /// As [`Self::create`] and [`FileWriter::finish_with`](crate::FileWriter::finish_with).
+    pub async fn put_if(
+        &self,
+        path: &FsPath,
+        bytes: impl Into<Bytes>,
+        precondition: Precondition,
+    ) -> Result<Metadata, Error> {
+        let bytes: Bytes = bytes.into();
+        let options = CreateOptions::default().replace(true).length_hint(bytes.len() as u64);
+        let mut file = self.create(path, options).await?;
+        file.write(bytes).await?;
+        file.finish_with(precondition.into()).await
+    }
+}
+
+impl At {
+    /// Makes every call fail with [`ErrorCode::NotDirectory`] that would follow a symlink.
+    #[must_use]
+    pub fn no_symlinks(mut self) -> Self {
+        self.no_symlinks = true;
+        self
+    }
+
+    /// Returns what is at `path`. A symlink at its end is not followed. The inode itself is found in the trash too, and
+    /// while it is kept open.
+    pub async fn stat(&self, path: &FsPath, filter: AttributeFilter) -> Result<Metadata, Error> {
+        let answer = self.query(path, filter, MetadataRead::Stat).await;
+        answer.and_then(metadata).context(|| format!("cannot stat {path}"))
+    }
+
+    /// Returns at most `limit` entries of the directory `path` whose names follow `after`.
+    pub async fn list(
+        &self,
+        path: &FsPath,
+        after: Option<&str>,
+        limit: u32,
+        filter: AttributeFilter,
+    ) -> Result<MetadataPage, Error> {
+        let what = || format!("cannot list {path}");
+        let after = after.map(str::to_owned);
+        match self
+            .query(path, filter, MetadataRead::List { after, limit })
+            .await
+            .context(what)?
+        {
+            Response::MetadataPage(page) => Ok(page),
+            _ => Err(unexpected_from_master()).context(what),
+        }
+    }
+
+    /// Opens the file that `path` leads to for reading, and returns it with its metadata of the same moment.
+    pub async fn open(&self, path: &FsPath, filter: AttributeFilter) -> Result<(FileReader, Metadata), Error> {
+        let what = || format!("cannot open {path}");
+        let session = self.inner.masters.session().await.context(what)?.id();
+        match self
+            .query(path, filter, MetadataRead::Open { session })
+            .await
+            .context(what)?
+        {
+            Response::Opened {
+                metadata,
+                located,
+                handle,
+            } => Ok((FileReader::new(&self.inner, path, located, Some(handle)), *metadata)),
+            _ => Err(unexpected_from_master()).context(what),
+        }
+    }
+
+    /// Creates a directory and returns it.
+    pub async fn create_dir(
+        &self,
+        path: &FsPath,
+        directory: DirOptions,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let DirOptions { parents, mode } = directory;
+        self.change("create", path, EditAction::Mkdir { parents, mode }, options)
+            .await
+    }
+
+    /// Creates an empty file and returns it.
+    pub async fn create_empty(
+        &self,
+        path: &FsPath,
+        file: CreateOptions,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let action = EditAction::CreateFile {
+            options: file.into(),
+            chunk: None,
+        };
+        self.change("create", path, action, options).await
+    }
+
+    /// Creates a symlink that stands for `target`, and returns it.
+    pub async fn symlink(&self, path: &FsPath, target: &str, options: ChangeOptions) -> Result<Metadata, Error> {
+        let target = target.to_owned();
+        self.change("create", path, EditAction::Symlink { target }, options)
+            .await
+    }
+
+    /// Sets the attributes of `options`, all or none, and returns what is at `path`. A symlink there is not followed.
+    pub async fn update(&self, path: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
+        self.change("change", path, EditAction::Update, options).await
+    }
+
+    /// Moves `from` to the path `to` below the inode `to_base`, which must be free, and returns it.
+    pub async fn move_to(
+        &self,
+        from: &FsPath,
+        to_base: Ino,
+        to: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.rename(from, (to_base, to), false, options).await
+    }
+
+    /// Moves `from` over what is at the path `to` below the inode `to_base`, and returns it. The precondition and
+    /// [`ChangeOptions::keep_open`] are about what is replaced.
+    pub async fn move_over(
+        &self,
+        from: &FsPath,
+        to_base: Ino,
+        to: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.rename(from, (to_base, to), true, options).await
+    }
+
+    /// Deletes a file, symlink or empty directory for good.
+    pub async fn delete(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
+        self.command("remove", path, EditAction::Remove, options)
+            .await
+            .map(drop)
+    }
+
+    /// Moves a file, symlink or empty directory to the trash, where a file can be read by its inode but not written.
+    /// [`ChangeOptions::keep_open`] counts only if the cluster keeps no trash.
+    pub async fn move_to_trash(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
+        self.command("remove", path, EditAction::MoveToTrash, options)
+            .await
+            .map(drop)
+    }
+
+    async fn rename(
+        &self,
+        from: &FsPath,
+        (base, to): (Ino, &FsPath),
+        replace: bool,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let action = EditAction::Rename {
+            from_base: self.base,
+            from: from.clone(),
+            replace,
+        };
+        let answer = self.send(base, to, action, options).await;
+        answer
+            .and_then(metadata)
+            .context(|| format!("cannot rename {from} to {to}"))
+    }
+
+    async fn change(
+        &self,
+        verb: &str,
+        path: &FsPath,
+        action: EditAction,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        Ok(metadata(self.command(verb, path, action, options).await?)?)
+    }
+
+    async fn command(
+        &self,
+        verb: &str,
+        path: &FsPath,
+        action: EditAction,
+        options: ChangeOptions,
+    ) -> Result<Response, Error> {
+        let answer = self.send(self.base, path, action, options).await;
+        answer.context(|| format!("cannot {verb} {path}"))
+    }
+
+    async fn send(
+        &self,
+        base: Ino,
+        path: &FsPath,
+        action: EditAction,
+        mut options: ChangeOptions,
+    ) -> Result<Response, WireError> {
+        options.no_symlinks |= self.no_symlinks;
+        self.inner.masters.command(edit(base, path, action, options)).await
+    }
+
+    async fn query(&self, path: &FsPath, filter: AttributeFilter, read: MetadataRead) -> Result<Response, WireError> {
+        let query = MetadataQuery {
+            base: self.base,
+            path: path.clone(),
+            filter,
+            no_symlinks: self.no_symlinks,
+            read,
+        };
+        self.inner.masters.query(Query::Metadata(query)).await
+    }
+}

@@ -1,0 +1,42 @@
+//! Files that were removed while they are open: the masters keep them as long as they hear of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::limits::KEEP_OPEN_MS;
+use gabion_protocol::messages::master::{ChangeOptions, EditAction};
+use gabion_protocol::{ErrorCode, FsPath, Ino};
+use tokio::sync::oneshot;
+
+use crate::edit::edit;
+use crate::masters::Masters;
+
+/// Time between renewals: nearly all of the time that a file is kept is left for an outage.
+const RENEW: Duration = Duration::from_millis(KEEP_OPEN_MS / 15);
+
+/// Keeps a file that was removed with [`ChangeOptions::keep_open`]. When this is dropped, the file is deleted.
+#[derive(Debug)]
+#[must_use = "the file is given up when this is dropped"]
+pub struct KeptOpen {
+    _ends_task: oneshot::Sender<()>,
+}
+
+impl KeptOpen {
+    pub(crate) fn new(masters: Arc<Masters>, file: Ino) -> Self {
+        let (_ends_task, mut dropped) = oneshot::channel();
+        tokio::spawn(async move {
+            let send = |action| masters.command(edit(file, &FsPath::root(), action, ChangeOptions::default()));
+            while tokio::time::timeout(RENEW, &mut dropped).await.is_err() {
+                match send(EditAction::KeepOpen).await {
+                    Ok(_) => {}
+                    // The next write says so.
+                    Err(error) if error.code == ErrorCode::NotFound => return,
+                    Err(error) => tracing::warn!(%error, "cannot keep a removed file open"),
+                }
+            }
+            // Best effort: without renewals the file goes by itself.
+            let _ = send(EditAction::Release).await;
+        });
+        Self { _ends_task }
+    }
+}

@@ -1,0 +1,133 @@
+//! Writing many ranges of a file: their bytes are sealed in one chunk, and one command puts them in their places.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use gabion_protocol::limits::SMALL_CHUNK_BYTES;
+use gabion_protocol::messages::master::{
+    ChangeOptions, EditAction, Metadata, RangeChanges, Response, SealedChunk, SpliceAt,
+};
+use gabion_protocol::{ErrorCode, FsPath};
+
+use super::chunk_pool;
+use super::range_steps::{RangeWrite, Step, steps};
+use super::target::{CachedUploads, Target, packets_of, seal_part};
+use crate::Error;
+use crate::edit::{edit, metadata};
+
+/// What goes with the last step of a write.
+#[derive(Default)]
+struct Ending {
+    length: Option<u64>,
+    options: ChangeOptions,
+}
+
+/// Ends when the file may be changed.
+type Turn<'a> = BoxFuture<'a, Result<(), Error>>;
+
+impl Target {
+    /// Does what [`crate::File::write_ranges`] says. Boxed, so that it is compiled with this crate only.
+    pub(crate) fn write_ranges<'a>(
+        &'a self,
+        uploads: &'a CachedUploads,
+        ranges: Vec<RangeWrite>,
+        length: Option<u64>,
+        options: ChangeOptions,
+        turn: Turn<'a>,
+    ) -> BoxFuture<'a, Result<Metadata, Error>> {
+        Box::pin(async move {
+            let mut left = steps(&ranges, length, self.chunk_bytes.max(1))?;
+            left.reverse();
+            let turn = turn.shared();
+            let may_be_split = options.precondition.is_none();
+            if left.len() > 1 && !may_be_split {
+                let message = "a write with a precondition must fit one step";
+                return Err(Error::new(ErrorCode::LimitExceeded, message));
+            }
+            let (last, plain, mut to_cut) = (Ending { length, options }, Ending::default(), length);
+            loop {
+                let step = left.pop().unwrap_or_default();
+                let ending = if left.is_empty() { &last } else { &plain };
+                let answer = match self.write_step(uploads, &step, ending, turn.clone()).await {
+                    Err(error) if self.should_retry(&error).await => {
+                        self.write_step(uploads, &step, ending, turn.clone()).await
+                    }
+                    answer => answer,
+                };
+                // Its error must not be taken for one of this step.
+                turn.clone().await?;
+                match answer {
+                    Ok(answer) if left.is_empty() => return Ok(metadata(answer)?),
+                    Ok(_) => {}
+                    // There are more extents than one step may replace: behind the new end, or under the ranges.
+                    Err(error) if error.code() == ErrorCode::LimitExceeded && may_be_split => {
+                        match to_cut.take_if(|_| left.is_empty()) {
+                            Some(length) => {
+                                self.truncate(length).await?;
+                                left.push(step);
+                            }
+                            None => left.extend(step.halves().ok_or(error)?.into_iter().rev()),
+                        }
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        })
+    }
+
+    /// Seals the bytes of a step in a chunk, if it has any, and sends its command.
+    async fn write_step(
+        &self,
+        uploads: &CachedUploads,
+        step: &Step,
+        ending: &Ending,
+        turn: Shared<Turn<'_>>,
+    ) -> Result<Response, Error> {
+        let op = |chunk: Option<SealedChunk>| {
+            let changes = RangeChanges {
+                lease: self.lease,
+                ranges: step.ranges(chunk.as_ref().map(|chunk| (chunk.seal.length, chunk.seal.crc))),
+                chunk,
+                length: ending.length,
+            };
+            edit(
+                self.file,
+                &FsPath::root(),
+                EditAction::Write(changes),
+                ending.options.clone(),
+            )
+        };
+        let with_chunk = |upload, generation, seal| {
+            op(Some(SealedChunk {
+                upload,
+                generation,
+                seal,
+            }))
+        };
+        let data = step.data();
+        if data.iter().map(|part| part.len() as u64).sum::<u64>() <= SMALL_CHUNK_BYTES {
+            turn.await?;
+            return match packets_of(data).next() {
+                Some(packet) => {
+                    chunk_pool::put_into(&self.inner, self.file, self.replicas(), &packet, with_chunk).await
+                }
+                None => Ok(self.inner.masters.command(op(None)).await?),
+            };
+        }
+        let cached = uploads.of(SpliceAt::Offset(0));
+        let upload = cached.get(self).await?;
+        let (ino, generation) = upload.owner();
+        let sent = async {
+            let seal = seal_part(Arc::clone(&upload), 0, data).await?;
+            turn.await?;
+            Ok(upload.command(with_chunk(ino, generation, seal)).await?)
+        };
+        let answer: Result<_, Error> = sent.await;
+        if answer.is_err() {
+            // What was sealed in vain is deleted with the upload.
+            cached.forget(&upload).await;
+        }
+        answer
+    }
+}

@@ -1,0 +1,126 @@
+//! Entries together with their versions, times and attributes.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::{
+    AttributeFilter, Attributes, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+};
+use gabion_protocol::path::FsPath;
+
+use super::handles::own_name;
+use super::{Place, ReadError, absolute, children, entry_at, inode, snapshot_list};
+use crate::state::history;
+use crate::state::key::{self, AttributesKey, InodeKey, Parent, TotalKey};
+use crate::state::rows::{Rows, RowsError};
+use crate::state::snapshots::{self, ResolvedEntry};
+use crate::state::symlinks::{self, FinalSymlink};
+
+/// Returns the metadata of an inode, live or in a snapshot, under the name `name`.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
+    let Place { ino, ref inode, at } = *place;
+    let mut entry = entry_at(rows, name, ino, inode, at)?;
+    let mut changed_ms = inode.changed_ms;
+    // Plain entries keep the time of the inode: programs of the first release compare it, and expect it to stand still.
+    if inode.is_directory()
+        && let Some(modified_ms) = history::require(rows, &TotalKey(ino), at)?.modified_ms
+    {
+        entry.modified_ms = modified_ms;
+        changed_ms = changed_ms.max(Some(modified_ms));
+    }
+    let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
+    let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
+        AttributeFilter::None => false,
+        AttributeFilter::Named(names) => names.contains(name),
+        AttributeFilter::All => true,
+    });
+    Ok(Metadata {
+        generation: inode.generation,
+        changed_ms: changed_ms.unwrap_or(entry.modified_ms),
+        parent: Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent)),
+        attributes: Attributes {
+            owner: stored.owner,
+            group: stored.group,
+            extended: extended.collect(),
+        },
+        entry,
+    })
+}
+
+/// Returns the metadata of the live inode `ino`, which must exist, under its own name.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn of_inode(rows: &dyn Rows, ino: Ino, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
+    let inode = key::require(rows, &InodeKey(ino))?;
+    let place = Place { ino, inode, at: None };
+    of_place(rows, own_name(&place), &place, filter)
+}
+
+/// Returns the metadata of what is at `path` below the inode `base`. A symlink at the end is not followed.
+///
+/// # Errors
+/// As [`super::stat`] and [`absolute`]; for the path `/` as [`inode`].
+pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter) -> Result<Metadata, ReadError> {
+    let Some(name) = path.name() else {
+        let place = inode(rows, base)?;
+        return Ok(of_place(rows, own_name(&place), &place, filter)?);
+    };
+    Ok(
+        match snapshots::resolve(rows, &absolute(rows, base, path)?, FinalSymlink::Keep)? {
+            ResolvedEntry::Entry { ino, at } => {
+                let inode = history::require(rows, &InodeKey(ino), at)?;
+                of_place(rows, name, &Place { ino, inode, at }, filter)?
+            }
+            ResolvedEntry::List { root } => Metadata {
+                entry: snapshot_list(rows, root)?,
+                parent: Some(root),
+                ..of_inode(rows, root, &AttributeFilter::None)?
+            },
+        },
+    )
+}
+
+/// Returns a page of the directory at `path` as [`super::list`] does, of at most `bytes_max` encoded bytes.
+///
+/// # Errors
+/// As [`super::list`].
+pub fn list(
+    rows: &dyn Rows,
+    path: &FsPath,
+    after: Option<&str>,
+    (limit, bytes_max): (u32, usize),
+    filter: &AttributeFilter,
+) -> Result<MetadataPage, ReadError> {
+    let (found, more) = children(rows, path, after, limit)?;
+    let (mut entries, mut bytes) = (Vec::with_capacity(found.len()), 0);
+    for (name, place) in &found {
+        let metadata = of_place(rows, name, place, filter)?;
+        bytes += encode(&metadata).len();
+        if bytes > bytes_max && !entries.is_empty() {
+            return Ok(MetadataPage { entries, more: true });
+        }
+        entries.push(metadata);
+    }
+    Ok(MetadataPage { entries, more })
+}
+
+/// Refuses a query that forbids symlinks and would follow one.
+///
+/// # Errors
+/// [`crate::state::Refusal::Symlink`], or as [`stat`].
+pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), ReadError> {
+    let last = match query.read {
+        _ if !query.no_symlinks => return Ok(()),
+        MetadataRead::Stat | MetadataRead::Open { .. } if query.path.is_root() => return Ok(()),
+        MetadataRead::Stat => FinalSymlink::Keep,
+        MetadataRead::List { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,
+    };
+    Ok(symlinks::refuse_any(
+        rows,
+        &absolute(rows, query.base, &query.path)?,
+        last,
+    )?)
+}

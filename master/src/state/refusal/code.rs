@@ -1,0 +1,81 @@
+//! The error code of each refusal.
+
+use gabion_protocol::error::ErrorCode;
+
+use super::Refusal;
+
+impl Refusal {
+    /// Returns the error code, on which programs branch.
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotReady => ErrorCode::Busy,
+            Self::Malformed => ErrorCode::Protocol,
+            Self::Level { .. } => ErrorCode::WrongVersion,
+            Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,
+            Self::WindowExceeded { .. }
+            | Self::TooMany { .. }
+            | Self::FileTooLong
+            | Self::TooManyPieces { .. }
+            | Self::AttributesTooLarge { .. }
+            | Self::TooManySnapshots
+            | Self::TooManyBytes
+            | Self::TooManyLinks { .. } => ErrorCode::LimitExceeded,
+            Self::NotFound { .. }
+            | Self::ServerUnknown { .. }
+            | Self::NotInTrash { .. }
+            | Self::NoPlaceToRestore { .. }
+            | Self::NoAttribute { .. }
+            | Self::FileGone { .. } => ErrorCode::NotFound,
+            Self::Exists { .. } | Self::PlaceTaken { .. } => ErrorCode::Exists,
+            Self::IsDirectory { .. } => ErrorCode::IsDirectory,
+            Self::NotDirectory { .. } | Self::Symlink { .. } => ErrorCode::NotDirectory,
+            Self::NotEmpty { .. } | Self::HasSnapshots { .. } => ErrorCode::NotEmpty,
+            Self::PathsTooLong | Self::SnapshotName | Self::LinkTarget => ErrorCode::InvalidPath,
+            Self::Root
+            | Self::IntoItself
+            | Self::Replicas { .. }
+            | Self::ChunkBytes { .. }
+            | Self::ChunkNotOpen { .. }
+            | Self::SealOutOfOrder { .. }
+            | Self::SealLength { .. }
+            | Self::SealMember { .. }
+            | Self::Settings
+            | Self::ServerName
+            | Self::PoolReplicas { .. }
+            | Self::Mode { .. }
+            | Self::MaintenanceTime { .. }
+            | Self::NoSource
+            | Self::ReplicaCountsDiffer { .. }
+            | Self::OwnerName
+            | Self::AttributeName
+            | Self::NoLimit
+            | Self::Ranges
+            | Self::LeaseTime { .. } => ErrorCode::InvalidArgument,
+            Self::TooFewServers { .. } | Self::TooFewMembers { .. } => ErrorCode::TooFewServers,
+            Self::UploadGone { .. }
+            | Self::UploadCommitted { .. }
+            | Self::UploadFenced { .. }
+            | Self::ChunkFenced { .. }
+            | Self::LeaseLost { .. } => ErrorCode::Fenced,
+            Self::Length { .. } | Self::Crc { .. } | Self::ReplicaDiffers { .. } => ErrorCode::ChecksumMismatch,
+            Self::InSnapshot { .. } => ErrorCode::ReadOnly,
+            Self::QuotaExceeded { .. } => ErrorCode::QuotaExceeded,
+            Self::PreconditionFailed { .. } => ErrorCode::PreconditionFailed,
+            Self::Bootstrapped => ErrorCode::WrongCluster,
+            Self::LevelDown { .. }
+            | Self::ChunkNotSealed { .. }
+            | Self::ReplicasChanged { .. }
+            | Self::ReplicaTarget { .. }
+            | Self::ReplicasNeeded { .. }
+            | Self::SourceChanged { .. }
+            | Self::BalanceStopped
+            | Self::ExtentsChanged { .. }
+            | Self::Leased { .. } => ErrorCode::Conflict,
+            Self::ServerForeign { .. }
+            | Self::ServerStale { .. }
+            | Self::ServerRetired { .. }
+            | Self::ServerRemoved { .. } => ErrorCode::StaleDirectory,
+        }
+    }
+}

@@ -1,0 +1,486 @@
+//! Edits: paths from an inode, preconditions, attributes in the same step, ranges, files that are kept open, and times.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::checksum::crc;
+use gabion_protocol::limits::KEEP_OPEN_MS;
+use gabion_protocol::messages::master::{
+    AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, Metadata, Precondition,
+    QuotaChange, QuotaLimits, RangeChanges, SealedChunk,
+};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+
+const ROOT: Ino = Ino::ROOT;
+
+/// A state machine at feature level 2, a client whose wall clock advances, and the bytes of the chunks that it wrote.
+struct World {
+    machine: Machine,
+    client: Client,
+    chunks: BTreeMap<ChunkId, Vec<u8>>,
+}
+
+/// A range to write: its offset, its bytes, and whether it is a hole of their length instead.
+type Range = (u64, Vec<u8>, bool);
+
+impl World {
+    fn new() -> Self {
+        let mut machine = Machine::new();
+        machine.apply(&Command::SetLevel { level: 2 }).0.unwrap();
+        let client = Client::new(&machine, 1);
+        Self {
+            machine,
+            client,
+            chunks: BTreeMap::new(),
+        }
+    }
+
+    fn run(&mut self, op: ClientCommand) -> Result<Outcome, ErrorCode> {
+        let mut command = self.client.command(op);
+        if let Command::Client(request) = &mut command {
+            request.wall_ms = 1000 + self.machine.index as i64;
+        }
+        let reply = self.machine.apply(&command);
+        assert_eq!(self.machine.apply(&command), reply, "a retry gets the first answer");
+        self.machine.check();
+        reply.0.map_err(|refusal| refusal.code())
+    }
+
+    fn edit(
+        &mut self,
+        base: Ino,
+        at: &str,
+        action: EditAction,
+        options: impl Into<ChangeOptions>,
+    ) -> Result<Outcome, ErrorCode> {
+        let (path, options) = (path(at), options.into());
+        self.run(ClientCommand::Edit(Box::new(Edit {
+            base,
+            path,
+            action,
+            options,
+        })))
+    }
+
+    fn create(&mut self, at: &str) -> Ino {
+        self.edit(ROOT, at, create(), plain()).unwrap();
+        self.stat(ROOT, at).unwrap().entry.ino
+    }
+
+    fn stat(&self, base: Ino, at: &str) -> Option<Metadata> {
+        read::metadata::stat(&self.machine.rows, base, &path(at), &AttributeFilter::All).ok()
+    }
+
+    /// Seals the bytes of `ranges` in a chunk, and returns the changes that put them into a file.
+    fn changes(&mut self, ranges: &[Range], length: Option<u64>) -> RangeChanges {
+        let data: Vec<u8> = ranges
+            .iter()
+            .filter(|range| !range.2)
+            .flat_map(|range| range.1.clone())
+            .collect();
+        let chunk = (!data.is_empty()).then(|| {
+            let mut upload = self.client.open(&mut self.machine, "/chunks", 1);
+            let seal = upload.seal(data.len() as u64, crc(&data));
+            self.chunks.insert(seal.chunk, data);
+            SealedChunk {
+                upload: upload.ino,
+                generation: upload.generation,
+                seal,
+            }
+        });
+        let range = |(offset, bytes, is_hole): &Range| ChangedRange {
+            offset: *offset,
+            length: bytes.len() as u64,
+            crc: (!is_hole).then(|| crc(bytes)),
+        };
+        RangeChanges {
+            lease: None,
+            chunk,
+            ranges: ranges.iter().map(range).collect(),
+            length,
+        }
+    }
+
+    fn write(&mut self, file: Ino, offset: u64, bytes: &[u8]) -> Result<Outcome, ErrorCode> {
+        let changes = self.changes(&[(offset, bytes.to_vec(), false)], None);
+        self.edit(file, "/", EditAction::Write(changes), plain())
+    }
+
+    fn read(&self, base: Ino, at: &str) -> Vec<u8> {
+        let place = read::open(&self.machine.rows, Some(base), &path(at)).unwrap().place;
+        let entry = self.stat(base, at).unwrap().entry;
+        let mut bytes = vec![0; entry.length as usize];
+        let (extents, more) = read::extents(&self.machine.rows, place.ino, place.at, 0, u32::MAX).unwrap();
+        assert!(!more);
+        for read::FileExtent { offset, extent, .. } in extents {
+            let part = &self.chunks[&extent.chunk][extent.chunk_offset as usize..][..extent.length as usize];
+            bytes[offset as usize..][..part.len()].copy_from_slice(part);
+        }
+        assert!(entry.known_crc().is_none_or(|known| known == crc(&bytes)));
+        bytes
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.machine.tick(ms);
+        self.machine.settle();
+        self.machine.check();
+        self.client = Client::new(&self.machine, self.machine.index);
+    }
+}
+
+fn plain() -> ChangeOptions {
+    ChangeOptions::default()
+}
+
+fn kept() -> ChangeOptions {
+    ChangeOptions {
+        keep_open: true,
+        ..plain()
+    }
+}
+
+fn create() -> EditAction {
+    EditAction::CreateFile {
+        options: options(),
+        chunk: None,
+    }
+}
+
+fn move_from(from: &str) -> EditAction {
+    EditAction::Rename {
+        from_base: ROOT,
+        from: path(from),
+        replace: true,
+    }
+}
+
+fn link_to(target: &str) -> EditAction {
+    EditAction::Symlink {
+        target: target.to_owned(),
+    }
+}
+
+/// Returns one of each action that needs no chunk. Their source is `/other`.
+fn actions() -> Vec<EditAction> {
+    let truncate = RangeChanges {
+        lease: None,
+        chunk: None,
+        ranges: Vec::new(),
+        length: Some(7),
+    };
+    vec![
+        EditAction::Update,
+        EditAction::Mkdir {
+            parents: true,
+            mode: 0o700,
+        },
+        link_to("other"),
+        create(),
+        EditAction::Compose {
+            sources: vec![path("/other")],
+        },
+        move_from("/other"),
+        EditAction::Remove,
+        EditAction::MoveToTrash,
+        EditAction::Write(truncate),
+        EditAction::KeepOpen,
+        EditAction::Release,
+    ]
+}
+
+#[test]
+fn no_action_runs_when_its_precondition_fails() {
+    let mut world = World::new();
+    let (file, other) = (world.create("/f"), world.create("/other"));
+    let stale = world.stat(file, "/").unwrap().version();
+    world.write(file, 0, b"new").unwrap();
+    let current = world.stat(ROOT, "/f").unwrap();
+    let upload = world.client.open(&mut world.machine, "/f", 0);
+    let commit = EditAction::Commit {
+        upload: upload.ino,
+        generation: upload.generation,
+        seals: Vec::new(),
+        length: 0,
+        crc: 0,
+    };
+    for action in actions().into_iter().chain([commit.clone()]) {
+        for wrong in [
+            Precondition::Absent,
+            Precondition::Inode(other),
+            Precondition::Version(stale),
+        ] {
+            assert_eq!(
+                world.edit(ROOT, "/f", action.clone(), wrong),
+                Err(ErrorCode::PreconditionFailed)
+            );
+            assert_eq!(world.stat(ROOT, "/f").as_ref(), Some(&current));
+        }
+    }
+    assert_eq!(
+        world.edit(ROOT, "/g", create(), Precondition::Exists),
+        Err(ErrorCode::PreconditionFailed)
+    );
+    // A commit is compared where its file appears, whatever path the edit names.
+    assert_eq!(
+        world.edit(ROOT, "/g", commit.clone(), Precondition::Absent),
+        Err(ErrorCode::PreconditionFailed)
+    );
+    world
+        .edit(ROOT, "/f", commit, Precondition::Version(current.version()))
+        .unwrap();
+    assert_eq!(world.stat(ROOT, "/f").unwrap().entry.ino, upload.ino);
+}
+
+#[test]
+fn a_file_appears_with_its_attributes_or_not_at_all() {
+    let mut world = World::new();
+    let with = |name: &str| {
+        let mut options = plain();
+        options.attributes.mode = Some(0o600);
+        options.attributes.changes = vec![AttributeChange::Set {
+            name: name.to_owned(),
+            value: vec![1],
+        }];
+        options
+    };
+    assert_eq!(
+        world.edit(ROOT, "/f", create(), with("")),
+        Err(ErrorCode::InvalidArgument)
+    );
+    assert_eq!(world.stat(ROOT, "/f"), None);
+    world.edit(ROOT, "/f", create(), with("tag")).unwrap();
+    let file = world.stat(ROOT, "/f").unwrap();
+    assert_eq!(
+        (file.entry.mode, file.attribute("tag"), file.generation),
+        (0o600, Some(&[1][..]), 0)
+    );
+}
+
+#[test]
+fn a_base_follows_renames_and_takes_nothing_once_it_is_removed() {
+    for removal in [discard("/b"), remove("/b", true)] {
+        let mut world = World::new();
+        world.create("/other");
+        let file = world.create("/a/d/f");
+        let directory = world.stat(file, "/").unwrap().parent.unwrap();
+        world.run(rename("/a", "/b", false)).unwrap();
+        world.edit(directory, "/g", create(), plain()).unwrap();
+        assert!(world.stat(ROOT, "/b/d/g").is_some());
+        world.run(removal).unwrap();
+        for action in actions() {
+            assert_eq!(
+                world.edit(directory, "/h", action.clone(), kept()),
+                Err(ErrorCode::NotFound)
+            );
+            assert_eq!(world.edit(file, "/", action, kept()), Err(ErrorCode::NotFound));
+        }
+    }
+}
+
+#[test]
+fn symlinks_lead_into_no_snapshot_and_nowhere_if_they_are_forbidden() {
+    let mut world = World::new();
+    world.create("/d/f");
+    world.create("/other");
+    world
+        .run(ClientCommand::CreateSnapshot {
+            path: path("/d"),
+            name: "s".to_owned(),
+        })
+        .unwrap();
+    world.edit(ROOT, "/past", link_to("d/.snapshot/s"), plain()).unwrap();
+    world.edit(ROOT, "/live", link_to("d"), plain()).unwrap();
+    let strict = || ChangeOptions {
+        no_symlinks: true,
+        ..plain()
+    };
+    for action in actions() {
+        assert_eq!(
+            world.edit(ROOT, "/past/f", action.clone(), plain()),
+            Err(ErrorCode::ReadOnly)
+        );
+        assert_eq!(
+            world.edit(ROOT, "/live/f", action, strict()),
+            Err(ErrorCode::NotDirectory)
+        );
+    }
+    for action in [
+        move_from("/live/f"),
+        EditAction::Compose {
+            sources: vec![path("/live/f")],
+        },
+    ] {
+        assert_eq!(world.edit(ROOT, "/g", action, strict()), Err(ErrorCode::NotDirectory));
+    }
+}
+
+#[test]
+fn a_file_that_is_kept_open_is_written_until_its_client_leaves() {
+    for (removal, releases) in [(EditAction::Remove, true), (move_from("/other"), false)] {
+        let mut world = World::new();
+        let (file, _) = (world.create("/f"), world.create("/other"));
+        world.edit(ROOT, "/f", removal, kept()).unwrap();
+        for offset in 0..3 {
+            world.write(file, offset, b"x").unwrap();
+            world.machine.apply(&Command::ReclaimEarly {
+                bytes: u64::MAX,
+                with_readers: true,
+            });
+            world.wait(KEEP_OPEN_MS - 1);
+            world.edit(file, "/", EditAction::KeepOpen, plain()).unwrap();
+        }
+        assert_eq!(world.read(file, "/"), b"xxx");
+        assert_eq!(world.stat(ROOT, "/").unwrap().entry.length, 0);
+        match releases {
+            true => drop(world.edit(file, "/", EditAction::Release, plain()).unwrap()),
+            false => world.wait(KEEP_OPEN_MS),
+        }
+        assert_eq!(world.write(file, 0, b"y"), Err(ErrorCode::NotFound));
+        world.wait(2 * SETTINGS.token_ms);
+        assert_eq!(key::get(&world.machine.rows, &InodeKey(file)).unwrap(), None);
+    }
+}
+
+#[test]
+fn directories_and_changes_have_their_times() {
+    let mut world = World::new();
+    let file = world.create("/d/f");
+    let times = |world: &World, base, at| {
+        world
+            .stat(base, at)
+            .map(|found| (found.entry.modified_ms, found.changed_ms))
+            .unwrap()
+    };
+    let (root, made, listed) = (
+        times(&world, ROOT, "/"),
+        times(&world, file, "/"),
+        read::stat(&world.machine.rows, &path("/d")).unwrap(),
+    );
+    for op in [mkdir("/d/e"), rename("/d/f", "/d/g", false), remove("/d/e", false)] {
+        let before = times(&world, ROOT, "/d");
+        world.run(op).unwrap();
+        let after = times(&world, ROOT, "/d");
+        assert!(after.0 > before.0 && after.1 > before.1);
+    }
+    assert_eq!(times(&world, ROOT, "/"), root);
+    assert_eq!(
+        read::stat(&world.machine.rows, &path("/d")).unwrap(),
+        listed,
+        "as the first release shows it"
+    );
+    let renamed = times(&world, file, "/");
+    assert!(renamed.0 == made.0 && renamed.1 > made.1);
+    let mut touch = plain();
+    touch.attributes.modified_ms = Some(3);
+    world.edit(ROOT, "/d", EditAction::Update, touch).unwrap();
+    world.write(file, 0, b"x").unwrap();
+    assert_eq!(times(&world, ROOT, "/d").0, 3);
+}
+
+#[test]
+fn the_first_level_has_neither_edits_nor_times() {
+    let mut world = World {
+        machine: Machine::new(),
+        ..World::new()
+    };
+    assert_eq!(world.edit(ROOT, "/f", create(), plain()), Err(ErrorCode::WrongVersion));
+    world.run(mkdir("/d")).unwrap();
+    assert!(world.machine.rows.0.values().all(|value| value[0] == 1));
+}
+
+#[test]
+fn ranges_that_break_a_rule_change_nothing() {
+    let mut world = World::new();
+    let file = world.create("/d/f");
+    let change = QuotaChange::Set(QuotaLimits {
+        bytes: Some(100),
+        entries: None,
+    });
+    world
+        .run(ClientCommand::SetQuota {
+            path: path("/d"),
+            change,
+        })
+        .unwrap();
+    let right = world.changes(&[(0, b"ab".to_vec(), false), (4, b"c".to_vec(), false)], None);
+    let mut refused = |code, spoil: fn(&mut RangeChanges)| {
+        let mut wrong = right.clone();
+        spoil(&mut wrong);
+        assert_eq!(world.edit(file, "/", EditAction::Write(wrong), plain()), Err(code));
+    };
+    refused(ErrorCode::InvalidArgument, |write| write.ranges[1].offset = 1);
+    refused(ErrorCode::InvalidArgument, |write| write.ranges[1].length = 2);
+    refused(ErrorCode::InvalidArgument, |write| write.length = Some(4));
+    refused(ErrorCode::InvalidArgument, |write| write.chunk = None);
+    refused(ErrorCode::ChecksumMismatch, |write| write.ranges[0].crc = Some(1));
+    refused(ErrorCode::LimitExceeded, |write| write.ranges[1].offset = u64::MAX);
+    refused(ErrorCode::QuotaExceeded, |write| write.length = Some(101));
+    refused(ErrorCode::Fenced, |write| write.lease = Some(1));
+    world.edit(file, "/", EditAction::Write(right), plain()).unwrap();
+    assert_eq!(world.read(file, "/"), b"ab\0\0c");
+    assert_eq!(world.stat(file, "/").unwrap().entry.crc, crc(b"ab\0\0c"));
+}
+
+/// Ranges, each with the gap before it; and how far behind them the file is to end.
+fn any_write() -> impl Strategy<Value = (Vec<Range>, Option<u64>)> {
+    let range = (
+        0..6u64,
+        prop::collection::vec(1..=255u8, 1..9),
+        prop::bool::weighted(0.25),
+    );
+    (prop::collection::vec(range, 0..5), prop::option::weighted(0.3, 0..9u64))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: scaled(800), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn ranges_change_a_file_as_they_change_an_array(writes in prop::collection::vec(any_write(), 3..10)) {
+        let mut world = World::new();
+        let (file, mut model, mut past) = (world.create("/d/f"), Vec::new(), Vec::new());
+        for (number, (mut ranges, tail)) in writes.into_iter().enumerate() {
+            if number == 2 {
+                world.run(ClientCommand::CreateSnapshot { path: path("/d"), name: "s".to_owned() }).unwrap();
+                past = model.clone();
+            }
+            let mut end = 0;
+            for (offset, bytes, is_hole) in &mut ranges {
+                *offset += end;
+                end = *offset + bytes.len() as u64;
+                model.resize(model.len().max(end as usize), 0);
+                model.splice(*offset as usize..end as usize, bytes.iter().map(|byte| if *is_hole { 0 } else { *byte }));
+            }
+            let length = tail.map(|tail| end + tail);
+            model.resize(length.map_or(model.len(), |length| length as usize), 0);
+            let changes = world.changes(&ranges, length);
+            world.edit(file, "/", EditAction::Write(changes), plain()).unwrap();
+            prop_assert_eq!(&world.read(file, "/"), &model);
+        }
+        prop_assert_eq!(world.read(ROOT, "/d/.snapshot/s/f"), past);
+    }
+
+    /// An error of the rows would stop every master, at each start again.
+    #[test]
+    fn any_edit_of_any_inode_leaves_the_state_sound(
+        edits in prop::collection::vec(
+            (0..9u64, prop::sample::select(vec!["/", "/f", "/d", "/other"]), prop::sample::select(actions()), any::<bool>(), 0..900u64),
+            1..40,
+        ),
+    ) {
+        let mut world = World::new();
+        let (file, _) = (world.create("/d/f"), world.create("/other"));
+        world.write(file, 0, b"bytes").unwrap();
+        world.run(ClientCommand::CreateSnapshot { path: path("/"), name: "s".to_owned() }).unwrap();
+        for (base, at, action, keep_open, ms) in edits {
+            let mut options = ChangeOptions { keep_open, ..plain() };
+            options.attributes.modified_ms = Some(7);
+            options.attributes.changes = vec![AttributeChange::Owner { owner: Some("ann".to_owned()), group: None }];
+            let _ = world.edit(Ino(base), at, action, options);
+            world.wait(ms);
+        }
+        world.wait(KEEP_OPEN_MS);
+        prop_assert_eq!(world.read(ROOT, "/.snapshot/s/d/f"), b"bytes");
+    }
+}

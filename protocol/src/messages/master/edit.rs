@@ -1,0 +1,187 @@
+//! Edits: changes that begin at an inode, compare what is there, and set attributes, all in one log entry.
+//!
+//! An edit names its action instead of holding another command: commands that hold commands could be nested until
+//! decoding overflows the stack, and from the log they would do so at every start.
+
+use serde::{Deserialize, Serialize};
+
+use super::{AttributeChange, FileVersion, Seal, UploadOptions};
+use crate::ids::{Ino, UploadGeneration};
+use crate::path::FsPath;
+
+/// A change of one place in the namespace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edit {
+    /// The inode at which the path begins.
+    pub base: Ino,
+    /// The place that is changed; `/` is the base itself.
+    pub path: FsPath,
+    /// What is done there.
+    pub action: EditAction,
+    /// What must hold before, and what is done with it.
+    pub options: ChangeOptions,
+}
+
+/// What an [`Edit`] does. The answer is `Response::Metadata` of what is at the place afterwards, unless another is
+/// named. The order is the format: append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EditAction {
+    /// Does nothing but what the options say. A symlink at the place is not followed.
+    Update,
+    /// Creates a directory, as `Op::Mkdir` does.
+    Mkdir {
+        /// Whether missing directories above it are created, and a directory that exists already is no error.
+        parents: bool,
+        /// Permission bits.
+        mode: u32,
+    },
+    /// Creates a symlink where nothing is.
+    Symlink {
+        /// The path that it stands for.
+        target: String,
+    },
+    /// Creates a file: an empty one, or one whose only chunk is of a chunk pool.
+    CreateFile {
+        /// How the file is stored.
+        options: UploadOptions,
+        /// Its content.
+        chunk: Option<SealedChunk>,
+    },
+    /// Ends an upload, as `Op::Commit` does. The place is that of the upload; the edit's path is for messages.
+    Commit {
+        /// The inode of the upload.
+        upload: Ino,
+        /// The generation of the upload's owner.
+        generation: UploadGeneration,
+        /// The sealed chunks that are not recorded yet.
+        seals: Vec<Seal>,
+        /// Length of the file, bytes.
+        length: u64,
+        /// CRC-32 of the file.
+        crc: u32,
+    },
+    /// Creates a file from others by reference, as `Op::Copy` does. It replaces a file, and creates missing directories.
+    Compose {
+        /// The paths of the files, from the root.
+        sources: Vec<FsPath>,
+    },
+    /// Moves a file, directory or symlink to the place.
+    Rename {
+        /// The inode at which `from` begins.
+        from_base: Ino,
+        /// The path that it has.
+        from: FsPath,
+        /// Whether a file may be replaced, or an empty directory by a directory.
+        replace: bool,
+    },
+    /// Removes a file, symlink or empty directory for good. Answer: `Response::Removed`.
+    Remove,
+    /// Moves a file, symlink or empty directory to the trash. Answer: as `Op::MoveToTrash`.
+    MoveToTrash,
+    /// Changes ranges and the length of a file.
+    Write(RangeChanges),
+    /// Keeps a file that was removed with [`ChangeOptions::keep_open`] for [`crate::limits::KEEP_OPEN_MS`] from this
+    /// moment on. Answer: `Response::Done`.
+    KeepOpen,
+    /// Gives such a file up. Answer: `Response::Done`.
+    Release,
+}
+
+/// What must hold before a change, and what is done in the same step.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ChangeOptions {
+    /// What must be at the place that is changed. If it is not, nothing changes and the answer is
+    /// [`crate::ErrorCode::PreconditionFailed`].
+    pub precondition: Option<Precondition>,
+    /// Attributes for what is at the place afterwards.
+    pub attributes: AttributeUpdate,
+    /// Whether a file that the change deletes or replaces stays, to be read and written by its inode, for
+    /// [`crate::limits::KEEP_OPEN_MS`]. It counts in no quota.
+    pub keep_open: bool,
+    /// Whether a path is refused with [`crate::ErrorCode::NotDirectory`] where a symlink would be followed, so that
+    /// nothing outside of what the path names is reached.
+    pub no_symlinks: bool,
+}
+
+impl From<Precondition> for ChangeOptions {
+    fn from(precondition: Precondition) -> Self {
+        Self {
+            precondition: Some(precondition),
+            ..Self::default()
+        }
+    }
+}
+
+/// What must be at a place for a change to be made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Precondition {
+    /// Nothing.
+    Absent,
+    /// Anything.
+    Exists,
+    /// This inode.
+    Inode(Ino),
+    /// This version of this file.
+    Version(FileVersion),
+}
+
+impl Precondition {
+    /// Returns whether it holds for a place at which `found` is.
+    #[must_use]
+    pub fn holds(self, found: Option<FileVersion>) -> bool {
+        match self {
+            Self::Absent => found.is_none(),
+            Self::Exists => found.is_some(),
+            Self::Inode(ino) => found.is_some_and(|found| found.ino == ino),
+            // The count of changes stays at its end, where it stands for any content.
+            Self::Version(version) => found == Some(version) && version.generation != u32::MAX,
+        }
+    }
+}
+
+/// Attributes to set. What is not named stays as it is.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct AttributeUpdate {
+    /// Permission bits.
+    pub mode: Option<u32>,
+    /// Modification time, milliseconds since 1970.
+    pub modified_ms: Option<i64>,
+    /// Owner, group and extended attributes, at most [`crate::limits::BATCH_ROWS_MAX`] changes.
+    pub changes: Vec<AttributeChange>,
+}
+
+/// A sealed chunk, and the upload or chunk pool that it was granted to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealedChunk {
+    /// The inode of the upload or chunk pool.
+    pub upload: Ino,
+    /// The generation of its owner.
+    pub generation: UploadGeneration,
+    /// The seal; its offset is 0.
+    pub seal: Seal,
+}
+
+/// Changes of several ranges of a file, which appear together. They may replace
+/// [`crate::limits::BATCH_ROWS_MAX`] extents at most.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeChanges {
+    /// The number of the write lease that the writer holds, if any.
+    pub lease: Option<u64>,
+    /// The bytes of all ranges that are no holes, one after the other.
+    pub chunk: Option<SealedChunk>,
+    /// The ranges, at most [`crate::limits::WRITE_RANGES_MAX`]. They ascend and do not overlap.
+    pub ranges: Vec<ChangedRange>,
+    /// Length of the file afterwards, behind which no range ends. If `None`, the file grows as far as the ranges need.
+    pub length: Option<u64>,
+}
+
+/// A range of a file that gets other bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangedRange {
+    /// Offset in the file of its first byte.
+    pub offset: u64,
+    /// Its length in bytes, at least 1.
+    pub length: u64,
+    /// CRC-32 of its bytes; `None` for a hole, which reads as zeros.
+    pub crc: Option<u32>,
+}
