@@ -12,6 +12,7 @@
 //! | [`server`] | the server, which puts the others together |
 //! | [`offline`] | checking the directory of a stopped server |
 //! | [`config`] | settings |
+//! | [`program`] | the command line of `gabion-chunkserver` |
 //!
 //! Invariants: bytes are checked against their CRCs before they are stored or passed on; nothing is deleted without a
 //! master's order; damage is never taken for absence; every queue and buffer is bounded.
@@ -23,6 +24,7 @@ pub mod masters;
 pub mod offline;
 pub mod peers;
 mod pipeline;
+pub mod program;
 mod repair;
 mod scrub;
 pub mod server;

@@ -8,10 +8,11 @@ use std::process::{Command, Output, Stdio};
 use gabion_protocol::keys::{Identity, KeyFile, Role};
 use gabion_protocol::{ErrorCode, WireError};
 
+use crate::binaries::binary;
 use crate::common::cluster::{FakeMaster, identity, root, until};
 use crate::common::loopback::own_loopback;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_gabion-chunkserver");
+const PROGRAM: &str = "gabion-chunkserver";
 
 fn config(dir: &Path, more: &str) -> std::path::PathBuf {
     let path = dir.join("config.toml");
@@ -25,7 +26,7 @@ fn config(dir: &Path, more: &str) -> std::path::PathBuf {
 }
 
 fn run(config: &Path, arguments: &[&str]) -> Output {
-    Command::new(PROGRAM)
+    Command::new(binary(PROGRAM))
         .arg("--config")
         .arg(config)
         .args(arguments)
@@ -97,7 +98,7 @@ fn wrong_settings_and_keys_have_their_codes() {
 fn a_directory_in_use_a_taken_port_and_another_cluster_are_refused_and_sigterm_ends_it() {
     let dir = tempfile::tempdir().unwrap();
     let path = config(dir.path(), "insecure = true");
-    let mut first = Command::new(PROGRAM)
+    let mut first = Command::new(binary(PROGRAM))
         .arg("--config")
         .arg(&path)
         .stderr(Stdio::piped())
@@ -140,7 +141,7 @@ fn a_disk_that_is_gone_for_good_is_given_up_by_word_only() {
     std::fs::write(&path, text).unwrap();
     // Starts, runs until it listens, stops; what it said until then.
     let start = || {
-        let mut server = Command::new(PROGRAM)
+        let mut server = Command::new(binary(PROGRAM))
             .arg("--config")
             .arg(&path)
             .stderr(Stdio::piped())
@@ -186,7 +187,7 @@ async fn a_server_that_was_removed_says_so_once_and_what_to_do() {
     let key = dir.path().join("c1.key");
     root().issue(identity(Role::Chunkserver, "c1")).create(&key).unwrap();
     let path = config(dir.path(), &format!("key_file = {key:?}"));
-    let mut server = Command::new(PROGRAM)
+    let mut server = Command::new(binary(PROGRAM))
         .arg("--config")
         .arg(&path)
         .args(["--set", &format!("masters=[{:?}]", master.address)])

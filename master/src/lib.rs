@@ -6,6 +6,7 @@ pub mod config;
 pub mod fleet;
 pub mod keys_command;
 pub mod plan;
+pub mod program;
 pub mod raft;
 mod replica_digests;
 pub mod server;

@@ -2,7 +2,8 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`verify`] | compares a cluster with what it should hold: trees, replicas, masters, directories of stopped servers
-//! |
+//! | [`verify`] | compares a cluster with what it should hold: trees, replicas, masters, directories of stopped servers |
+//! | [`program`] | the command line of `gabion-verify` |
 
+pub mod program;
 pub mod verify;

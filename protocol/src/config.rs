@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::ids::ClusterId;
 use crate::text_file;
 
 /// Why a configuration cannot be used.
@@ -126,6 +127,13 @@ pub fn load<T: DeserializeOwned>(file: Option<&Path>, overrides: &[Override]) ->
         origin,
         why: error.to_string(),
     })
+}
+
+/// Returns what `--check-config` says when the configuration of `server`, read from `file` if there is one, can be used.
+#[must_use]
+pub fn describe_checked(server: &str, cluster: ClusterId, file: Option<&Path>) -> String {
+    let source = file.map_or_else(|| "the environment and --set".into(), Path::to_string_lossy);
+    format!("the configuration of {server} of cluster {cluster} is fine, read from {source}")
 }
 
 fn apply_override(table: &mut toml::Table, setting: &Override) -> Result<(), ConfigError> {

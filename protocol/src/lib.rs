@@ -20,6 +20,7 @@
 //! | [`inventory`] | digests of a chunkserver's replicas |
 //! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
 //! | [`process`] | what every server process does at start: logging, limits, panic, signals |
+//! | [`service`] | readiness and watchdog, for a service manager |
 //! | [`output`] | the one place that writes to standard output |
 //!
 //! Invariants: bytes on the wire and on disk are pinned by golden tests; no decoder panics or allocates above its
@@ -42,6 +43,7 @@ pub mod output;
 pub mod path;
 pub mod process;
 pub mod reserve;
+pub mod service;
 pub mod text_file;
 pub mod token;
 pub mod wal_tail;

@@ -40,6 +40,17 @@ pub fn abort_on_panic() {
     }));
 }
 
+/// Logs a warning if this program was compiled without the flags of `.cargo/config.toml`, which `cargo install --git` does not
+/// read.
+pub fn warn_of_slow_checksums() {
+    if cfg!(all(target_arch = "x86_64", not(target_feature = "sse4.2"))) {
+        tracing::warn!(
+            "this build computes RocksDB's checksums in software, which is slow; build it with \
+             RUSTFLAGS=\"-C target-cpu=x86-64-v2 -C target-feature=+pclmulqdq\""
+        );
+    }
+}
+
 /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.
 pub fn raise_file_limit() -> u64 {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -129,7 +129,14 @@ struct UsageArguments {
 /// Exit code of a measurement that a signal ended.
 const INTERRUPTED: u8 = 130;
 
-fn main() -> ExitCode {
+/// Returns the definition of the command line, from which man pages and completions are made.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Arguments as clap::CommandFactory>::command()
+}
+
+/// Runs the program with the arguments of this process, and returns its exit code.
+pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(gabion_protocol::process::byte_threads())

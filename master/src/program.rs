@@ -5,19 +5,15 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use gabion_master::config::{self, Config, SettingsError};
-use gabion_master::keys_command::{self, KeysCommand, KeysError};
-use gabion_master::server;
-use gabion_master::state::rows::says_newer;
-use gabion_protocol::config::Override;
+use gabion_protocol::config::{Override, describe_checked};
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::KeyFileError;
-use gabion_protocol::{output, process};
+use gabion_protocol::{output, process, service};
 
-/// Every request allocates and frees on several threads. This allocator takes a tenth less CPU time for that than the
-/// system's.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::config::{self, Config, SettingsError};
+use crate::keys_command::{self, KeysCommand, KeysError};
+use crate::server;
+use crate::state::rows::says_newer;
 
 /// Keeps the names of a Gabion cluster, together with the other masters.
 #[derive(Debug, Parser)]
@@ -54,7 +50,14 @@ struct RunArguments {
     print_config: bool,
 }
 
-fn main() -> ExitCode {
+/// Returns the definition of the command line, from which man pages and completions are made.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Arguments as clap::CommandFactory>::command()
+}
+
+/// Runs the program with the arguments of this process, and returns its exit code.
+pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let done = match arguments.command {
         Some(Command::Keys(command)) => keys(&command),
@@ -97,7 +100,7 @@ fn load(arguments: &RunArguments) -> Result<Config, WireError> {
             _ => ErrorCode::InvalidArgument,
         };
         WireError::new(code, error.to_string().trim_end())
-            .help("see the example that ops/cluster writes; --print-config shows all settings")
+            .help("see the example that gabion-local writes; --print-config shows all settings")
     })
 }
 
@@ -112,18 +115,16 @@ fn run(arguments: &RunArguments) -> anyhow::Result<()> {
             .root_key()
             .map_err(server::StartError::from)
             .map_err(|error| error.to_wire())?;
-        let source = arguments.config.as_ref().map_or_else(
-            || "the environment and --set".to_owned(),
-            |file| file.display().to_string(),
-        );
+        let server = format!("master {}", config.id);
         eprintln!(
-            "the configuration of master {} of cluster {} is fine, read from {source}",
-            config.id, key.cluster
+            "{}",
+            describe_checked(&server, key.cluster, arguments.config.as_deref())
         );
         return Ok(());
     }
     process::init_logging();
     process::abort_on_panic();
+    process::warn_of_slow_checksums();
     let files = process::raise_file_limit();
     tracing::info!(files, version = env!("CARGO_PKG_VERSION"), config = ?config, "starting");
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -147,6 +148,7 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
         config.client_address(),
         config.raft_address()
     );
+    service::notify_ready();
     tokio::select! {
         stopped = stop => {
             stopped.context("the watch for signals has ended")?.context("cannot watch for signals")?;

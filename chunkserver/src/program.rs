@@ -5,16 +5,13 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use futures_util::FutureExt as _;
-use gabion_chunkserver::config::{Config, SettingsError};
-use gabion_chunkserver::server::Server;
-use gabion_chunkserver::storage;
-use gabion_protocol::config::{ConfigError, Override};
-use gabion_protocol::{WireError, output, process};
+use gabion_protocol::config::{ConfigError, Override, describe_checked};
+use gabion_protocol::{WireError, output, process, service};
 use tokio_util::sync::CancellationToken;
 
-/// Every request allocates and frees on several threads; this allocator takes a tenth less CPU for it than the system's.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::config::{Config, SettingsError};
+use crate::server::Server;
+use crate::storage;
 
 /// Keeps chunks of a Gabion cluster on the disks of this machine.
 #[derive(Debug, Parser)]
@@ -38,7 +35,14 @@ struct Arguments {
     adopt_disk: Option<PathBuf>,
 }
 
-fn main() -> ExitCode {
+/// Returns the definition of the command line, from which man pages and completions are made.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Arguments as clap::CommandFactory>::command()
+}
+
+/// Runs the program with the arguments of this process, and returns its exit code.
+pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let config = match Config::load(arguments.config.as_deref(), &arguments.set) {
         Ok(config) => config,
@@ -52,15 +56,8 @@ fn main() -> ExitCode {
         Err(error) => return settings_failed(&error.into()),
     };
     if arguments.check_config {
-        let source = arguments.config.as_ref().map_or_else(
-            || "the environment and --set".to_owned(),
-            |file| file.display().to_string(),
-        );
-        let (name, cluster) = (&config.name, key.cluster);
-        return end(
-            &format!("the configuration of chunkserver {name} of cluster {cluster} is fine, read from {source}"),
-            0,
-        );
+        let server = format!("chunkserver {}", config.name);
+        return end(&describe_checked(&server, key.cluster, arguments.config.as_deref()), 0);
     }
     process::init_logging();
     process::abort_on_panic();
@@ -70,6 +67,7 @@ fn main() -> ExitCode {
             Err(error) => failed(&error.to_wire()),
         };
     }
+    process::warn_of_slow_checksums();
     let files = process::raise_file_limit();
     if let Ok(text) = toml::to_string(&config) {
         tracing::info!(files, config = %text.replace('\n', " "), "starting");
@@ -91,6 +89,7 @@ fn main() -> ExitCode {
         // Signals are watched from here on: a supervisor that reads the next line may send one at once.
         let early = (&mut requested).now_or_never();
         tracing::info!(listen = %config.listen, "listening");
+        service::notify_ready();
         let stop = CancellationToken::new();
         let asked = stop.clone();
         tokio::spawn(async move {

@@ -8,9 +8,10 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 use gabion_client::terminal::{Failure, Format};
 use gabion_client::{Client, Config, FsPath, Settings};
-use gabion_ops::verify::{masters, offline, replicas, tree};
 use gabion_protocol::config::Span;
 use gabion_protocol::process;
+
+use crate::verify::{masters, offline, replicas, tree};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -98,7 +99,14 @@ fn remote_path(text: &str) -> Result<FsPath, String> {
     FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text)).map_err(|error| error.to_string())
 }
 
-fn main() -> ExitCode {
+/// Returns the definition of the command line, from which man pages and completions are made.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Arguments as clap::CommandFactory>::command()
+}
+
+/// Runs the program with the arguments of this process, and returns its exit code.
+pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.common.verbose {
         process::init_logging();
