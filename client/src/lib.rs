@@ -102,9 +102,11 @@ mod error;
 mod file;
 mod inner;
 mod kept_open;
+mod key_listing;
 mod local;
 mod masters;
 mod memory;
+pub mod objects;
 mod options;
 mod policy;
 mod quota;
@@ -145,6 +147,7 @@ pub use gabion_protocol::messages::master::{
 pub use gabion_protocol::messages::master::{
     AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition,
 };
+pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{

@@ -2,14 +2,15 @@
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
-use gabion_protocol::limits::ATTRIBUTE_NAMES_MAX;
-use gabion_protocol::messages::master::{AttributeFilter, MetadataQuery, MetadataRead, Response};
+use gabion_protocol::limits::{ATTRIBUTE_NAMES_MAX, LIST_PAGE_MAX};
+use gabion_protocol::messages::master::{AttributeFilter, KeyQuery, MetadataQuery, MetadataRead, Response};
+use gabion_protocol::path::FsPath;
 
 use super::access::Signer;
 use super::query::{PAGE_BYTES_MAX, refused};
 use super::shared::{Master, read_many, read_view};
 use crate::state::Refusal;
-use crate::state::read::{self, metadata};
+use crate::state::read::{self, key_listing, metadata};
 use crate::store::state_db::View;
 
 impl Master {
@@ -72,6 +73,22 @@ impl Master {
             }
         }
     }
+}
+
+/// Returns a page of the keys below `path`, or the refusal.
+pub(super) async fn list_keys(view: View, path: FsPath, query: KeyQuery) -> Result<Response, WireError> {
+    check_filter(&query.attributes)?;
+    let budget = key_listing::Budget {
+        // Enough for a full page of files that each have a directory or two to themselves.
+        names: 4 * LIST_PAGE_MAX,
+        bytes: PAGE_BYTES_MAX,
+    };
+    read_many(view, move |view| {
+        let page = key_listing::list(view, &path, &query, budget);
+        page.map(Response::Keys)
+            .map_err(|error| refused(&format!("cannot list {path}"), error))
+    })
+    .await
 }
 
 /// Returns a function that checks `query` and has `read` answer it. A refusal says that the masters cannot `verb` its path.

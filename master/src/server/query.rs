@@ -171,6 +171,7 @@ impl Master {
                 .await
             }
             Query::Metadata(query) => self.metadata(asker, view, query).await,
+            Query::Keys { path, keys } => super::metadata::list_keys(view, path, keys).await,
             Query::Status => self.status(view).await,
             Query::StateHash { index } => self.state_hash(index).await,
             Query::Trash { after, limit } => {
@@ -370,6 +371,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
     match query {
         Query::Stat { path }
         | Query::List { path, .. }
+        | Query::Keys { path, .. }
         | Query::Locate { path, .. }
         | Query::Attributes { path }
         | Query::Snapshots { path: Some(path), .. }

@@ -2,6 +2,7 @@
 //! command.
 
 mod handles;
+pub mod key_listing;
 pub mod metadata;
 
 use gabion_protocol::ids::{Ino, RequestId, ServerId};

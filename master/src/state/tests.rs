@@ -23,6 +23,7 @@ mod handles;
 mod holes;
 mod hostile;
 pub(crate) mod inventory;
+mod key_listing;
 mod level;
 mod lifecycle;
 mod limits;

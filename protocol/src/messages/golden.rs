@@ -17,6 +17,7 @@ mod conditions;
 mod edits;
 mod healing;
 mod holes;
+mod key_listing;
 mod links;
 mod masters;
 mod merges;
@@ -142,6 +143,7 @@ fn golden_messages() {
     all.extend(batches::batches());
     all.extend(edits::edits());
     all.extend(edits::metadata());
+    all.extend(key_listing::key_listing());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

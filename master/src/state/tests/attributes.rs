@@ -10,7 +10,7 @@ fn change(at: &str, change: AttributeChange) -> ClientCommand {
     ClientCommand::ChangeAttributes { path: path(at), change }
 }
 
-fn set(at: &str, name: &str, value: &[u8]) -> ClientCommand {
+pub(super) fn set(at: &str, name: &str, value: &[u8]) -> ClientCommand {
     let (name, value) = (name.to_owned(), value.to_vec());
     change(at, AttributeChange::Set { name, value })
 }

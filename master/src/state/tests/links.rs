@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::{AttributeChange, CopyFiles, LinkChange};
 use super::*;
 use crate::state::read::ReadError;
 
-fn link(target: &str, at: &str) -> ClientCommand {
+pub(super) fn link(target: &str, at: &str) -> ClientCommand {
     ClientCommand::Link(LinkChange::Make {
         path: path(at),
         target: target.to_owned(),
@@ -27,7 +27,7 @@ fn create(at: &str, replace: bool) -> ClientCommand {
     }
 }
 
-fn snapshot(at: &str, name: &str) -> ClientCommand {
+pub(super) fn snapshot(at: &str, name: &str) -> ClientCommand {
     ClientCommand::CreateSnapshot {
         path: path(at),
         name: name.to_owned(),

@@ -16,6 +16,7 @@ mod disk;
 mod edit;
 mod fleet;
 mod inventory;
+mod key_listing;
 mod links;
 mod metadata;
 mod namespace;
@@ -53,6 +54,7 @@ pub use fleet::{
     ReplicateOrder, ServerAccess,
 };
 pub use inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
+pub use key_listing::{KeyPage, KeyQuery, ListedKey};
 pub use links::LinkChange;
 pub use metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
@@ -479,4 +481,6 @@ pub enum Response {
         /// The handle by which to ask for more.
         handle: FileHandle,
     },
+    /// A page of keys. It may be short or empty although more follow.
+    Keys(KeyPage),
 }

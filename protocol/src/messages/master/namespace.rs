@@ -195,6 +195,13 @@ pub enum Query {
     Reclaimable,
     /// Reads entries together with their versions and attributes. Answer: see each [`super::MetadataRead`].
     Metadata(super::MetadataQuery),
+    /// Lists the files below a directory in the order of their keys. Answer: `Response::Keys`.
+    Keys {
+        /// The directory at which keys begin.
+        path: FsPath,
+        /// Which keys are listed.
+        keys: super::KeyQuery,
+    },
 }
 
 /// A replica of a chunk, and the right to use it.

@@ -1,0 +1,141 @@
+//! Files as objects: the conventions that the S3 gateway and `gabion-object-store` share, so that each reads what the
+//! other wrote.
+//!
+//! A bucket is a directory, and an object is a file below it, whose path from there on is its key. Directories come and
+//! go with the files in them. What an object has besides its bytes is kept in extended attributes, as UTF-8 text.
+
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+
+use crate::{
+    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QuotaLimits,
+};
+
+/// The attribute that holds the ETag with which a file was created, without quotes. Read it with [`etag`].
+pub const ETAG: &str = "s3.etag";
+/// The attribute that makes a directory an empty object whose key ends in a slash. Its value has no meaning.
+pub const DIRECTORY_MARKER: &str = "s3.directory";
+/// The attribute that holds an object's tags, encoded as the query of a URL.
+pub const TAGS: &str = "s3.tags";
+/// Begins the names of attributes that hold HTTP headers; the header's name follows in lower case.
+pub const HEADER_PREFIX: &str = "s3.header.";
+/// Begins the names of attributes that hold user metadata; the name follows, without `x-amz-meta-`.
+pub const USER_PREFIX: &str = "s3.meta.";
+
+/// Returns the ETag of a file without quotes. `file` must have been asked for with the attribute [`ETAG`].
+///
+/// A file that has no such attribute, or was changed since it was created, is named by its inode and generation. The
+/// dash between them tells S3's clients that the ETag is not an MD5.
+#[must_use]
+pub fn etag(file: &Metadata) -> String {
+    // Anybody can set an attribute, and the ETag goes into headers.
+    let is_valid = |tag: &&[u8]| !tag.is_empty() && tag.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-');
+    match file.attribute(ETAG).filter(is_valid) {
+        Some(stored) if file.generation == 0 => String::from_utf8_lossy(stored).into_owned(),
+        _ => file.version().to_string(),
+    }
+}
+
+/// Returns the path of `key` in the bucket `root`. One slash at the end of the key is ignored.
+///
+/// # Errors
+/// [`ErrorCode::InvalidArgument`], with the reason, if no file can have this key. Nothing is normalised: two keys must not
+/// stand for one file.
+pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
+    let refuse = |why: String| {
+        Error::new(
+            ErrorCode::InvalidArgument,
+            format!("the key is not a file's path: {why}"),
+        )
+    };
+    for name in key.strip_suffix('/').unwrap_or(key).split('/') {
+        match name {
+            "" => {
+                return Err(refuse(
+                    "it is empty, begins with a slash, or has two in a row".to_owned(),
+                ));
+            }
+            SNAPSHOT_DIRECTORY => return Err(refuse(format!("the name {name} is reserved for snapshots"))),
+            _ => {}
+        }
+    }
+    FsPath::parse(&format!("{root}/{key}")).map_err(|why| refuse(why.to_string()))
+}
+
+/// Removes the directories between the bucket `root` and the path `removed` that have become empty. One that has a
+/// marker, a quota or snapshots stays: somebody wanted it for itself.
+///
+/// # Errors
+/// Any error of reaching the masters ([`Error`]).
+pub async fn remove_empty_parents(client: &Client, root: &FsPath, removed: &FsPath) -> Result<(), Error> {
+    let mut path = removed.clone();
+    while let Some((parent, _)) = path.parent_and_name()
+        && parent != *root
+        && root.holds(&parent)
+    {
+        match remove_if_unused(client, &parent).await {
+            Ok(true) => path = parent,
+            Ok(false) => break,
+            Err(error) => match error.code() {
+                // Another client was faster, with removing it or with using it.
+                ErrorCode::NotFound | ErrorCode::NotDirectory | ErrorCode::NotEmpty | ErrorCode::PreconditionFailed => {
+                    break;
+                }
+                _ => return Err(error),
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Removes `directory` unless it is in use, and returns whether it did.
+async fn remove_if_unused(client: &Client, directory: &FsPath) -> Result<bool, Error> {
+    let names = client.at(Ino::ROOT).no_symlinks();
+    let marker = AttributeFilter::Named(vec![DIRECTORY_MARKER.to_owned()]);
+    let found = names.stat(directory, marker).await?;
+    if !found.entry.is_directory()
+        || found.entry.children > 0
+        || found.attribute(DIRECTORY_MARKER).is_some()
+        || client.quota(directory).await?.own.limits != QuotaLimits::default()
+    {
+        return Ok(false);
+    }
+    // By now a file may have the directory's name.
+    let options = ChangeOptions {
+        precondition: Some(Precondition::Inode(found.entry.ino)),
+        ..ChangeOptions::default()
+    };
+    names.delete(directory, options).await?;
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_has_a_path_of_its_own_in_its_bucket_or_none() {
+        let root = FsPath::parse("/s3/b").unwrap();
+        assert_eq!(path_of(&root, "a/.. /%2F\\é").unwrap().as_str(), "/s3/b/a/.. /%2F\\é");
+        assert_eq!(path_of(&FsPath::root(), "a/").unwrap().as_str(), "/a");
+        let long = "n".repeat(256);
+        for key in [
+            "",
+            "/",
+            "/a",
+            "a//b",
+            "a//",
+            ".",
+            "../c/a",
+            "a/..",
+            ".snapshot/s",
+            "a\0",
+            &long,
+        ] {
+            assert_eq!(
+                path_of(&root, key).unwrap_err().code(),
+                ErrorCode::InvalidArgument,
+                "{key}"
+            );
+        }
+    }
+}

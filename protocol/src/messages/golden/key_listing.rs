@@ -1,0 +1,33 @@
+//! Listing by keys.
+
+use super::*;
+
+pub(super) fn key_listing() -> Vec<String> {
+    use master::{AttributeFilter, Attributes, KeyPage, KeyQuery, ListedKey, Metadata, Query, Response};
+    let keys = KeyQuery {
+        prefix: "a/".to_owned(),
+        after: Some("a/b".to_owned()),
+        is_recursive: false,
+        marker_attribute: Some("m".to_owned()),
+        attributes: AttributeFilter::All,
+        limit: 300,
+    };
+    let file = Metadata {
+        entry: entry(),
+        generation: 2,
+        changed_ms: 3,
+        parent: Some(Ino(4)),
+        attributes: Attributes::default(),
+    };
+    let listed = |key: &str, metadata| ListedKey {
+        key: key.to_owned(),
+        metadata,
+    };
+    let page = KeyPage {
+        keys: vec![listed("a/c", Some(file)), listed("a/d/", None)],
+        next: Some("a/e".to_owned()),
+    };
+    let mut all = lines("query", &[Query::Keys { path: path(), keys }]);
+    all.extend(lines("master response", &[Response::Keys(page)]));
+    all
+}
