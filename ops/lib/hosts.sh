@@ -12,7 +12,7 @@ need_hosts() {
   [ "$(id -u)" = 0 ] || fail "--hosts needs root, for network namespaces" "run this with sudo, or leave --hosts out"
 }
 
-subnet_of() { printf '198.18.%s\n' "$(($1 / 256))"; } # BASE_PORT; clusters side by side are 300 ports apart
+subnet_of() { printf '198.18.%s\n' "$(($1 / 256))"; } # BASE_PORT; clusters side by side are more than 256 ports apart
 
 address_of() { # NODE BASE_PORT
   case "$1" in

@@ -62,3 +62,9 @@ pub const KIB: u64 = 1 << 10;
 pub const MIB: u64 = 1 << 20;
 /// Bytes of a GiB.
 pub const GIB: u64 = 1 << 30;
+
+/// Returns a loopback address on which all ports are free, for servers that a test starts by itself.
+#[must_use]
+pub fn own_host() -> String {
+    loopback::own_loopback()
+}

@@ -31,6 +31,7 @@ mod leader;
 mod leases;
 mod levels;
 mod links;
+mod local;
 mod manual;
 mod merge;
 mod names;

@@ -178,6 +178,12 @@ pub(crate) enum Verb {
     /// Look at and change the cluster itself
     #[command(subcommand)]
     Admin(Admin),
+    /// Print the script with which a shell completes commands and options
+    #[command(after_help = "For example, in ~/.bashrc: source <(gabion completions bash)")]
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
 }
 
 impl Verb {

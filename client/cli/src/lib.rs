@@ -20,6 +20,7 @@ mod each;
 mod find;
 mod glob;
 mod head;
+mod help;
 mod links;
 mod list;
 #[cfg(test)]
@@ -41,7 +42,7 @@ mod xattr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser as _;
+use clap::FromArgMatches as _;
 use futures_util::future::LocalBoxFuture;
 use gabion_client::terminal::Failure;
 use gabion_protocol::process;
@@ -49,6 +50,7 @@ use tokio_util::sync::CancellationToken;
 
 use args::{Arguments, Quota, Snapshot, Trash, Verb};
 use context::Context;
+pub use help::command;
 
 /// How long a stopped command may take to clean up.
 const GRACE: Duration = Duration::from_secs(3);
@@ -57,7 +59,8 @@ const LINGER: Duration = Duration::from_millis(200);
 
 /// Runs the command that the arguments of this process name, and returns the exit code of the process.
 pub fn main() -> ExitCode {
-    let arguments = Arguments::parse_from(args::with_two_dashes(std::env::args_os()));
+    let matches = command().get_matches_from(args::with_two_dashes(std::env::args_os()));
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if arguments.connection.verbose {
         process::init_logging();
     }
@@ -96,6 +99,7 @@ fn runtime(verb: &Verb) -> std::io::Result<tokio::runtime::Runtime> {
             builder
         }
         Verb::List(_)
+        | Verb::Completions { .. }
         | Verb::Mkdir(_)
         | Verb::Stat(_)
         | Verb::Mv(_)
@@ -146,6 +150,9 @@ async fn run_until_stopped(arguments: Arguments) -> Result<(), Failure> {
 }
 
 async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failure> {
+    if let Verb::Completions { shell } = arguments.verb {
+        return help::print_completions(shell);
+    }
     let context = Context::connect(&arguments.connection, arguments.verb.bandwidth(), stop).await?;
     // Each command has a box of its own: as a single future, all of them would be one function, which takes long to
     // compile.
@@ -191,6 +198,7 @@ async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failur
         Verb::Checksum(checksum) => Box::pin(content::checksum(&context, checksum)),
         Verb::Chunks(chunks) => Box::pin(content::chunks(&context, chunks)),
         Verb::Admin(admin) => admin::run(&context, admin),
+        Verb::Completions { .. } => unreachable!("it needs no cluster"),
     };
     command.await
 }

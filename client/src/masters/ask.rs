@@ -302,17 +302,17 @@ impl<'a> PendingRequest<'a> {
                     "none of {total} masters answered within {} s",
                     self.wait.as_secs()
                 ))
-                .help("check the addresses (GABION_MASTERS) and that the masters run: ops/cluster status")
+                .help("check the addresses (GABION_MASTERS) and that the masters run")
         } else if up * 2 <= total {
             WireError::new(ErrorCode::NoQuorum, "the masters have no majority")
                 .why(format!(
                     "{up} of {total} masters are up; a majority is needed to decide anything"
                 ))
-                .help("start the masters that are down: ops/cluster start NODE")
+                .help("start the masters that are down")
         } else {
             WireError::new(ErrorCode::NoLeader, "no master is leader")
                 .why(format!("{up} of {total} masters are up, an election is running"))
-                .help("wait a few seconds (--wait 30s), or start the masters that are down: ops/cluster start NODE")
+                .help("wait a few seconds (--wait 30s), or start the masters that are down")
         };
         self.with_tried(error, &endpoints)
     }

@@ -50,7 +50,7 @@ use gabion_client::{Client, Config};
 
 /// Measures a running Gabion cluster beside the roofline of its machine.
 ///
-/// Point it at a cluster as you point gabion: GABION_MASTERS and GABION_KEY_FILE, or eval "$(ops/cluster env)".
+/// Point it at a cluster as you point gabion: GABION_MASTERS and GABION_KEY_FILE, or eval "$(gabion-local env)".
 #[derive(Debug, Parser)]
 #[command(name = "gabion-bench", version)]
 struct Arguments {

@@ -164,7 +164,7 @@ impl Drop for Local {
 fn free_base_port() -> Result<u16> {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     (20_000..60_000)
-        .step_by(400)
+        .step_by(1000)
         .find(|base| (1..10).all(|n| is_free(base + n) && is_free(base + 100 + n) && is_free(base + 200 + n)))
         .context("no free ports for a cluster of our own")
 }

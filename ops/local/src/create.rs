@@ -1,0 +1,239 @@
+//! Writes the keys and settings of a new cluster. The files are examples for real machines, so they have comments.
+
+use std::fs::{DirBuilder, File};
+use std::io::{ErrorKind, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use gabion_client::terminal::Failure;
+use gabion_protocol::ErrorCode;
+use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+
+use crate::args::Shape;
+use crate::cluster::{Cluster, GATEWAY, Node, cannot};
+
+// What is added to the base port, besides the number of the node. The servers choose the HTTP ports by themselves.
+const CLIENT_PORTS: u16 = 0;
+const RAFT_PORTS: u16 = 100;
+const CHUNKSERVER_PORTS: u16 = 200;
+pub(crate) const MASTER_HTTP_PORTS: u16 = 300;
+const CHUNKSERVER_HTTP_PORTS: u16 = 400;
+const GATEWAY_PORT: u16 = 500;
+
+/// Makes the cluster unless it exists, and adds a gateway if `shape` has one and the cluster has none.
+pub(crate) fn ensure(cluster: &Cluster, shape: &Shape) -> Result<(), Failure> {
+    std::fs::create_dir_all(&cluster.dir).map_err(cannot("create", &cluster.dir))?;
+    // Of two commands that come at once, one makes the cluster and the other finds it.
+    let lock = File::open(&cluster.dir).map_err(cannot("open", &cluster.dir))?;
+    lock.lock().map_err(cannot("lock", &cluster.dir))?;
+    if !cluster.node_list().exists() {
+        create(cluster, &Layout::choose(shape)?)?;
+    }
+    if shape.s3 && cluster.node(GATEWAY).is_err() {
+        add_gateway(cluster)?;
+    }
+    Ok(())
+}
+
+fn create(cluster: &Cluster, layout: &Layout<'_>) -> Result<(), Failure> {
+    let keys = cluster.keys();
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&keys)
+        .map_err(cannot("create", &keys))?;
+    if !cluster.key("root").exists() {
+        KeyFile::new_root().create(&cluster.key("root")).map_err(key_failure)?;
+    }
+    issue_key(cluster, "operator", Role::Operator, "admin")?;
+    issue_key(cluster, "client", Role::Client, "user")?;
+    let mut nodes = Vec::new();
+    for number in 1..=layout.masters {
+        let node = Node::new(cluster, format!("m{number}"));
+        write(&node.config(), &layout.master_settings(&node, number))?;
+        nodes.push(node);
+    }
+    for number in 1..=layout.chunkservers {
+        let node = Node::new(cluster, format!("c{number}"));
+        issue_key(cluster, &node.name, Role::Chunkserver, &node.name)?;
+        write(&node.config(), &layout.chunkserver_settings(&node, number))?;
+        nodes.push(node);
+    }
+    // Last, so that a half-made cluster is made again.
+    write_node_list(cluster, &nodes)
+}
+
+fn add_gateway(cluster: &Cluster) -> Result<(), Failure> {
+    let (mut nodes, gateway) = (cluster.nodes()?, Node::new(cluster, GATEWAY));
+    // A node without a program would fail every later start of the cluster.
+    gateway.program()?;
+    let first = cluster.node("m1")?.setting("client_listen")?;
+    let port = first
+        .parse::<SocketAddr>()
+        .ok()
+        .and_then(|first| first.port().checked_add(GATEWAY_PORT - 1));
+    let port = port.ok_or_else(|| {
+        Failure::usage(
+            format!("no port for a gateway follows from m1's address {first}"),
+            "run gabion-s3 by itself",
+        )
+    })?;
+    issue_key(cluster, GATEWAY, Role::Client, GATEWAY)?;
+    write(
+        &gateway.config(),
+        &format!("# What gabion-local gives gabion-s3 as --listen.\nlisten = \"127.0.0.1:{port}\"\n"),
+    )?;
+    nodes.push(gateway);
+    write_node_list(cluster, &nodes)
+}
+
+fn issue_key(cluster: &Cluster, holder: &str, role: Role, id: &str) -> Result<(), Failure> {
+    let file = cluster.key(holder);
+    if file.exists() {
+        return Ok(());
+    }
+    let root = KeyFile::load_for(&cluster.key("root"), &KeyOwner::Root).map_err(key_failure)?;
+    let id = id.to_owned();
+    root.issue(Identity { role, id }).create(&file).map_err(key_failure)
+}
+
+fn key_failure(error: KeyFileError) -> Failure {
+    Failure::code(
+        ErrorCode::WrongKey,
+        error.to_string(),
+        "correct that, or choose another directory: --dir DIR",
+    )
+}
+
+fn write_node_list(cluster: &Cluster, nodes: &[Node<'_>]) -> Result<(), Failure> {
+    let lines: String = nodes.iter().flat_map(|node| [&node.name, "\n"]).collect();
+    write(&cluster.node_list(), &lines)
+}
+
+/// Writes the file `path` whole or not at all, and makes its directory.
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let write = || {
+        path.parent().map(std::fs::create_dir_all).transpose()?;
+        let part = path.with_extension("part");
+        let mut file = File::create(&part)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        std::fs::rename(part, path)
+    };
+    write().map_err(cannot("write", path))
+}
+
+/// A [`Shape`] with all that it leaves open decided.
+struct Layout<'a> {
+    masters: u16,
+    chunkservers: u16,
+    replicas: u16,
+    base_port: u16,
+    addresses: &'a [(String, Ipv4Addr)],
+}
+
+impl<'a> Layout<'a> {
+    /// Returns the layout of `shape`. Fails with `Busy` if it names no base port and none is free.
+    fn choose(shape: &'a Shape) -> Result<Self, Failure> {
+        let (masters, chunkservers) = if shape.single {
+            (1, 1)
+        } else {
+            (shape.masters, shape.chunkservers)
+        };
+        let at = |base_port| Self {
+            masters,
+            chunkservers,
+            replicas: shape.replicas.unwrap_or_else(|| chunkservers.min(3)),
+            base_port,
+            addresses: &shape.addresses,
+        };
+        // Linux gives higher ports to outgoing connections.
+        let first_free = || (7000..=32_000).step_by(1000).map(at).find(Self::is_free);
+        shape.base_port.map(at).or_else(first_free).ok_or_else(|| {
+            Failure::code(
+                ErrorCode::Busy,
+                "no range of ports from 7000 to 32500 is free",
+                "name one: --base-port P",
+            )
+        })
+    }
+
+    fn is_free(&self) -> bool {
+        let masters = (1..=self.masters).flat_map(|number| {
+            [CLIENT_PORTS, RAFT_PORTS, MASTER_HTTP_PORTS].map(|ports| self.address('m', number, ports))
+        });
+        let chunkservers = (1..=self.chunkservers).flat_map(|number| {
+            [CHUNKSERVER_PORTS, CHUNKSERVER_HTTP_PORTS].map(|ports| self.address('c', number, ports))
+        });
+        let gateway = SocketAddr::from((Ipv4Addr::LOCALHOST, self.base_port + GATEWAY_PORT));
+        let is_taken = |address| TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+        !masters.chain(chunkservers).chain([gateway]).any(is_taken)
+    }
+
+    /// Returns the address among `ports` of the node whose name is `letter` and `number`.
+    fn address(&self, letter: char, number: u16, ports: u16) -> SocketAddr {
+        let name = format!("{letter}{number}");
+        let named = self.addresses.iter().find(|(node, _)| *node == name);
+        (
+            named.map_or(Ipv4Addr::LOCALHOST, |(_, ip)| *ip),
+            self.base_port + ports + number,
+        )
+            .into()
+    }
+
+    fn master_settings(&self, node: &Node<'_>, number: u16) -> String {
+        let addresses = |id| [RAFT_PORTS, CLIENT_PORTS].map(|ports| self.address('m', id, ports));
+        let member = |id| {
+            let [raft, client] = addresses(id);
+            format!("\n[[members]]\nid = {id}\nraft = \"{raft}\"\nclient = \"{client}\"\n")
+        };
+        let [raft, client] = addresses(number);
+        format!(
+            r#"# Master m{number} of a Gabion cluster. Every setting: gabion-master --print-config
+id = {number}
+dir = {dir}
+# The cluster's root key: on masters only.
+key_file = {key}
+
+# Where other masters reach this one. On real machines: listen on 0.0.0.0 or [::], advertise the host's name.
+raft_listen = "{raft}"
+raft_advertise = "{raft}"
+# Where clients and chunkservers reach it.
+client_listen = "{client}"
+client_advertise = "{client}"
+{members}
+[cluster]
+# Defaults of new files.
+replicas = {replicas}
+chunk_size = "64MiB"
+"#,
+            dir = toml_path(&node.dir().join("data")),
+            key = toml_path(&node.cluster.key("root")),
+            members = (1..=self.masters).map(member).collect::<String>(),
+            replicas = self.replicas,
+        )
+    }
+
+    fn chunkserver_settings(&self, node: &Node<'_>, number: u16) -> String {
+        let masters = (1..=self.masters).map(|id| self.address('m', id, CLIENT_PORTS).to_string());
+        format!(
+            r#"# Chunkserver c{number} of a Gabion cluster. Every setting: gabion-chunkserver --print-config
+name = "c{number}"
+dirs = [{dir}]
+key_file = {key}
+listen = "{address}"
+advertise = "{address}"
+masters = {masters}
+"#,
+            dir = toml_path(&node.dir().join("data")),
+            key = toml_path(&node.cluster.key(&node.name)),
+            address = self.address('c', number, CHUNKSERVER_PORTS),
+            masters = toml::Value::from(masters.collect::<Vec<_>>()),
+        )
+    }
+}
+
+fn toml_path(path: &Path) -> toml::Value {
+    path.display().to_string().into()
+}
