@@ -1,5 +1,6 @@
 //! `gabion trash`: lists, restores and deletes what was removed.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, Write as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -156,26 +157,64 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
         ));
     }
     let mut tally = Tally::default();
-    each(&restore.what, &mut tally, async |what| {
-        context.say(&restore_one(context, what, restore.to.as_ref()).await?);
-        Ok(())
-    })
-    .await;
+    let rounds = match restore.recursive {
+        true => with_all_below(&restore.what, &context.client.trash_all().await?.entries),
+        false => vec![restore.what.clone()],
+    };
+    for round in rounds {
+        each(&round, &mut tally, async |what| {
+            context.say(&context.unless_stopped(restore_one(context, what, &restore)).await?);
+            Ok(())
+        })
+        .await;
+    }
     tally.finish("path", "restored", &mut |line| eprintln!("{line}"))
 }
 
+/// Replaces each path of `named` by the newest removals at and below it, if there are any. Returns them by depth, because
+/// a tree must be back before what was removed from it earlier.
+fn with_all_below(named: &[TrashRef], trash: &[TrashEntry]) -> Vec<Vec<TrashRef>> {
+    let mut rounds: BTreeMap<usize, Vec<TrashRef>> = BTreeMap::new();
+    let mut paths = BTreeSet::new();
+    for what in named {
+        let is_below = |path: &&FsPath| matches!(what, TrashRef::Path(top) if top.holds(path));
+        let mut below = trash.iter().map(|entry| &entry.path).filter(is_below).peekable();
+        if below.peek().is_none() {
+            rounds.entry(0).or_default().push(what.clone());
+        }
+        paths.extend(below);
+    }
+    for path in paths {
+        rounds
+            .entry(path.names().count())
+            .or_default()
+            .push(TrashRef::Path(path.clone()));
+    }
+    rounds.into_values().collect()
+}
+
 /// Restores one entry, and returns a line that describes it.
-async fn restore_one(context: &Context, what: &TrashRef, to: Option<&FsPath>) -> Result<String, Failure> {
+async fn restore_one(context: &Context, what: &TrashRef, restore: &TrashRestore) -> Result<String, Failure> {
     // From here on by its id: the path may belong to a newer removal by then.
     let found = context.client.trash_entry(what).await?;
-    let to = match to {
+    let to = match &restore.to {
         None => found.path.clone(),
         Some(to) => match (context.find(to).await?, found.path.name()) {
             (Some(there), Some(name)) if there.is_directory() => to.join(name).map_err(gabion_client::Error::from)?,
             _ => to.clone(),
         },
     };
-    let entry = context.client.restore(&TrashRef::Ino(found.id.ino), Some(&to)).await?;
+    let id = TrashRef::Ino(found.id.ino);
+    let entry = match (context.client.restore(&id, Some(&to)).await, to.parent_and_name()) {
+        (Err(error), Some((above, _))) if error.is_not_found() && (restore.parents || restore.recursive) => {
+            context.client.create_dir_all(&above).await?;
+            context.client.restore(&id, Some(&to)).await?
+        }
+        (restored, _) => restored.map_err(|error| {
+            let help = "make its directories again with --parents, or restore it elsewhere with --to PATH";
+            Failure::from(error).advise(ErrorCode::NotFound, help)
+        })?,
+    };
     let holds = match entry.kind {
         EntryKind::File | EntryKind::Link { .. } => String::new(),
         EntryKind::Directory => format!(" with {}", text::count(entry.children, "entry")),

@@ -32,7 +32,7 @@ pub(crate) struct TrashList {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 WHAT is a number of `gabion trash list`, or the path it was removed from, where the newest removal counts.
-A tree comes back whole, in one step.")]
+A tree comes back whole, in one step. In a mount, programs remove a tree file by file: -r brings those back.")]
 pub(crate) struct TrashRestore {
     /// Numbers or paths
     #[arg(value_name = "WHAT", required = true, value_parser = trash_ref)]
@@ -40,6 +40,12 @@ pub(crate) struct TrashRestore {
     /// Restore to this path; into it, if it is a directory
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: Option<FsPath>,
+    /// Make the directories above that are missing
+    #[arg(short, long)]
+    pub(crate) parents: bool,
+    /// Restore all that was removed at or below a path, the newest of each name; implies --parents
+    #[arg(short, long, conflicts_with = "to")]
+    pub(crate) recursive: bool,
 }
 
 #[derive(Debug, Args)]
