@@ -18,6 +18,7 @@ mod links;
 mod patterns;
 mod quota;
 mod server;
+mod sibling;
 mod snapshot;
 mod transfer;
 mod trash;
@@ -45,6 +46,7 @@ pub(crate) use find::{EntryType, Find, Tree, with_two_dashes};
 pub(crate) use links::{MakeLinks, ReadLinks};
 pub(crate) use quota::{Quota, QuotaClear, QuotaGet, QuotaSet};
 pub(crate) use server::{Server, ServerDrain, ServerList, ServerMaintenance, ServerRemove, ServerShow};
+pub(crate) use sibling::{Passed, Serve, Umount};
 pub(crate) use snapshot::{
     Snapshot, SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotRemove, SnapshotRestore, SnapshotState,
 };
@@ -175,6 +177,15 @@ pub(crate) enum Verb {
     Checksum(Checksum),
     /// Show the chunks of a file and where their replicas are
     Chunks(Chunks),
+    /// Show a directory of the cluster as a local one, which every program can use
+    #[command(override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>")]
+    Mount(Passed),
+    /// End a mount
+    #[command(visible_alias = "unmount")]
+    Umount(Umount),
+    /// Serve the cluster to clients of another protocol
+    #[command(subcommand)]
+    Serve(Serve),
     /// Look at and change the cluster itself
     #[command(subcommand)]
     Admin(Admin),

@@ -28,6 +28,7 @@ mod manual;
 mod names;
 mod quota;
 mod records;
+mod sibling;
 mod snapshot;
 mod sparse;
 mod sync;
@@ -64,8 +65,8 @@ pub fn main() -> ExitCode {
     if arguments.connection.verbose {
         process::init_logging();
     }
-    let ended = runtime(&arguments.verb)
-        .map_err(|error| Failure::local("start", "the runtime", &error))
+    let ended = sibling::hand_over(&arguments)
+        .and_then(|()| runtime(&arguments.verb).map_err(|error| Failure::local("start", "the runtime", &error)))
         .and_then(|runtime| {
             let ended = runtime.block_on(run_until_stopped(arguments));
             // Dropping the runtime would wait for a read of standard input that may never end.
@@ -124,6 +125,9 @@ fn runtime(verb: &Verb) -> std::io::Result<tokio::runtime::Runtime> {
         | Verb::Truncate(_)
         | Verb::Setrep(_)
         | Verb::Chunks(_)
+        | Verb::Mount(_)
+        | Verb::Umount(_)
+        | Verb::Serve(_)
         | Verb::Admin(_) => tokio::runtime::Builder::new_current_thread(),
     };
     builder.enable_all().build()
@@ -197,6 +201,7 @@ async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failur
         Verb::Cat(cat) => Box::pin(content::cat(&context, cat)),
         Verb::Checksum(checksum) => Box::pin(content::checksum(&context, checksum)),
         Verb::Chunks(chunks) => Box::pin(content::chunks(&context, chunks)),
+        Verb::Mount(_) | Verb::Umount(_) | Verb::Serve(_) => unreachable!("another program has taken over"),
         Verb::Admin(admin) => admin::run(&context, admin),
         Verb::Completions { .. } => unreachable!("it needs no cluster"),
     };

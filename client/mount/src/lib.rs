@@ -1,1 +1,75 @@
-//! Mounts a directory of a Gabion cluster through FUSE.
+//! The program `gabion-mount`: shows a directory of a Gabion cluster as a local one, through FUSE. `docs/mount.md` says
+//! what it promises.
+//!
+//! | module | task |
+//! |---|---|
+//! | [`args`], [`helper`] | the command line; the one of mount(8) |
+//! | [`background`], [`serve`], [`mount_table`] | the process from its start to its end; what is mounted where |
+//! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
+//! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
+//! | [`filesystem`] | what each request does |
+//! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
+//! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
+//!
+//! Invariants:
+//! * The changes of a file are committed in the order in which they were flushed, and none after one that failed.
+//! * `fsync` and `close` succeed only if all that was written through their handle is durable.
+//! * Memory grows with what is open, not with the number of live files that were seen.
+
+mod args;
+mod attributes;
+mod background;
+mod cache;
+mod context;
+mod errors;
+mod file;
+mod filesystem;
+mod helper;
+mod kernel;
+mod mount_table;
+mod nodes;
+mod serve;
+mod session;
+mod waiting;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser as _};
+use gabion_client::terminal::Failure;
+
+use args::Arguments;
+
+/// Does what the arguments of this process ask for, and returns the exit code of the process.
+pub fn main() -> ExitCode {
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let is_helper = helper::is_called(&words);
+    let ended = match is_helper {
+        true => helper::translate(&words).and_then(|words| words.map_or(Ok(0), |words| run(&words))),
+        false => run(&words),
+    };
+    let code = ended.unwrap_or_else(|failure| {
+        if let Some(report) = failure.report() {
+            eprintln!("{report}");
+        }
+        failure.exit_code()
+    });
+    ExitCode::from(if is_helper && code != 0 { helper::FAILED } else { code })
+}
+
+/// Returns the description of the command line, from which its manual page is made.
+#[must_use]
+pub fn command() -> clap::Command {
+    Arguments::command()
+}
+
+fn run(words: &[OsString]) -> Result<u8, Failure> {
+    let arguments = Arguments::parse_from(words);
+    if arguments.unmount {
+        mount_table::unmount(arguments.mountpoint(), arguments.lazy).map(|()| 0)
+    } else if arguments.foreground || background::is_child() {
+        serve::run(&arguments).map(|()| 0)
+    } else {
+        background::start(&words[1..])
+    }
+}

@@ -7,11 +7,13 @@
 //! |---|---|
 //! | [`text`] | sizes, rates, spans, times, names with their control characters made visible |
 //! | [`output`] | tables, JSON documents and JSON lines on standard output |
+//! | [`people`] | the names and numbers of users and groups |
 //! | [`progress`] | bars on standard error |
 //! | [`failure`] | why a command failed, how that is shown, and its exit code |
 
 pub mod failure;
 pub mod output;
+pub mod people;
 pub mod progress;
 pub mod text;
 

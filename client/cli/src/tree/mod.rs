@@ -25,7 +25,6 @@ mod list_local;
 mod list_remote;
 pub(crate) mod listing;
 pub(crate) mod local;
-mod people;
 pub(crate) mod place;
 pub(crate) mod plan;
 pub(crate) mod preserve;

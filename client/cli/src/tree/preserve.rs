@@ -13,6 +13,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use futures_util::StreamExt as _;
+use gabion_client::terminal::people::UserNames;
 use gabion_client::terminal::{Failure, failure};
 use gabion_client::{AttributeChange, Attributes, Client, LinkAttributes};
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
@@ -23,7 +24,6 @@ use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
 use super::destination::Destination;
 use super::exact_time;
 use super::local;
-use super::people::UserNames;
 use super::place::{Place, Route};
 use crate::context::Context;
 

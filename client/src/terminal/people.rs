@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// Names and numbers of the users or groups of this machine.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub struct Names {
     by_number: BTreeMap<u32, String>,
     by_name: BTreeMap<String, u32>,
 }
@@ -31,26 +31,29 @@ impl Names {
     }
 
     /// Returns the name of `number`, or the number as text if it has none.
-    pub(super) fn name(&self, number: u32) -> String {
+    pub fn name(&self, number: u32) -> String {
         let name = self.by_number.get(&number).cloned();
         name.unwrap_or_else(|| number.to_string())
     }
 
     /// Returns the number of `name`, which may itself be a number.
-    pub(super) fn number(&self, name: &str) -> Option<u32> {
+    pub fn number(&self, name: &str) -> Option<u32> {
         self.by_name.get(name).copied().or_else(|| name.parse().ok())
     }
 }
 
 /// The users and groups of this machine.
 #[derive(Debug, Default)]
-pub(super) struct UserNames {
-    pub(super) users: Names,
-    pub(super) groups: Names,
+pub struct UserNames {
+    /// The users.
+    pub users: Names,
+    /// The groups.
+    pub groups: Names,
 }
 
 impl UserNames {
-    pub(super) fn here() -> Self {
+    /// Reads the local files of users and groups. One that cannot be read counts as empty.
+    pub fn here() -> Self {
         Self {
             users: Names::read("/etc/passwd"),
             groups: Names::read("/etc/group"),

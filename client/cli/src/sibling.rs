@@ -1,0 +1,59 @@
+//! Commands that another program carries out, so that `gabion` itself stays quick to build and to start.
+
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use gabion_client::terminal::Failure;
+use gabion_protocol::ErrorCode;
+
+use crate::args::{Arguments, Connection, Serve, Verb};
+
+/// Replaces this process by the program that carries out the command. Returns only if the command is one of `gabion`
+/// itself, or the program cannot be started.
+pub(crate) fn hand_over(arguments: &Arguments) -> Result<(), Failure> {
+    let (program, words) = match &arguments.verb {
+        Verb::Mount(passed) => ("gabion-mount", passed.arguments.clone()),
+        Verb::Umount(umount) => {
+            let mut words = vec![OsString::from("--unmount")];
+            words.extend(umount.lazy.then(|| "--lazy".into()));
+            words.extend(["--".into(), umount.mountpoint.clone().into()]);
+            ("gabion-mount", words)
+        }
+        Verb::Serve(Serve::S3(passed)) => ("gabion-s3", passed.arguments.clone()),
+        _ => return Ok(()),
+    };
+    let error = command(program, &arguments.connection).args(words).exec();
+    Err(match error.kind() {
+        ErrorKind::NotFound => Failure::code(
+            ErrorCode::NotFound,
+            format!("cannot start {program}: it is neither beside gabion nor in PATH"),
+            "install all programs of Gabion, not the command line alone",
+        ),
+        _ => Failure::local("start", program, &error),
+    })
+}
+
+/// Returns a command that starts `program` with the common options. The program beside this one is preferred to one in
+/// `PATH`, because it is of the same release.
+fn command(program: &str, connection: &Connection) -> Command {
+    let beside = std::env::current_exe().map(|own| own.with_file_name(program));
+    let mut command = Command::new(
+        beside
+            .ok()
+            .filter(|path| path.exists())
+            .unwrap_or_else(|| program.into()),
+    );
+    if !connection.masters.is_empty() {
+        command.env("GABION_MASTERS", connection.masters.join(","));
+    }
+    if let Some(key_file) = &connection.key_file {
+        command.env("GABION_KEY_FILE", key_file);
+    }
+    if let Some(wait) = connection.wait {
+        command.env("GABION_WAIT", format!("{}ms", wait.millis()));
+    }
+    command.args(connection.quiet.then_some("--quiet"));
+    command
+}

@@ -1,0 +1,128 @@
+//! The command line.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Parser, ValueEnum};
+use gabion_client::terminal::Failure;
+use gabion_client::{Config, FsPath, Settings};
+use gabion_protocol::config::{Size, Span};
+
+/// Longer than the wait of other commands: few programs repeat a call that has failed.
+const WAIT: Duration = Duration::from_secs(120);
+/// With less, a buffer would not hold the kernel's largest write.
+const MEMORY_BYTES_MIN: u64 = 32 << 20;
+
+/// Shows a directory of a Gabion cluster as a local one, which every program can use.
+#[derive(Debug, Parser)]
+#[command(
+    name = "gabion-mount",
+    version,
+    args_override_self = true,
+    override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>",
+    after_help = "\
+Examples:
+  gabion mount ~/gabion                      the whole cluster
+  gabion mount --read-only /photos ~/photos  one directory
+  gabion umount ~/gabion"
+)]
+pub(crate) struct Arguments {
+    /// The directory of the cluster [default: /], and the local directory at which it appears
+    #[arg(value_name = "PATH", required = true, num_args = 1..=2)]
+    paths: Vec<PathBuf>,
+    /// Refuse all changes
+    #[arg(long)]
+    pub(crate) read_only: bool,
+    /// Admit other users of this machine, as far as permission bits allow
+    #[arg(long)]
+    pub(crate) allow_other: bool,
+    /// How long names and attributes are used without asking the masters again
+    #[arg(long, value_name = "TIME", default_value = "1s")]
+    pub(crate) cache: Span,
+    /// Most memory for buffered writes and read-ahead
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
+    pub(crate) memory: u64,
+    /// Remove files for good, not into the trash
+    #[arg(long)]
+    pub(crate) now: bool,
+    /// Show this user as the owner of everything
+    #[arg(long, value_name = "N")]
+    pub(crate) uid: Option<u32>,
+    /// Show this group as the group of everything
+    #[arg(long, value_name = "N")]
+    pub(crate) gid: Option<u32>,
+    /// Flags for the kernel, as mount(8) describes them
+    #[arg(long, value_name = "FLAG,…", value_delimiter = ',')]
+    pub(crate) flags: Vec<KernelFlag>,
+    /// Stay in the foreground, and log to standard error
+    #[arg(short, long)]
+    pub(crate) foreground: bool,
+    /// Append the log to this file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) log: Option<PathBuf>,
+    /// Client addresses of masters; one that is up will do [env: GABION_MASTERS]
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    masters: Vec<String>,
+    /// File that holds this user's key [env: GABION_KEY_FILE]
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// How long programs wait while the cluster is unavailable [env: GABION_WAIT] [default: 2m]
+    #[arg(long, value_name = "TIME")]
+    wait: Option<Span>,
+    /// Say nothing but errors
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    /// Accepted like every common option of gabion; a mount always logs
+    #[arg(short, long = "verbose", hide = true)]
+    verbose: bool,
+    /// Do the work of `gabion umount`
+    #[arg(long, hide = true)]
+    pub(crate) unmount: bool,
+    /// As for `gabion umount`
+    #[arg(long, hide = true, requires = "unmount")]
+    pub(crate) lazy: bool,
+}
+
+/// A flag of mount(8) that the kernel carries out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum KernelFlag {
+    Noexec,
+    Suid,
+    Sync,
+}
+
+impl Arguments {
+    pub(crate) fn mountpoint(&self) -> &Path {
+        self.paths.last().expect("clap demands a path")
+    }
+
+    /// Returns the directory of the cluster, given as `/a/b` or `gabion:/a/b`. Fails if that is no path.
+    pub(crate) fn directory(&self) -> Result<FsPath, Failure> {
+        let help = "name a directory of the cluster, then a local one: gabion mount /photos ~/photos";
+        let directory = match self.paths.as_slice() {
+            [_] => return Ok(FsPath::root()),
+            [directory, _] => directory,
+            _ => return Err(Failure::usage("cannot mount more than one directory", help)),
+        };
+        let wrong = |why: &str| Failure::usage(format!("cannot mount {directory:?}: {why}"), help);
+        let text = directory.to_str().ok_or_else(|| wrong("a path is UTF-8"))?;
+        FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text)).map_err(|error| wrong(&error.to_string()))
+    }
+
+    /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.
+    pub(crate) fn config(&self) -> Result<Config, Failure> {
+        let is_unset = std::env::var_os("GABION_WAIT").is_none_or(|value| value.is_empty());
+        Ok(Config::with_settings(Settings {
+            masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
+            key_file: self.key_file.clone(),
+            wait: self.wait.map(|wait| wait.0).or_else(|| is_unset.then_some(WAIT)),
+        })?)
+    }
+}
+
+fn memory(text: &str) -> Result<u64, String> {
+    match text.parse()? {
+        Size(..MEMORY_BYTES_MIN) => Err(format!("a mount needs at least {}", Size(MEMORY_BYTES_MIN))),
+        Size(bytes) => Ok(bytes),
+    }
+}

@@ -1,0 +1,155 @@
+//! What the mount remembers of files that are not open. Each table has a fixed size.
+
+use std::hash::Hash;
+use std::num::NonZeroUsize;
+use std::time::{Duration, Instant};
+
+use gabion_client::{Entry, Ino, Metadata};
+use lru::LruCache;
+use parking_lot::Mutex;
+
+use crate::nodes::Node;
+
+/// Entries in each table about files.
+const FILES: usize = 50_000;
+/// Directories whose metadata are kept: those in which programs work at one time.
+const DIRECTORIES: usize = 4096;
+/// Nodes share so many times of change. A collision costs one query.
+const STRIPES: usize = 4096;
+/// A file that is removed sooner than this after it was made is taken for a lock or a temporary file.
+const YOUNG: Duration = Duration::from_secs(60);
+
+/// Where a name led last. A command that relies on it carries it as a precondition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Guess {
+    pub(crate) ino: Ino,
+    pub(crate) is_directory: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Cache {
+    lifetime: Duration,
+    names: Mutex<LruCache<(Node, Box<str>), Guess>>,
+    /// When this mount made a file.
+    births: Mutex<LruCache<Node, Instant>>,
+    /// The generation to which the kernel's pages of a closed file belong.
+    pages: Mutex<LruCache<Node, u32>>,
+    changes: Mutex<Changes>,
+}
+
+#[derive(Debug)]
+struct Changes {
+    /// When this mount last changed a node of each stripe.
+    times: Vec<Instant>,
+    /// Directories, with the time at which they were asked for. The kernel asks for one after each change in it.
+    directories: LruCache<Node, (Metadata, Instant)>,
+}
+
+impl Changes {
+    fn time(&mut self, node: Node) -> &mut Instant {
+        &mut self.times[node.0 as usize % STRIPES]
+    }
+}
+
+fn table<K: Hash + Eq, V>(entries: usize) -> LruCache<K, V> {
+    LruCache::new(NonZeroUsize::new(entries).expect("tables have room"))
+}
+
+impl Cache {
+    /// Returns an empty cache in which answers count for `lifetime`.
+    pub(crate) fn new(lifetime: Duration) -> Self {
+        Self {
+            lifetime,
+            names: Mutex::new(table(FILES)),
+            births: Mutex::new(table(FILES)),
+            pages: Mutex::new(table(FILES)),
+            changes: Mutex::new(Changes {
+                times: vec![Instant::now(); STRIPES],
+                directories: table(DIRECTORIES),
+            }),
+        }
+    }
+
+    /// Returns how much longer an answer counts. Its time runs from the question, because it may have been long on its way.
+    pub(crate) fn left(&self, asked: Instant) -> Duration {
+        self.lifetime.saturating_sub(asked.elapsed())
+    }
+
+    /// As [`Self::left`], but zero if this mount may have changed `node` since the question.
+    pub(crate) fn left_of(&self, node: Node, asked: Instant) -> Duration {
+        if self.has_changed(node, asked) {
+            Duration::ZERO
+        } else {
+            self.left(asked)
+        }
+    }
+
+    /// Whether this mount may have changed `node` after `since`.
+    pub(crate) fn has_changed(&self, node: Node, since: Instant) -> bool {
+        *self.changes.lock().time(node) >= since
+    }
+
+    /// Records that this mount has changed `node`.
+    pub(crate) fn changed(&self, node: Node) {
+        let mut changes = self.changes.lock();
+        *changes.time(node) = Instant::now();
+        changes.directories.pop(&node);
+    }
+
+    /// Records that this mount has made `child` in `directory`, at `time_ms` by the masters' clock.
+    pub(crate) fn created(&self, directory: Node, child: Node, time_ms: i64) {
+        self.births.lock().put(child, Instant::now());
+        let mut changes = self.changes.lock();
+        *changes.time(directory) = Instant::now();
+        if let Some((known, _)) = changes.directories.get_mut(&directory) {
+            (known.entry.modified_ms, known.changed_ms) = (time_ms, time_ms);
+        }
+    }
+
+    /// Whether this mount has made `node` a short while ago.
+    pub(crate) fn is_young(&self, node: Node) -> bool {
+        self.births
+            .lock()
+            .peek(&node)
+            .is_some_and(|born| born.elapsed() < YOUNG)
+    }
+
+    /// Returns what is known of the directory `node`, and how much longer it counts.
+    pub(crate) fn directory(&self, node: Node) -> Option<(Metadata, Duration)> {
+        let mut changes = self.changes.lock();
+        let (known, asked) = changes.directories.get(&node)?;
+        Some((known.clone(), self.left(*asked)))
+    }
+
+    /// Keeps the answer about a directory, unless a change may have overtaken it.
+    pub(crate) fn keep_directory(&self, node: Node, metadata: &Metadata, asked: Instant) {
+        let mut changes = self.changes.lock();
+        if *changes.time(node) < asked {
+            changes.directories.put(node, (metadata.clone(), asked));
+        }
+    }
+
+    pub(crate) fn keep_name(&self, directory: Node, name: &str, entry: &Entry) {
+        self.names.lock().put(
+            (directory, name.into()),
+            Guess {
+                ino: entry.ino,
+                is_directory: entry.is_directory(),
+            },
+        );
+    }
+
+    /// Returns and forgets where a name led last.
+    pub(crate) fn take_name(&self, directory: Node, name: &str) -> Option<Guess> {
+        self.names.lock().pop(&(directory, name.into()))
+    }
+
+    pub(crate) fn keep_pages(&self, node: Node, generation: u32) {
+        self.pages.lock().put(node, generation);
+    }
+
+    /// Returns and forgets the generation to which the kernel's pages of `node` belong.
+    pub(crate) fn take_pages(&self, node: Node) -> Option<u32> {
+        self.pages.lock().pop(&node)
+    }
+}

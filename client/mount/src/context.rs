@@ -1,0 +1,105 @@
+//! What all requests share: clients, settings, caches and memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_client::terminal::Failure;
+use gabion_client::{At, Client, ErrorCode, FsPath, Ino};
+use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
+use tokio::sync::Semaphore;
+
+use crate::args::Arguments;
+use crate::attributes::Owners;
+use crate::cache::Cache;
+use crate::kernel::Kernel;
+use crate::nodes::{Nodes, Place};
+
+#[derive(Debug)]
+pub(crate) struct Context {
+    /// The client for names and reads.
+    pub(crate) client: Client,
+    /// The client for writes. A command that waits for chunkservers holds up the later ones of its session, and `rm`
+    /// must work when disks are full.
+    pub(crate) writer: Client,
+    /// The mounted directory, as it was named.
+    pub(crate) directory: FsPath,
+    pub(crate) is_read_only: bool,
+    pub(crate) uses_trash: bool,
+    /// How long a call goes on trying.
+    pub(crate) wait: Duration,
+    pub(crate) nodes: Nodes,
+    pub(crate) owners: Owners,
+    pub(crate) cache: Cache,
+    pub(crate) kernel: Kernel,
+    /// Bytes that are free for buffered writes. It is closed when the mount ends.
+    pub(crate) write_memory: Arc<Semaphore>,
+    /// Bytes that are free for read-ahead.
+    pub(crate) read_memory: Arc<Semaphore>,
+    /// Most bytes of one flush.
+    pub(crate) flush_bytes_max: u64,
+}
+
+impl Context {
+    /// Connects to the cluster. Fails if that is not possible, or `directory` is none.
+    pub(crate) async fn connect(arguments: &Arguments, directory: &FsPath) -> Result<Self, Failure> {
+        // Half of the memory is for writes, a quarter for read-ahead, and an eighth for each client.
+        let eighth = arguments.memory / 8;
+        let share = |eighths: u64| {
+            Arc::new(Semaphore::new(
+                ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS),
+            ))
+        };
+        let mut config = arguments.config()?;
+        config.memory_bytes_max = eighth;
+        let wait = config.wait;
+        let client = Client::connect(config.clone()).await?;
+        let (path, entry) = client.resolve(directory).await?;
+        if !entry.is_directory() {
+            return Err(Failure::code(
+                ErrorCode::NotDirectory,
+                format!("cannot mount {directory}: it is a file"),
+                "mount the directory that holds it",
+            ));
+        }
+        let root = match path.is_in_snapshot() {
+            true => Place::new(Ino::ROOT, path),
+            false => Place::new(entry.ino, FsPath::root()),
+        };
+        let is_read_only = arguments.read_only || root.is_in_snapshot();
+        if !is_read_only {
+            // Mounting read-only instead would look like a success to fstab and systemd.
+            let required = client.require_change_options().await;
+            required.map_err(|error| error.context("cannot mount without --read-only"))?;
+        }
+        // Masters of the first release do not know this query, on which every request rests.
+        client
+            .at(root.base)
+            .stat(&root.path, gabion_client::AttributeFilter::None)
+            .await?;
+        Ok(Self {
+            writer: Client::connect(config).await?,
+            directory: directory.clone(),
+            is_read_only,
+            uses_trash: !arguments.now && client.trash_page(None, 1).await?.keep_ms > 0,
+            wait,
+            nodes: Nodes::new(root),
+            owners: Owners::new(arguments.uid, arguments.gid),
+            cache: Cache::new(arguments.cache.0),
+            kernel: Kernel::default(),
+            write_memory: share(4),
+            read_memory: share(2),
+            flush_bytes_max: eighth.min(CHUNK_BYTES_DEFAULT),
+            client,
+        })
+    }
+
+    /// Whether the process is about to end, and only stores what is buffered.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.write_memory.is_closed()
+    }
+
+    /// Returns the calls whose paths begin where that of `place` does.
+    pub(crate) fn at(&self, place: &Place) -> At {
+        self.client.at(place.base)
+    }
+}

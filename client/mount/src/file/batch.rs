@@ -1,0 +1,129 @@
+//! The changes of a file that go to the cluster together.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use gabion_client::{AttributeUpdate, ChangeOptions, Error, File, Metadata};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::write_buffer::WriteBuffer;
+
+/// How long writes wait for more.
+const WRITE_DELAY: Duration = Duration::from_secs(5);
+/// How long appends wait for more: others follow such files.
+const APPEND_DELAY: Duration = Duration::from_millis(500);
+/// Bytes of memory that an edit takes besides its data.
+const EDIT_BYTES: usize = 256;
+
+/// A change that a program makes to the content of a file.
+#[derive(Debug)]
+pub(crate) enum Edit {
+    Write {
+        offset: u64,
+        bytes: Bytes,
+    },
+    /// Bytes for the end of the file, wherever that is when they arrive.
+    Append(Bytes),
+    Zero(Range<u64>),
+    Truncate(u64),
+}
+
+impl Edit {
+    fn data_bytes(&self) -> usize {
+        match self {
+            Self::Write { bytes, .. } | Self::Append(bytes) => bytes.len(),
+            Self::Zero(_) | Self::Truncate(_) => 0,
+        }
+    }
+
+    /// Returns how many bytes of memory it takes in a batch.
+    pub(crate) fn memory(&self) -> u32 {
+        u32::try_from(self.data_bytes() + EDIT_BYTES).expect("the kernel writes a megabyte at most")
+    }
+}
+
+/// Either appends, or other edits.
+#[derive(Debug)]
+pub(super) struct Batch {
+    appended: Vec<u8>,
+    pub(super) ranges: WriteBuffer,
+    /// Set in the same step as `ranges`.
+    pub(super) attributes: AttributeUpdate,
+    /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
+    bytes: u64,
+    began: Instant,
+    memory: Option<OwnedSemaphorePermit>,
+}
+
+/// What the masters say of a batch that they have committed.
+#[derive(Debug)]
+pub(super) enum Stored {
+    Ranges(Metadata),
+    Appended(Range<u64>),
+}
+
+impl Batch {
+    pub(super) fn new() -> Self {
+        Self {
+            appended: Vec::new(),
+            ranges: WriteBuffer::default(),
+            attributes: AttributeUpdate::default(),
+            bytes: 0,
+            began: Instant::now(),
+            memory: None,
+        }
+    }
+
+    pub(super) fn is_append(&self) -> bool {
+        !self.appended.is_empty()
+    }
+
+    /// Whether `edit` is of the same kind, and the batch has at most `bytes_max` bytes with it.
+    pub(super) fn takes(&self, edit: &Edit, bytes_max: u64) -> bool {
+        self.is_append() == matches!(edit, Edit::Append(_)) && self.bytes + edit.data_bytes() as u64 <= bytes_max
+    }
+
+    /// Adds an edit that was made at `now_ms`, with the memory that was set aside for it.
+    pub(super) fn add(&mut self, edit: Edit, now_ms: i64, memory: OwnedSemaphorePermit) {
+        self.bytes += edit.data_bytes() as u64;
+        // With the masters' time, the file would seem to change once more when it is flushed.
+        self.attributes.modified_ms = Some(now_ms);
+        match edit {
+            Edit::Write { offset, bytes } => self.ranges.write(offset..offset + bytes.len() as u64, Some(bytes)),
+            Edit::Append(bytes) => self.appended.extend_from_slice(&bytes),
+            Edit::Zero(range) => self.ranges.write(range, None),
+            Edit::Truncate(length) => self.ranges.truncate(length),
+        }
+        match &mut self.memory {
+            Some(held) => held.merge(memory),
+            None => self.memory = Some(memory),
+        }
+    }
+
+    /// Whether it has waited long enough for more edits.
+    pub(super) fn is_due(&self) -> bool {
+        self.began.elapsed() >= if self.is_append() { APPEND_DELAY } else { WRITE_DELAY }
+    }
+
+    /// Makes the changes in `file`, but not before `turn` has succeeded. Ranges travel to the chunkservers meanwhile.
+    pub(super) async fn store(
+        self,
+        file: &File,
+        turn: impl Future<Output = Result<(), Error>> + Send,
+    ) -> Result<Stored, Error> {
+        if self.is_append() {
+            turn.await?;
+            let offset = file.append(self.appended).await?;
+            return Ok(Stored::Appended(offset..offset + self.bytes));
+        }
+        let (ranges, length) = self.ranges.into_ranges();
+        let options = ChangeOptions {
+            attributes: self.attributes,
+            ..ChangeOptions::default()
+        };
+        file.write_ranges_after(ranges, length, options, turn)
+            .await
+            .map(Stored::Ranges)
+    }
+}

@@ -1,0 +1,21 @@
+//! Open files.
+//!
+//! | module | task |
+//! |---|---|
+//! | [`write_buffer`] | pure: the changed ranges of a file |
+//! | [`view`] | pure: what the file looks like here, and whether the kernel's pages agree |
+//! | [`batch`] | the changes that go to the cluster together |
+//! | [`open`] | what all handles of a file share: its view, and its queue of batches |
+//! | [`read_ahead`] | fetching what a program will probably read next |
+//! | [`handle`] | one `open` of a program |
+
+mod batch;
+mod handle;
+mod open;
+mod read_ahead;
+mod view;
+mod write_buffer;
+
+pub(crate) use batch::Edit;
+pub(crate) use handle::Handle;
+pub(crate) use open::{OpenFile, OpenFiles};

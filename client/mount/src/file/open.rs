@@ -1,0 +1,456 @@
+//! What all handles of a file share. There is one queue of changes for each inode, because writes from memory maps
+//! come late and through any handle.
+//!
+//! Edits gather in a batch. A flush hands the batch to a task, which commits it after the one before. So a file that is
+//! written from its beginning is always a prefix of itself, for other clients and after a crash. If a batch fails, all
+//! later edits are given up with it, and every handle that is open learns of it.
+//!
+//! Every future here may be dropped: what must be finished runs as a task.
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant, SystemTime};
+
+use futures_util::future::{BoxFuture, Shared, try_join};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use gabion_client::{AttributeFilter, AttributeUpdate, ChangeOptions, Error, File, FileReader, KeptOpen, Metadata};
+use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::batch::{Batch, Edit, Stored};
+use super::read_ahead::Reader;
+use super::view::View;
+use super::write_buffer::Overlay;
+use crate::attributes::{Stat, to_millis};
+use crate::context::Context;
+use crate::errors::{Errno, Result, by_inode};
+use crate::nodes::{Node, Place};
+
+/// Full batches of one file on their way: one is pushed while the other is synced.
+const FLIGHTS_MAX: usize = 2;
+
+/// The files that have a handle, or a batch on its way.
+#[derive(Debug, Default)]
+pub(crate) struct OpenFiles(Mutex<HashMap<Node, Weak<OpenFile>>>);
+
+#[derive(Debug)]
+pub(crate) struct OpenFile {
+    pub(super) context: Arc<Context>,
+    table: Arc<OpenFiles>,
+    pub(crate) node: Node,
+    place: Place,
+    /// `None` in a snapshot.
+    writer: Option<File>,
+    state: Mutex<State>,
+    /// Handles that may read.
+    pub(super) readers: AtomicUsize,
+    /// Handles that may write.
+    pub(super) writers: AtomicUsize,
+    /// Held while the masters are asked for a reader, so that they are asked once.
+    locating: tokio::sync::Mutex<()>,
+    /// Held while the kernel drops pages.
+    dropping: Arc<tokio::sync::Mutex<()>>,
+    /// Keeps the file after this mount has removed it.
+    kept: OnceLock<KeptOpen>,
+}
+
+#[derive(Debug)]
+struct State {
+    view: View,
+    /// A reader of the generation that the view knows.
+    reader: Option<Arc<Reader>>,
+    batch: Option<Batch>,
+    flights: VecDeque<Flight>,
+    /// How often edits were given up.
+    losses: u64,
+    /// Why that happened last.
+    loss: Errno,
+}
+
+/// A batch on its way.
+#[derive(Debug)]
+struct Flight {
+    /// Where it changes the bytes that the file has.
+    span: Range<u64>,
+    done: Done,
+}
+
+/// The outcome of a batch, which includes that of all before it.
+type Done = Shared<BoxFuture<'static, Result<()>>>;
+
+impl OpenFiles {
+    pub(crate) fn get(&self, node: Node) -> Option<Arc<OpenFile>> {
+        self.0.lock().get(&node)?.upgrade()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<OpenFile>> {
+        self.0.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Returns the open file `node`, for which the masters were asked at `asked` and have returned `found`.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        context: &Arc<Context>,
+        node: Node,
+        found: &Metadata,
+        asked: Instant,
+    ) -> Result<Arc<OpenFile>> {
+        let place = context.nodes.place(node)?;
+        place.check(found)?;
+        let mut table = self.0.lock();
+        if let Some(file) = table.get(&node).and_then(Weak::upgrade) {
+            return Ok(file);
+        }
+        let writer = (!place.is_in_snapshot()).then(|| context.writer.file(found));
+        let mut view = View::new(found.clone(), asked, context.cache.take_pages(node));
+        if context.cache.has_changed(node, asked) {
+            view.expire();
+        }
+        let file = Arc::new(OpenFile {
+            writer: writer.transpose().map_err(by_inode)?,
+            context: Arc::clone(context),
+            table: Arc::clone(self),
+            node,
+            place,
+            state: Mutex::new(State {
+                view,
+                reader: None,
+                batch: None,
+                flights: VecDeque::new(),
+                losses: 0,
+                loss: Errno::EIO,
+            }),
+            readers: AtomicUsize::new(0),
+            writers: AtomicUsize::new(0),
+            locating: tokio::sync::Mutex::default(),
+            dropping: Arc::default(),
+            kept: OnceLock::new(),
+        });
+        table.insert(node, Arc::downgrade(&file));
+        Ok(file)
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        let mut table = self.table.0.lock();
+        // The file may have been opened again since its last reference went.
+        if table
+            .get(&self.node)
+            .is_some_and(|entry| std::ptr::eq(entry.as_ptr(), self))
+        {
+            table.remove(&self.node);
+            if let Some(generation) = self.state.get_mut().view.pages() {
+                self.context.cache.keep_pages(self.node, generation);
+            }
+        }
+    }
+}
+
+/// Attributes, and the kernel's pages.
+impl OpenFile {
+    /// Returns what programs see of the file, without asking the masters.
+    pub(crate) fn stat(&self) -> Stat {
+        let view = &self.state.lock().view;
+        Stat {
+            node: self.node,
+            metadata: view.shown(),
+            lifetime: view
+                .asked
+                .map_or(Duration::ZERO, |asked| self.context.cache.left(asked)),
+            is_removed: view.known.parent.is_none() && self.writer.is_some(),
+        }
+    }
+
+    /// Returns the same for the kernel if that takes the file for longer than it is. No notice can shorten a file, and any
+    /// would make the kernel ignore this answer; it drops its pages itself when it sees another length.
+    pub(crate) fn stat_if_shrunk(&self) -> Option<Stat> {
+        let has_shrunk = std::mem::take(&mut self.state.lock().view.has_shrunk);
+        has_shrunk.then(|| Stat {
+            lifetime: Duration::ZERO,
+            ..self.stat()
+        })
+    }
+
+    /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.
+    pub(crate) fn learn(&self, answer: &Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
+        let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
+        let state = &mut *self.state.lock();
+        let is_other = answer.generation != state.view.known.generation;
+        if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
+            state.reader.clone_from(&reader);
+        }
+        reader
+    }
+
+    /// Records that this mount has changed the file's name or attributes.
+    pub(crate) fn expire(&self) {
+        self.state.lock().view.expire();
+    }
+
+    /// Makes the kernel drop the pages that are stale. That must be done before it learns a greater length, or it
+    /// would show the zeros at the end of what was the last page.
+    ///
+    /// Requests during which the kernel has locked pages, or holds back their writing, must not wait for this: reads,
+    /// cached writes, `setattr`, `fsync` and `flush`.
+    pub(crate) async fn drop_stale_pages(self: &Arc<Self>) {
+        let turn = Arc::clone(&self.dropping).lock_owned().await;
+        if self.context.is_ending() {
+            // A thread that waits in the kernel for a request would keep this process from ending, and with it the mount.
+            drop(turn);
+            return std::future::pending().await;
+        }
+        let Some(offset) = self.state.lock().view.stale_from.take() else {
+            return;
+        };
+        let file = Arc::clone(self);
+        let dropped = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            file.context.kernel.drop_pages(file.node, offset);
+            // The kernel ignores attributes that it asked for before that notice, so it would never learn the length of
+            // a file that keeps growing. The lock keeps a truncation from coming in between.
+            let view = &file.state.lock().view;
+            if view.stale_from.is_none() {
+                file.context.kernel.extend(file.node, view.length());
+            }
+        });
+        // It fails only while the process ends.
+        let _ = dropped.await;
+    }
+
+    /// Does the same in the background.
+    fn drop_stale_pages_soon(self: &Arc<Self>, state: &State) {
+        if state.view.stale_from.is_some() && self.has_readers() {
+            let file = Arc::clone(self);
+            tokio::spawn(async move { file.drop_stale_pages().await });
+        }
+    }
+
+    /// Waits until the kernel has dropped the pages that it was told to drop.
+    pub(crate) async fn settle(&self) {
+        drop(self.dropping.lock().await);
+    }
+
+    pub(crate) fn has_readers(&self) -> bool {
+        self.readers.load(Ordering::SeqCst) > 0
+    }
+
+    pub(crate) fn has_writers(&self) -> bool {
+        self.writers.load(Ordering::SeqCst) > 0
+    }
+
+    /// Keeps the file, which has lost its name, until it is closed.
+    pub(crate) fn keep(&self) {
+        if let Some(writer) = &self.writer {
+            self.kept.get_or_init(|| writer.keep_open());
+        }
+    }
+
+    pub(crate) fn is_kept(&self) -> bool {
+        self.kept.get().is_some()
+    }
+
+    /// Sets attributes after the edits that were made so far, in the same step if possible. A time alone waits for
+    /// their flush.
+    pub(crate) async fn update(self: &Arc<Self>, update: AttributeUpdate) -> Result<()> {
+        let (flushed, left) = {
+            let state = &mut *self.state.lock();
+            let left = match state.batch.as_mut().filter(|batch| !batch.is_append()) {
+                Some(batch) => {
+                    let modified_ms = update.modified_ms.or(batch.attributes.modified_ms);
+                    batch.attributes = AttributeUpdate { modified_ms, ..update };
+                    modified_ms.inspect(|time| state.view.set_modified(*time));
+                    if batch.attributes.mode.is_none() && batch.attributes.changes.is_empty() {
+                        return Ok(());
+                    }
+                    None
+                }
+                None => Some(update),
+            };
+            (self.send(state), left)
+        };
+        outcome(flushed).await?;
+        let Some(attributes) = left else {
+            return Ok(());
+        };
+        let options = ChangeOptions {
+            attributes,
+            ..ChangeOptions::default()
+        };
+        let sent = Instant::now();
+        let answer = self.context.at(&self.place).update(&self.place.path, options).await;
+        self.context.cache.changed(self.node);
+        let state = &mut *self.state.lock();
+        state.view.answered(answer.map_err(by_inode)?, sent);
+        state.reader = None;
+        self.drop_stale_pages_soon(state);
+        Ok(())
+    }
+}
+
+/// Reading.
+impl OpenFile {
+    /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.
+    pub(super) async fn overlay(self: &Arc<Self>, range: &Range<u64>) -> Result<Option<Overlay>> {
+        let (awaited, overlay) = {
+            let state = &mut *self.state.lock();
+            let is_past_end = range.end > state.view.known.entry.length;
+            if is_past_end && state.batch.as_ref().is_some_and(Batch::is_append) {
+                // Only the masters know where it lands.
+                self.send(state);
+            }
+            let touches =
+                |flight: &&Flight| is_past_end || (flight.span.start < range.end && range.start < flight.span.end);
+            let awaited = state.flights.iter().rfind(touches).map(|flight| flight.done.clone());
+            (awaited, state.batch.as_ref().map(|batch| batch.ranges.overlay(range)))
+        };
+        outcome(awaited).await.map(|()| overlay)
+    }
+
+    /// Fails with `ESTALE` if the kernel expects more bytes than the file has: it may fill a short read with zeros.
+    pub(super) fn check_end(&self) -> Result<()> {
+        if self.state.lock().view.has_shrunk {
+            self.context.kernel.drop_attributes(self.node);
+            return Err(Errno::ESTALE);
+        }
+        Ok(())
+    }
+
+    /// Returns a reader that has all edits that are stored.
+    pub(super) async fn reader(self: &Arc<Self>) -> Result<Arc<Reader>> {
+        let _turn = self.locating.lock().await;
+        if let Some(reader) = self.state.lock().reader.clone() {
+            return Ok(reader);
+        }
+        let asked = Instant::now();
+        let opened = self
+            .context
+            .at(&self.place)
+            .open(&self.place.path, AttributeFilter::None)
+            .await;
+        let (reader, found) = opened.map_err(by_inode)?;
+        self.place.check(&found)?;
+        let reader = self.learn(&found, asked, Some(reader));
+        self.drop_stale_pages_soon(&self.state.lock());
+        Ok(reader.expect("a reader was given"))
+    }
+
+    /// Makes the next read ask the masters again.
+    pub(super) fn forget_reader(&self) {
+        self.state.lock().reader = None;
+    }
+}
+
+/// Writing.
+impl OpenFile {
+    /// Returns how often edits were given up.
+    pub(super) fn losses(&self) -> u64 {
+        self.state.lock().losses
+    }
+
+    /// Fails if edits were given up more than `losses` times.
+    pub(super) fn check(&self, losses: u64) -> Result<()> {
+        self.state.lock().check(losses)
+    }
+
+    /// Buffers an edit, and waits if too much is on its way. Fails as [`Self::check`] does, and when the mount ends.
+    pub(super) async fn edit(self: &Arc<Self>, edit: Edit, memory: OwnedSemaphorePermit, losses: u64) -> Result<()> {
+        loop {
+            let oldest = {
+                let state = &mut *self.state.lock();
+                state.check(losses)?;
+                if self.writer.is_none() || self.context.is_ending() {
+                    return Err(Errno::EROFS);
+                }
+                let bytes_max = self.context.flush_bytes_max.min(state.view.known.entry.chunk_bytes);
+                let fits = state.batch.as_ref().is_none_or(|batch| batch.takes(&edit, bytes_max));
+                if fits || state.flights.len() < FLIGHTS_MAX {
+                    if !fits {
+                        self.send(state);
+                    }
+                    let now_ms = to_millis(SystemTime::now());
+                    state.view.edit(&edit, now_ms);
+                    state.batch.get_or_insert_with(Batch::new).add(edit, now_ms, memory);
+                    return Ok(());
+                }
+                state.flights[0].done.clone()
+            };
+            oldest.await?;
+        }
+    }
+
+    /// Sends the buffered edits at once. The future says whether they and all before them are stored, and may be dropped.
+    pub(crate) fn flush(self: &Arc<Self>) -> impl Future<Output = Result<()>> + use<> {
+        outcome(self.send(&mut self.state.lock()))
+    }
+
+    /// Sends the buffered edits if they have waited long enough or `is_urgent`, unless too much is on its way.
+    pub(crate) fn write_back(self: &Arc<Self>, is_urgent: bool) {
+        let state = &mut *self.state.lock();
+        if state.flights.len() < FLIGHTS_MAX && (is_urgent || state.batch.as_ref().is_some_and(Batch::is_due)) {
+            self.send(state);
+        }
+    }
+
+    /// Sends the batch, if there is one. Returns the outcome of the last one that is on its way.
+    fn send(self: &Arc<Self>, state: &mut State) -> Option<Done> {
+        let previous = state.flights.back().map(|flight| flight.done.clone());
+        let Some(batch) = state.batch.take() else {
+            return previous;
+        };
+        let span = batch.ranges.span();
+        let task = tokio::spawn(Arc::clone(self).store(batch, previous));
+        let done = task.map(|ended| ended.unwrap_or(Err(Errno::EIO))).boxed().shared();
+        state.view.sent();
+        state.flights.push_back(Flight {
+            span,
+            done: done.clone(),
+        });
+        Some(done)
+    }
+
+    async fn store(self: Arc<Self>, batch: Batch, previous: Option<Done>) -> Result<()> {
+        let writer = self.writer.as_ref().expect("only live files take edits");
+        let turn = outcome(previous.clone()).map_err(|_| Error::interrupted("write"));
+        let sent = Instant::now();
+        // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
+        let ((), stored) = try_join(outcome(previous), Box::pin(batch.store(writer, turn)).map(Ok)).await?;
+        self.record(stored.map_err(by_inode), sent)
+    }
+
+    /// Records the outcome of the oldest batch that is on its way.
+    fn record(self: &Arc<Self>, stored: Result<Stored>, sent: Instant) -> Result<()> {
+        self.context.cache.changed(self.node);
+        let state = &mut *self.state.lock();
+        state.reader = None;
+        state.flights.pop_front();
+        let is_last = state.flights.is_empty() && state.batch.is_none();
+        let recorded = stored.map(|stored| state.view.stored(stored, sent, is_last));
+        if let Err(errno) = recorded {
+            let name = &state.view.known.entry.name;
+            tracing::error!(inode = self.node.0, name, "buffered writes are given up: {errno}");
+            state.flights.clear();
+            state.view.lost();
+            (state.batch, state.losses, state.loss) = (None, state.losses + 1, errno);
+        }
+        self.context.kernel.drop_attributes(self.node);
+        self.drop_stale_pages_soon(state);
+        recorded
+    }
+}
+
+impl State {
+    fn check(&self, losses: u64) -> Result<()> {
+        if self.losses > losses { Err(self.loss) } else { Ok(()) }
+    }
+}
+
+/// Waits for the outcome of a batch, if there is one.
+async fn outcome(done: Option<Done>) -> Result<()> {
+    match done {
+        Some(done) => done.await,
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,247 @@
+//! What an open file looks like on this machine: what the masters said last, with the edits that they lack.
+//!
+//! The kernel's pages get the edits of this machine by themselves. They are stale if anybody else has changed the file,
+//! which shows in a generation that is higher than the own batches explain.
+
+use std::time::Instant;
+
+use gabion_client::Metadata;
+
+use super::batch::{Edit, Stored};
+
+#[derive(Debug)]
+pub(super) struct View {
+    /// What the masters said last.
+    pub(super) known: Metadata,
+    /// When they were asked for it; `None` if it is known to be outdated.
+    pub(super) asked: Option<Instant>,
+    /// When this mount last changed the file in the cluster. Answers to earlier questions may lack that.
+    changed: Option<Instant>,
+    /// `None` if every edit is stored.
+    unstored: Option<Unstored>,
+    /// The generation that the kernel's pages belong to, but for the edits that are not stored.
+    pages: u32,
+    /// The offset from which the kernel's pages may be wrong.
+    pub(super) stale_from: Option<u64>,
+    /// Whether the file has become shorter than the kernel knows.
+    pub(super) has_shrunk: bool,
+    /// Batches that the masters may have committed without this mount knowing.
+    in_flight: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Unstored {
+    length: u64,
+    modified_ms: i64,
+    /// Whether the length was set, so that the masters' length says nothing.
+    is_truncated: bool,
+}
+
+impl View {
+    /// Returns the view of a file that is being opened, of which the kernel has pages of the generation `pages`.
+    pub(super) fn new(known: Metadata, asked: Instant, pages: Option<u32>) -> Self {
+        Self {
+            asked: Some(asked),
+            changed: None,
+            unstored: None,
+            pages: known.generation,
+            stale_from: (pages != Some(known.generation)).then_some(0),
+            in_flight: 0,
+            has_shrunk: false,
+            known,
+        }
+    }
+
+    pub(super) fn length(&self) -> u64 {
+        match self.unstored {
+            Some(unstored) if unstored.is_truncated => unstored.length,
+            Some(unstored) => unstored.length.max(self.known.entry.length),
+            None => self.known.entry.length,
+        }
+    }
+
+    /// Returns the metadata that programs see.
+    pub(super) fn shown(&self) -> Metadata {
+        let mut shown = self.known.clone();
+        if let Some(unstored) = self.unstored {
+            shown.entry.length = self.length();
+            shown.entry.modified_ms = unstored.modified_ms;
+            // Nobody knows yet how many chunks it will have.
+            shown.entry.children = u64::MAX;
+        }
+        shown
+    }
+
+    /// Returns the generation of the kernel's pages, unless they may be wrong.
+    pub(super) fn pages(&self) -> Option<u32> {
+        (self.stale_from.is_none() && self.unstored.is_none()).then_some(self.pages)
+    }
+
+    /// Takes the answer to a question that was sent at `asked`. Returns `false` if something newer is known.
+    pub(super) fn learn(&mut self, answer: &Metadata, asked: Instant) -> bool {
+        if answer.generation < self.known.generation || self.changed.is_some_and(|changed| asked <= changed) {
+            return false;
+        }
+        self.asked = Some(asked);
+        self.keeping_pages_true(|view| view.known = answer.clone());
+        true
+    }
+
+    /// Records that this mount has changed the file in the cluster, with an outcome that has to be asked for.
+    pub(super) fn expire(&mut self) {
+        (self.asked, self.changed) = (None, Some(Instant::now()));
+    }
+
+    /// Takes the answer to a command that was sent at `sent`.
+    pub(super) fn answered(&mut self, answer: Metadata, sent: Instant) {
+        // Of two commands that overlap, either may have been the later one.
+        let is_latest = self.changed.is_none_or(|changed| changed < sent);
+        self.expire();
+        if answer.generation >= self.known.generation {
+            self.asked = is_latest.then_some(sent);
+            self.keeping_pages_true(|view| view.known = answer);
+        }
+    }
+
+    /// Records an edit that was made at `now_ms`.
+    pub(super) fn edit(&mut self, edit: &Edit, now_ms: i64) {
+        let before = self.length();
+        let length = match edit {
+            Edit::Write { offset, bytes } => before.max(offset + bytes.len() as u64),
+            Edit::Zero(range) => before.max(range.end),
+            Edit::Truncate(length) => *length,
+            Edit::Append(bytes) => {
+                // Appends pass the kernel's pages by, and the last of those ends in zeros.
+                self.stale_from = Some(self.stale_from.map_or(before, |from| from.min(before)));
+                before + bytes.len() as u64
+            }
+        };
+        let is_truncated = matches!(edit, Edit::Truncate(_)) || self.unstored.is_some_and(|old| old.is_truncated);
+        self.unstored = Some(Unstored {
+            length,
+            modified_ms: now_ms,
+            is_truncated,
+        });
+    }
+
+    /// Records a modification time that will be stored with the edits.
+    pub(super) fn set_modified(&mut self, modified_ms: i64) {
+        if let Some(unstored) = &mut self.unstored {
+            unstored.modified_ms = modified_ms;
+        }
+    }
+
+    /// Records that a batch is on its way.
+    pub(super) fn sent(&mut self) {
+        self.in_flight += 1;
+    }
+
+    /// Records that the oldest batch, sent at `sent`, is committed. `is_last` says that no edit is left.
+    pub(super) fn stored(&mut self, stored: Stored, sent: Instant, is_last: bool) {
+        self.keeping_pages_true(|view| {
+            view.in_flight -= 1;
+            view.pages = view.pages.saturating_add(1);
+            match stored {
+                Stored::Ranges(answer) => {
+                    // A batch that changes nothing may not count.
+                    view.pages = view.pages.min(answer.generation);
+                    view.answered(answer, sent);
+                }
+                Stored::Appended(range) => {
+                    view.expire();
+                    view.known.entry.length = view.known.entry.length.max(range.end);
+                    view.known.entry.children = u64::MAX;
+                }
+            }
+            if is_last {
+                view.unstored = None;
+            }
+        });
+    }
+
+    /// Records that all edits are given up. The kernel's pages still have them.
+    pub(super) fn lost(&mut self) {
+        self.expire();
+        self.keeping_pages_true(|view| (view.unstored, view.in_flight, view.stale_from) = (None, 0, Some(0)));
+    }
+
+    /// Makes a change that is no edit, and marks the pages as stale if it reveals the work of another client.
+    fn keeping_pages_true(&mut self, change: impl FnOnce(&mut Self)) {
+        let length = self.length();
+        change(self);
+        self.has_shrunk |= self.length() < length;
+        let without_own = self.known.generation.saturating_sub(self.in_flight);
+        if without_own > self.pages || self.length() != length {
+            self.pages = self.pages.max(without_own);
+            self.stale_from = Some(0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_client::{Attributes, Entry, EntryKind, Ino};
+
+    use super::*;
+
+    fn file(generation: u32, length: u64) -> Metadata {
+        let entry = Entry {
+            name: "f".to_owned(),
+            ino: Ino(2),
+            kind: EntryKind::File,
+            length,
+            crc: 0,
+            replicas: 3,
+            chunk_bytes: 1 << 20,
+            children: 1,
+            mode: 0o644,
+            modified_ms: 0,
+            degraded: false,
+        };
+        Metadata {
+            entry,
+            generation,
+            changed_ms: 0,
+            parent: Some(Ino::ROOT),
+            attributes: Attributes::default(),
+        }
+    }
+
+    /// Returns the view of a file of generation 5 and 10 bytes, with `edit` on its way.
+    fn sending(edit: &Edit) -> View {
+        let mut view = View::new(file(5, 10), Instant::now(), Some(5));
+        view.edit(edit, 7);
+        view.sent();
+        view
+    }
+
+    #[test]
+    fn pages_outlive_own_changes_only() {
+        for (generation, pages) in [(6, Some(6)), (7, None)] {
+            let mut view = sending(&Edit::Zero(0..20));
+            // Nobody can tell yet whose change this is.
+            assert!(view.learn(&file(6, 20), Instant::now()));
+            view.stored(Stored::Ranges(file(generation, 20)), Instant::now(), true);
+            assert_eq!(view.pages(), pages);
+        }
+    }
+
+    #[test]
+    fn a_late_answer_does_not_undo_an_append() {
+        let asked = Instant::now();
+        let mut view = sending(&Edit::Append("abc".into()));
+        assert_eq!(view.stale_from, Some(10));
+        view.stored(Stored::Appended(10..13), asked, true);
+        assert!(!view.learn(&file(5, 10), asked));
+        assert_eq!((view.length(), view.asked), (13, None));
+    }
+
+    #[test]
+    fn a_truncation_shows_until_it_is_lost() {
+        let mut view = sending(&Edit::Truncate(3));
+        view.learn(&file(5, 10), Instant::now());
+        assert_eq!((view.shown().entry.length, view.shown().entry.modified_ms), (3, 7));
+        view.lost();
+        assert_eq!((view.length(), view.stale_from), (10, Some(0)));
+    }
+}

@@ -1,0 +1,120 @@
+//! Opening and changing files.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gabion_client::{AttributeFilter, AttributeUpdate};
+use nix::fcntl::OFlag;
+
+use super::tables::Filesystem;
+use crate::attributes::{Stat, without_privileges};
+use crate::errors::{Errno, Result, by_inode};
+use crate::file::{Edit, Handle};
+use crate::nodes::Node;
+
+/// How long a write waits for memory before all buffers are flushed for it.
+const PATIENCE: Duration = Duration::from_millis(20);
+
+impl Filesystem {
+    /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
+    pub(crate) async fn open(&self, node: Node, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
+        let handle = self.handle(node, flags).await?;
+        handle.file.drop_stale_pages().await;
+        if flags.contains(OFlag::O_TRUNC) {
+            // It waits for the first flush, so that others see the old content or the new one.
+            self.edit(&handle, Edit::Truncate(0), drops_privileges).await?;
+            if !handle.may_write {
+                handle.sync().await?;
+            }
+        }
+        Ok(handle)
+    }
+
+    /// Returns a handle of `node`, after one query.
+    pub(super) async fn handle(&self, node: Node, flags: OFlag) -> Result<Handle> {
+        let mut place = self.context.nodes.place(node)?;
+        if flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC) {
+            place = place.writable()?;
+        }
+        let _not_removed = self.removal(node).read().await;
+        let open = self.files.get(node);
+        let (at, asked) = (self.context.at(&place), Instant::now());
+        let answer = match flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
+            true => at
+                .stat(&place.path, AttributeFilter::None)
+                .await
+                .map(|found| (None, found)),
+            false => at
+                .open(&place.path, AttributeFilter::None)
+                .await
+                .map(|(reader, found)| (Some(reader), found)),
+        };
+        let (reader, found) = answer.map_err(by_inode)?;
+        if found.parent.is_none() && !place.is_in_snapshot() && !open.as_ref().is_some_and(|file| file.is_kept()) {
+            // Another client has removed it, and its name may lead to another file.
+            return Err(Errno::ESTALE);
+        }
+        let file = self.files.open(&self.context, node, &found, asked)?;
+        file.learn(&found, asked, reader);
+        Ok(Handle::new(file, flags))
+    }
+
+    /// Opens a file that this mount has just made, without a query.
+    pub(crate) fn open_new(&self, made: &Stat, flags: OFlag) -> Result<Handle> {
+        self.context.cache.keep_pages(made.node, made.metadata.generation);
+        let file = self
+            .files
+            .open(&self.context, made.node, &made.metadata, Instant::now())?;
+        Ok(Handle::new(file, flags))
+    }
+
+    /// Buffers an edit as soon as there is memory for it. With `drops_privileges` the file loses setuid and setgid.
+    pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, drops_privileges: bool) -> Result<()> {
+        if drops_privileges && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode) {
+            handle
+                .file
+                .update(AttributeUpdate {
+                    mode: Some(mode),
+                    ..AttributeUpdate::default()
+                })
+                .await?;
+            self.context.kernel.drop_attributes(handle.file.node);
+        }
+        let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
+        let memory = loop {
+            match tokio::time::timeout(PATIENCE, &mut waiting).await {
+                Ok(memory) => break memory.map_err(|_| Errno::EROFS)?,
+                Err(_) => self.files.all().iter().for_each(|file| file.write_back(true)),
+            }
+        };
+        handle.edit(edit, memory).await
+    }
+
+    /// Does what `fallocate` asks for, but reserves no space: as in every file system that never overwrites, a later
+    /// write could not use it.
+    pub(crate) async fn allocate(
+        &self,
+        handle: &Handle,
+        range: Range<u64>,
+        zeroes: bool,
+        keeps_length: bool,
+        drops_privileges: bool,
+    ) -> Result<()> {
+        if !zeroes && keeps_length {
+            return Err(Errno::EOPNOTSUPP);
+        }
+        // With an outdated length, zeros would replace what another client has added.
+        handle.file.expire();
+        let length = self.stat_unchecked(handle.file.node).await?.metadata.entry.length;
+        let start = if zeroes { range.start } else { length };
+        let end = if keeps_length { range.end.min(length) } else { range.end };
+        if start >= end {
+            return Ok(());
+        }
+        self.edit(handle, Edit::Zero(start..end), drops_privileges).await?;
+        // Programs call it to learn early that a quota is too small.
+        handle.sync().await
+    }
+}

@@ -1,0 +1,261 @@
+//! Attributes, extended attributes and free space.
+
+use std::time::Instant;
+
+use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Health, Metadata};
+use nix::fcntl::OFlag;
+
+use super::tables::Filesystem;
+use crate::attributes::{Stat, without_privileges};
+use crate::errors::{Errno, Result, by_inode};
+use crate::file::Edit;
+use crate::nodes::Node;
+
+/// The extended attributes that programs can use. Others would grant rights, and every client may set any.
+const XATTR_PREFIX: &str = "user.";
+/// The number of further files that is shown where no quota limits it.
+const FILES_FREE: u64 = 1 << 31;
+
+/// What a program sets.
+#[derive(Debug)]
+pub(crate) struct NewAttributes {
+    pub(crate) length: Option<u64>,
+    pub(crate) mode: Option<u32>,
+    pub(crate) uid: Option<u32>,
+    pub(crate) gid: Option<u32>,
+    pub(crate) modified_ms: Option<i64>,
+    /// Whether the file loses setuid and setgid.
+    pub(crate) drops_privileges: bool,
+}
+
+/// What a program expects of an extended attribute that it sets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum XattrMode {
+    Any,
+    Create,
+    Replace,
+}
+
+/// How much there is of something, and how much of that is free.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Room {
+    pub(crate) total: u64,
+    pub(crate) free: u64,
+}
+
+impl Room {
+    fn limit(&mut self, total: Option<u64>, free: Option<u64>) {
+        self.total = self.total.min(total.unwrap_or(u64::MAX));
+        self.free = self.free.min(free.unwrap_or(u64::MAX));
+    }
+}
+
+impl Filesystem {
+    /// Returns the attributes of `node`, when the kernel's pages agree with them.
+    pub(crate) async fn stat(&self, node: Node) -> Result<Stat> {
+        let stat = self.stat_unchecked(node).await?;
+        if let Some(shrunk) = self.files.get(node).and_then(|file| file.stat_if_shrunk()) {
+            return Ok(shrunk);
+        }
+        self.drop_stale_pages(node).await;
+        Ok(stat)
+    }
+
+    pub(super) async fn drop_stale_pages(&self, node: Node) {
+        if let Some(file) = self.files.get(node) {
+            file.drop_stale_pages().await;
+        }
+    }
+
+    /// Returns the attributes of `node`. The masters are asked unless an earlier answer still counts.
+    pub(super) async fn stat_unchecked(&self, node: Node) -> Result<Stat> {
+        // Held over the query, whose answer may lack edits that are flushed meanwhile.
+        let file = self.files.get(node);
+        let known = match &file {
+            Some(file) => Some(file.stat()),
+            None => self.context.cache.directory(node).map(|(metadata, lifetime)| Stat {
+                node,
+                metadata,
+                lifetime,
+                is_removed: false,
+            }),
+        };
+        if let Some(known) = known.filter(|known| !known.lifetime.is_zero()) {
+            return Ok(known);
+        }
+        let asked = Instant::now();
+        let found = self.ask(node, AttributeFilter::None).await?;
+        Ok(self.learn(node, found, asked))
+    }
+
+    async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
+        let place = self.context.nodes.place(node)?;
+        let found = self
+            .context
+            .at(&place)
+            .stat(&place.path, filter)
+            .await
+            .map_err(by_inode)?;
+        place.check(&found).map(|()| found)
+    }
+
+    /// Takes the answer to a question about `node` that was sent at `asked`, and returns what programs see.
+    pub(super) fn learn(&self, node: Node, metadata: Metadata, asked: Instant) -> Stat {
+        if let Some(file) = self.files.get(node) {
+            file.learn(&metadata, asked, None);
+            return file.stat();
+        }
+        if metadata.entry.is_directory() {
+            self.context.cache.keep_directory(node, &metadata, asked);
+        }
+        Stat {
+            node,
+            metadata,
+            lifetime: self.context.cache.left_of(node, asked),
+            is_removed: false,
+        }
+    }
+
+    /// Sets attributes of `node`, and returns all. A length that is set through a `handle` is buffered like a write.
+    pub(crate) async fn set_attributes(&self, node: Node, new: NewAttributes, handle: Option<u64>) -> Result<Stat> {
+        let mut truncating = None;
+        match (new.length, handle) {
+            (Some(length), Some(handle)) => {
+                self.edit(&*self.handles.get(handle)?, Edit::Truncate(length), false)
+                    .await?
+            }
+            (Some(length), None) => {
+                let handle = truncating.insert(self.handle(node, OFlag::O_WRONLY).await?);
+                self.edit(handle, Edit::Truncate(length), false).await?;
+                handle.sync().await?;
+            }
+            (None, _) => {}
+        }
+        let mut update = AttributeUpdate {
+            mode: new.mode,
+            modified_ms: new.modified_ms,
+            changes: Vec::new(),
+        };
+        if new.drops_privileges && new.mode.is_none() {
+            update.mode = without_privileges(self.stat_unchecked(node).await?.metadata.entry.mode);
+        }
+        if new.uid.is_some() || new.gid.is_some() {
+            update.changes.push(self.context.owners.change(new.uid, new.gid));
+        }
+        if update == AttributeUpdate::default() {
+            return self.stat_unchecked(node).await;
+        }
+        self.context.nodes.place(node)?.writable()?;
+        if let Some(file) = self.files.get(node) {
+            return file.update(update).await.map(|()| file.stat());
+        }
+        let sent = Instant::now();
+        let metadata = self.update(node, update).await?;
+        Ok(Stat {
+            node,
+            metadata,
+            lifetime: self.context.cache.left(sent),
+            is_removed: false,
+        })
+    }
+
+    async fn update(&self, node: Node, attributes: AttributeUpdate) -> Result<Metadata> {
+        let place = self.context.nodes.place(node)?.writable()?;
+        let options = ChangeOptions {
+            attributes,
+            ..ChangeOptions::default()
+        };
+        let answer = self.context.at(&place).update(&place.path, options).await;
+        self.changed(node);
+        answer.map_err(by_inode)
+    }
+
+    /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
+    /// which costs no query.
+    pub(crate) async fn xattr(&self, node: Node, name: &str) -> Result<Vec<u8>> {
+        if name.starts_with("security.") {
+            return Err(Errno::ENODATA);
+        }
+        let found = self.ask(node, AttributeFilter::Named(vec![supported(name)?])).await?;
+        found.attribute(name).map(<[u8]>::to_vec).ok_or(Errno::ENODATA)
+    }
+
+    pub(crate) async fn xattr_names(&self, node: Node) -> Result<impl Iterator<Item = String> + use<>> {
+        let all = self.ask(node, AttributeFilter::All).await?.attributes.extended;
+        Ok(all
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with(XATTR_PREFIX)))
+    }
+
+    pub(crate) async fn set_xattr(&self, node: Node, name: &str, value: &[u8], mode: XattrMode) -> Result<()> {
+        let change = AttributeChange::Set {
+            name: supported(name)?,
+            value: value.to_vec(),
+        };
+        if mode != XattrMode::Any {
+            match (mode, self.xattr(node, name).await) {
+                (XattrMode::Create, Ok(_)) => return Err(Errno::EEXIST),
+                (XattrMode::Create, Err(Errno::ENODATA)) | (_, Ok(_)) => {}
+                (_, Err(errno)) => return Err(errno),
+            }
+        }
+        match self.change_xattr(node, change).await {
+            Err(Errno::EFBIG) => Err(Errno::ENOSPC),
+            set => set,
+        }
+    }
+
+    pub(crate) async fn remove_xattr(&self, node: Node, name: &str) -> Result<()> {
+        // The masters' refusal would not tell a missing attribute from a missing file.
+        self.xattr(node, name).await?;
+        self.change_xattr(node, AttributeChange::Remove { name: name.to_owned() })
+            .await
+    }
+
+    /// Never goes with buffered edits, which a refusal would take along.
+    async fn change_xattr(&self, node: Node, change: AttributeChange) -> Result<()> {
+        self.update(
+            node,
+            AttributeUpdate {
+                changes: vec![change],
+                ..AttributeUpdate::default()
+            },
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Returns the room for bytes and for files: that of the cluster with its usual number of replicas, or that of a
+    /// quota of the mounted directory.
+    pub(crate) async fn room(&self) -> Result<(Room, Room)> {
+        let (client, operator) = (&self.context.client, self.context.client.operator());
+        let (status, quotas) = tokio::join!(operator.status(), client.quota(&self.context.directory));
+        let status = status.map_err(by_inode)?;
+        let replicas = u64::from(client.defaults().await.map_err(by_inode)?.replicas.max(1));
+        let mut bytes = Room { total: 0, free: 0 };
+        for server in status.servers.iter().filter(|server| server.health != Health::Lost) {
+            bytes.total = bytes.total.saturating_add(server.load.bytes_total / replicas);
+            bytes.free = bytes.free.saturating_add(server.load.bytes_free / replicas);
+        }
+        let mut files = Room {
+            total: status.files + status.directories + FILES_FREE,
+            free: FILES_FREE,
+        };
+        // There is no report of a snapshot, or of a directory that was renamed.
+        for quota in quotas
+            .iter()
+            .flat_map(|report| report.above.iter().chain([&report.own]))
+        {
+            bytes.limit(quota.limits.bytes, quota.bytes_left());
+            files.limit(quota.limits.entries, quota.entries_left());
+        }
+        Ok((bytes, files))
+    }
+}
+
+fn supported(name: &str) -> Result<String> {
+    name.starts_with(XATTR_PREFIX)
+        .then(|| name.to_owned())
+        .ok_or(Errno::EOPNOTSUPP)
+}

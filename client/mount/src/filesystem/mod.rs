@@ -1,0 +1,22 @@
+//! What each request does, in the terms of the client library.
+//!
+//! | module | requests |
+//! |---|---|
+//! | [`tables`] | none: what is open |
+//! | [`metadata`] | attributes, extended attributes, free space |
+//! | [`names`] | looking up, making, removing and renaming |
+//! | [`listing`] | reading directories |
+//! | [`content`] | opening and changing files |
+//!
+//! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
+//! write can be written through its first handle.
+
+mod content;
+mod listing;
+mod metadata;
+mod names;
+mod tables;
+
+pub(crate) use metadata::{NewAttributes, XattrMode};
+pub(crate) use names::{Found, NewEntry};
+pub(crate) use tables::Filesystem;

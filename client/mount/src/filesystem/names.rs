@@ -1,0 +1,223 @@
+//! Looking up, making, removing and renaming. Each change is one command, and durable when it is answered.
+
+use std::time::{Duration, Instant};
+
+use gabion_client::{AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
+
+use super::tables::Filesystem;
+use crate::attributes::{SETGID, Stat};
+use crate::errors::{Errno, Result, by_name};
+use crate::nodes::{Node, Place};
+
+/// How often a removal begins again because other clients have put something else under the name.
+const ATTEMPTS: usize = 64;
+
+/// What a name leads to.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) stat: Stat,
+    /// How long the kernel may rely on the name.
+    pub(crate) lifetime: Duration,
+}
+
+/// What is to be made.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum NewEntry<'a> {
+    File { mode: u32 },
+    Directory { mode: u32 },
+    Symlink { target: &'a str },
+}
+
+impl Filesystem {
+    fn child(&self, directory: Node, name: &str) -> Result<Place> {
+        self.context.nodes.place(directory)?.child(name)
+    }
+
+    async fn find(&self, place: &Place) -> Result<Metadata> {
+        self.context
+            .at(place)
+            .stat(&place.path, AttributeFilter::None)
+            .await
+            .map_err(by_name)
+    }
+
+    pub(crate) async fn look_up(&self, directory: Node, name: &str) -> Result<Found> {
+        let (place, asked) = (self.child(directory, name)?, Instant::now());
+        let metadata = self.find(&place).await?;
+        Ok(self.found(directory, &place, metadata, asked).await)
+    }
+
+    /// Takes what the masters have at `place` in `directory`, and counts a lookup of it.
+    pub(super) async fn found(&self, directory: Node, place: &Place, metadata: Metadata, asked: Instant) -> Found {
+        let node = self.context.nodes.look_up(place, &metadata);
+        if let Some(name) = place.path.name().filter(|_| !place.is_in_snapshot()) {
+            self.context.cache.keep_name(directory, name, &metadata.entry);
+        }
+        let stat = self.learn(node, metadata, asked);
+        self.drop_stale_pages(node).await;
+        Found {
+            stat,
+            lifetime: self.context.cache.left(asked),
+        }
+    }
+
+    /// Makes an entry for the user and group `owner`. It exists at once, so that `O_EXCL` holds among all clients.
+    pub(crate) async fn make(
+        &self,
+        directory: Node,
+        name: &str,
+        new: NewEntry<'_>,
+        owner: (u32, u32),
+    ) -> Result<Found> {
+        let place = self.child(directory, name)?.writable()?;
+        let above = self.stat(directory).await?.metadata;
+        let mut options = ChangeOptions::default();
+        options
+            .attributes
+            .changes
+            .push(self.context.owners.for_new(owner, &above));
+        let (at, path, sent) = (self.context.at(&place), &place.path, Instant::now());
+        let made = match new {
+            NewEntry::File { mode } => {
+                at.create_empty(path, CreateOptions::default().mode(mode), options)
+                    .await
+            }
+            NewEntry::Directory { mode } => {
+                at.create_dir(
+                    path,
+                    DirOptions::default().mode(mode | above.entry.mode & SETGID),
+                    options,
+                )
+                .await
+            }
+            NewEntry::Symlink { target } => at.symlink(path, target, options).await,
+        };
+        let found = self.found(directory, &place, made.map_err(by_name)?, sent).await;
+        self.context
+            .cache
+            .created(directory, found.stat.node, found.stat.metadata.changed_ms);
+        Ok(found)
+    }
+
+    /// Removes a file or symlink, or with `is_directory` an empty directory.
+    pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool) -> Result<()> {
+        let place = self.child(directory, name)?.writable()?;
+        let mut guess = self.context.cache.take_name(directory, name);
+        for _ in 0..ATTEMPTS {
+            let ino = match guess.take() {
+                Some(guess) if guess.is_directory == is_directory => guess.ino,
+                _ => match self.find(&place).await?.entry {
+                    entry if entry.is_directory() == is_directory => entry.ino,
+                    _ if is_directory => return Err(Errno::ENOTDIR),
+                    _ => return Err(Errno::EISDIR),
+                },
+            };
+            let removed = self.remove_inode(&place, ino, is_directory).await;
+            self.changed(directory);
+            if removed != Err(Errno::ESTALE) {
+                return removed;
+            }
+        }
+        Err(Errno::EBUSY)
+    }
+
+    /// Removes `ino` from `place`. Fails with `ESTALE` if it is not there.
+    async fn remove_inode(&self, place: &Place, ino: Ino, is_directory: bool) -> Result<()> {
+        let node = self.context.nodes.live(ino);
+        let _not_opened = self.removal(node).write().await;
+        let file = self.files.get(node);
+        // A file in the trash can be read, but not written.
+        let is_for_good = !self.context.uses_trash
+            || is_directory
+            || self.context.cache.is_young(node)
+            || file.as_ref().is_some_and(|file| file.has_writers());
+        let options = ChangeOptions {
+            precondition: Some(Precondition::Inode(ino)),
+            keep_open: is_for_good && file.is_some(),
+            ..ChangeOptions::default()
+        };
+        let at = self.context.at(place);
+        if is_for_good {
+            at.delete(&place.path, options).await.map_err(by_name)?;
+            file.inspect(|file| file.keep());
+        } else {
+            if let Some(file) = file {
+                file.flush().await?;
+            }
+            at.move_to_trash(&place.path, options).await.map_err(by_name)?;
+        }
+        self.changed(node);
+        Ok(())
+    }
+
+    /// Gives an entry another directory and name.
+    pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool) -> Result<()> {
+        let (source, target) = (
+            self.child(from.0, from.1)?.writable()?,
+            self.child(to.0, to.1)?.writable()?,
+        );
+        let (cache, nodes) = (&self.context.cache, &self.context.nodes);
+        let ino = match cache.take_name(from.0, from.1) {
+            Some(guess) => guess.ino,
+            None => self.find(&source).await?.entry.ino,
+        };
+        // Programs publish a file by renaming it, some of them before they close it.
+        if let Some(file) = self.files.get(nodes.live(ino)) {
+            file.flush().await?;
+        }
+        let moved = match replaces {
+            true => {
+                self.move_over(&source, &target, cache.take_name(to.0, to.1).map(|guess| guess.ino))
+                    .await
+            }
+            false => {
+                let at = self.context.at(&source);
+                at.move_to(&source.path, target.base, &target.path, ChangeOptions::default())
+                    .await
+                    .map_err(by_name)
+            }
+        };
+        self.changed(from.0);
+        self.changed(to.0);
+        let entry = moved?.entry;
+        self.changed(nodes.live(entry.ino));
+        cache.keep_name(to.0, to.1, &entry);
+        Ok(())
+    }
+
+    /// Moves `source` over `target`, which is probably `replaced`. If that is open, it is kept.
+    async fn move_over(&self, source: &Place, target: &Place, mut replaced: Option<Ino>) -> Result<Metadata> {
+        for _ in 0..ATTEMPTS {
+            let node = replaced.map(|ino| self.context.nodes.live(ino));
+            let _not_opened = match node {
+                Some(node) => Some(self.removal(node).write().await),
+                None => None,
+            };
+            let file = node.and_then(|node| self.files.get(node));
+            let options = ChangeOptions {
+                precondition: Some(replaced.map_or(Precondition::Absent, Precondition::Inode)),
+                keep_open: file.is_some(),
+                ..ChangeOptions::default()
+            };
+            let moved = self
+                .context
+                .at(source)
+                .move_over(&source.path, target.base, &target.path, options)
+                .await;
+            match moved.map_err(by_name) {
+                Ok(moved) => {
+                    file.inspect(|file| file.keep());
+                    node.inspect(|node| self.changed(*node));
+                    return Ok(moved);
+                }
+                Err(Errno::ESTALE) => {}
+                Err(errno) => return Err(errno),
+            }
+            replaced = match self.find(target).await {
+                Err(Errno::ENOENT) => None,
+                found => Some(found?.entry.ino),
+            };
+        }
+        Err(Errno::EBUSY)
+    }
+}

@@ -1,0 +1,115 @@
+//! The tables of what is open.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use gabion_client::MetadataPage;
+use parking_lot::Mutex;
+use tokio::sync::RwLock;
+
+use crate::context::Context;
+use crate::errors::{Errno, Result};
+use crate::file::{Handle, OpenFile, OpenFiles};
+use crate::nodes::Node;
+
+/// Time between two looks at all handles.
+const SWEEP: Duration = Duration::from_millis(500);
+/// Nodes share so many locks.
+const STRIPES: usize = 1024;
+
+/// A mounted directory.
+#[derive(Debug)]
+pub(crate) struct Filesystem {
+    pub(crate) context: Arc<Context>,
+    pub(crate) handles: Numbered<Handle>,
+    pub(crate) listings: Numbered<tokio::sync::Mutex<Listing>>,
+    pub(super) files: Arc<OpenFiles>,
+    removals: Vec<RwLock<()>>,
+}
+
+/// An open directory. A position is the number of entries before it.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    /// The page that was read last, with its position and the time at which it was asked for.
+    pub(super) page: Option<(u64, MetadataPage, Instant)>,
+    /// The name before each page but the first, by the page's position.
+    pub(super) cursors: BTreeMap<u64, String>,
+}
+
+/// Things that the kernel names by a number.
+#[derive(Debug)]
+pub(crate) struct Numbered<T> {
+    items: Mutex<HashMap<u64, Arc<T>>>,
+    next: AtomicU64,
+}
+
+impl<T> Numbered<T> {
+    fn new() -> Self {
+        Self {
+            items: Mutex::default(),
+            next: AtomicU64::new(1),
+        }
+    }
+
+    /// Adds `item`, and returns its number.
+    pub(crate) fn add(&self, item: T) -> u64 {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        self.items.lock().insert(number, Arc::new(item));
+        number
+    }
+
+    pub(crate) fn get(&self, number: u64) -> Result<Arc<T>> {
+        self.items.lock().get(&number).cloned().ok_or(Errno::EBADF)
+    }
+
+    pub(crate) fn remove(&self, number: u64) -> Option<Arc<T>> {
+        self.items.lock().remove(&number)
+    }
+}
+
+impl Filesystem {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        Self {
+            context,
+            handles: Numbered::new(),
+            listings: Numbered::new(),
+            files: Arc::default(),
+            removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
+        }
+    }
+
+    /// Returns the lock that is shared to open `node`, and exclusive to remove it: a removal must know whether the file
+    /// is open.
+    pub(super) fn removal(&self, node: Node) -> &RwLock<()> {
+        &self.removals[node.0 as usize % STRIPES]
+    }
+
+    /// Records that this mount has changed `node`, so that older answers about it do not count.
+    pub(super) fn changed(&self, node: Node) {
+        self.context.cache.changed(node);
+        if let Some(file) = self.files.get(node) {
+            file.expire();
+        }
+    }
+
+    /// Sweeps all handles, again and again.
+    pub(crate) async fn sweep(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SWEEP).await;
+            let handles: Vec<_> = self.handles.items.lock().values().cloned().collect();
+            handles.iter().for_each(|handle| handle.sweep());
+        }
+    }
+
+    /// Refuses further writes, and stores those that are buffered. Fails if any of them is lost.
+    pub(crate) async fn finish(&self) -> Result<()> {
+        self.context.write_memory.close();
+        let files = self.files.all();
+        let stored = join_all(files.iter().map(OpenFile::flush)).await;
+        join_all(files.iter().map(|file| file.settle())).await;
+        stored.into_iter().collect()
+    }
+}

@@ -1,0 +1,127 @@
+//! The command line of `mount.gabion`, as which mount(8) starts this program for `mount -t gabion` and `/etc/fstab`.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::Parser;
+use gabion_client::terminal::Failure;
+
+/// The exit code by which mount(8) says that a mount has failed.
+pub(crate) const FAILED: u8 = 32;
+
+const NAME: &str = "mount.gabion";
+
+/// Options that are meant for mount(8) or systemd, or that ask for what holds anyway.
+const IGNORED: &[&str] = &[
+    "",
+    "_netdev",
+    "async",
+    "atime",
+    "auto",
+    "comment",
+    "defaults",
+    "dev",
+    "dirsync",
+    "exec",
+    "group",
+    "noatime",
+    "noauto",
+    "nodev",
+    "nodiratime",
+    "nofail",
+    "nosuid",
+    "nouser",
+    "owner",
+    "relatime",
+    "rw",
+    "user",
+    "users",
+];
+
+/// Mounts a directory of a Gabion cluster on behalf of mount(8).
+#[derive(Debug, Parser)]
+#[command(name = NAME)]
+struct Call {
+    directory: OsString,
+    mountpoint: OsString,
+    /// The options of `gabion mount`, without their dashes
+    #[arg(short, value_delimiter = ',')]
+    options: Vec<String>,
+    /// Ignore unknown options
+    #[arg(short)]
+    sloppy: bool,
+    /// Check the options, and mount nothing
+    #[arg(short)]
+    fake: bool,
+    /// Say what was mounted
+    #[arg(short)]
+    verbose: bool,
+    /// Has no effect
+    #[arg(short)]
+    no_mtab: bool,
+}
+
+/// Whether the command line `words` calls this program by the name of the helper.
+pub(crate) fn is_called(words: &[OsString]) -> bool {
+    words.first().is_some_and(|program| Path::new(program).ends_with(NAME))
+}
+
+/// Returns the command line of `gabion-mount` that means the same as `words`, or `None` if nothing is to be mounted.
+/// Fails for an unknown option.
+pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Failure> {
+    let call = Call::parse_from(words);
+    let mut own = vec![OsString::from("gabion-mount")];
+    for option in &call.options {
+        let (name, value) = option.split_once('=').unwrap_or((option, ""));
+        let flag = name.replace('_', "-");
+        let word = match (flag.as_str(), value) {
+            ("ro", "") => "--read-only".to_owned(),
+            ("read-only" | "allow-other" | "now", "") => format!("--{flag}"),
+            ("noexec" | "suid" | "sync", "") => format!("--flags={flag}"),
+            // Commas separate options here.
+            ("masters", _) => format!("--masters={}", value.replace('+', ",")),
+            ("key-file" | "wait" | "cache" | "memory" | "uid" | "gid" | "log", _) => format!("--{flag}={value}"),
+            _ if call.sloppy || IGNORED.contains(&name) || name.starts_with("x-") => continue,
+            _ => {
+                return Err(Failure::usage(
+                    format!("cannot mount: unknown option {option:?}"),
+                    "the options are those of `gabion mount --help` without their dashes; join masters with +",
+                ));
+            }
+        };
+        own.push(word.into());
+    }
+    own.extend((!call.verbose).then(|| "--quiet".into()));
+    own.extend(["--".into(), call.directory, call.mountpoint]);
+    Ok((!call.fake).then_some(own))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(line: &str) -> Result<Option<OsString>, Failure> {
+        let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+        assert!(is_called(&words));
+        Ok(translate(&words)?.map(|words| words.join(" ".as_ref())))
+    }
+
+    #[test]
+    fn options_become_flags() {
+        let line = "/sbin/mount.gabion gabion:/a /m -n -o ro,_netdev,noexec,masters=a:1+b:2,key_file=/k_+,x-a.b=1";
+        let own = "gabion-mount --read-only --flags=noexec --masters=a:1,b:2 --key-file=/k_+ --quiet -- gabion:/a /m";
+        assert_eq!(translated(line).unwrap().unwrap(), own);
+    }
+
+    #[test]
+    fn unknown_options_are_refused_unless_the_call_is_sloppy() {
+        for options in ["masters=a:1,b:2", "remount", "now=no"] {
+            assert!(translated(&format!("mount.gabion / /m -o {options}")).is_err());
+            assert!(
+                translated(&format!("mount.gabion / /m -sf -o {options}"))
+                    .unwrap()
+                    .is_none()
+            );
+        }
+    }
+}

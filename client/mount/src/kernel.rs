@@ -1,0 +1,41 @@
+//! Notices to the kernel that something it has cached is outdated.
+
+use std::io;
+use std::sync::OnceLock;
+
+use fuser::{INodeNo, Notifier};
+
+use crate::nodes::Node;
+
+/// The way to the kernel, from the moment of mounting on.
+#[derive(Debug, Default)]
+pub(crate) struct Kernel(OnceLock<Notifier>);
+
+impl Kernel {
+    pub(crate) fn connect(&self, notifier: Notifier) {
+        self.0.get_or_init(|| notifier);
+    }
+
+    /// Drops the attributes of `node`, and its pages from `offset` on. Blocks until reads and writes of these pages are
+    /// answered, so no such request may wait for it.
+    pub(crate) fn drop_pages(&self, node: Node, offset: u64) {
+        self.notify(|kernel| kernel.inval_inode(INodeNo(node.0), offset.try_into().unwrap_or(0), 0));
+    }
+
+    /// Drops the attributes of `node`. Waits for no request.
+    pub(crate) fn drop_attributes(&self, node: Node) {
+        self.notify(|kernel| kernel.inval_inode(INodeNo(node.0), -1, 0));
+    }
+
+    /// Raises the length of `node` to `length`, if it is less. Waits for no request.
+    pub(crate) fn extend(&self, node: Node, length: u64) {
+        self.notify(|kernel| kernel.store(INodeNo(node.0), length, &[]));
+    }
+
+    fn notify(&self, send: impl FnOnce(&Notifier) -> io::Result<()>) {
+        // It fails if the kernel has forgotten the node or the mount, and then nothing is cached.
+        if let Some(Err(error)) = self.0.get().map(send) {
+            tracing::debug!(%error, "the kernel has refused a notice");
+        }
+    }
+}

@@ -1,0 +1,554 @@
+//! The requests of the kernel, translated for [`Filesystem`]. Each runs as a task of its own.
+
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use fuser::asynchronous::{
+    AsyncAdapter, AsyncFilesystem, AttrResponse, DirEntPlusList, DirEntPlusListBuilder, EntryResponse, IoctlResponse,
+    OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
+};
+use fuser::{
+    Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, InitFlags,
+    IoctlFlags, KernelConfig, LockOwner, Mode, MountOption, OpenFlags, Owner, RenameFlags, Session, SessionACL,
+    TimeOrNow, Whence, WriteFlags, XattrFlags,
+};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use gabion_client::EntryKind;
+use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
+use nix::fcntl::OFlag;
+
+use crate::args::{Arguments, KernelFlag};
+use crate::attributes::{Stat, from_millis, to_millis};
+use crate::file::{Edit, Handle};
+use crate::filesystem::{Filesystem, Found, NewAttributes, NewEntry, XattrMode};
+use crate::nodes::Node;
+use crate::{errors, waiting};
+
+/// The unit in which free space is shown, and the size of a directory.
+const BLOCK_BYTES: u64 = 4096;
+
+/// Mounts at `mountpoint`, and returns the function that serves requests until the mount ends. Dropping it unmounts.
+pub(crate) fn mount(
+    filesystem: &Arc<Filesystem>,
+    arguments: &Arguments,
+    mountpoint: &Path,
+    runtime: &tokio::runtime::Handle,
+) -> io::Result<impl FnOnce() -> io::Result<()> + use<>> {
+    let context = &filesystem.context;
+    let mut config = Config::default();
+    config.mount_options = vec![
+        MountOption::FSName(format!("gabion:{}", context.directory)),
+        // `MountOption::Subtype` reaches only fusermount3, which root does without.
+        MountOption::CUSTOM("subtype=gabion".to_owned()),
+        MountOption::DefaultPermissions,
+        MountOption::NoAtime,
+        if context.is_read_only {
+            MountOption::RO
+        } else {
+            MountOption::RW
+        },
+    ];
+    config
+        .mount_options
+        .extend(arguments.flags.iter().map(|flag| match flag {
+            KernelFlag::Noexec => MountOption::NoExec,
+            KernelFlag::Suid => MountOption::Suid,
+            KernelFlag::Sync => MountOption::Sync,
+        }));
+    config.acl = if arguments.allow_other {
+        SessionACL::All
+    } else {
+        SessionACL::Owner
+    };
+    config.n_threads = Some(gabion_protocol::process::byte_threads().min(4));
+    let requests = Requests {
+        fs: Arc::clone(filesystem),
+        is_sync: arguments.flags.contains(&KernelFlag::Sync),
+    };
+    let session = Session::new(
+        AsyncAdapter::with_runtime(requests, runtime.clone()),
+        mountpoint,
+        &config,
+    )?;
+    context.kernel.connect(session.notifier());
+    Ok(move || session.run())
+}
+
+struct Requests {
+    fs: Arc<Filesystem>,
+    /// Whether every write is to be durable when it returns.
+    is_sync: bool,
+}
+
+fn errno(errno: errors::Errno) -> Errno {
+    Errno::from_i32(errno as i32)
+}
+
+/// Returns a name as the cluster has it, or `EILSEQ` if it is not UTF-8.
+fn text(name: &OsStr) -> Result<&str> {
+    name.to_str().ok_or(Errno::EILSEQ)
+}
+
+fn open_flags(flags: OpenFlags) -> OFlag {
+    OFlag::from_bits_retain(flags.0)
+}
+
+/// Does `work` unless the program is killed. That is limit enough for what waits for nothing but flushes: those end by
+/// themselves, and may rightly take long on a slow network.
+async fn killable<T>(request: &Request, work: BoxFuture<'_, errors::Result<T>>) -> Result<T> {
+    let interrupted = request.interruptible(std::future::pending::<()>());
+    waiting::killable(request.pid(), interrupted, work).await.map_err(errno)
+}
+
+impl Requests {
+    /// Does `work` unless the program is killed, or it takes too long.
+    fn serve<'a, T: Send + 'static>(
+        &self,
+        request: &'a Request,
+        work: impl Future<Output = errors::Result<T>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T>> {
+        killable(request, waiting::limited(self.fs.context.wait, work.boxed()).boxed()).boxed()
+    }
+
+    fn handle(&self, handle: FileHandle) -> Result<Arc<Handle>> {
+        self.fs.handles.get(handle.0).map_err(errno)
+    }
+
+    fn attributes(&self, stat: &Stat) -> FileAttr {
+        let entry = &stat.metadata.entry;
+        let (kind, size, stored) = match entry.kind {
+            // An upper limit of the bytes that are no holes. Programs look for holes if it is less than the length.
+            EntryKind::File => (
+                FileType::RegularFile,
+                entry.length,
+                entry.children.max(1).saturating_mul(entry.chunk_bytes),
+            ),
+            EntryKind::Directory => (FileType::Directory, BLOCK_BYTES, 0),
+            EntryKind::Link { .. } => (FileType::Symlink, entry.length, 0),
+        };
+        let (uid, gid) = self.fs.context.owners.of(&stat.metadata);
+        let mtime = from_millis(entry.modified_ms);
+        FileAttr {
+            ino: INodeNo(stat.node.0),
+            size,
+            blocks: size.min(stored).div_ceil(512),
+            atime: mtime,
+            mtime,
+            ctime: from_millis(stat.metadata.changed_ms),
+            crtime: mtime,
+            kind,
+            perm: (entry.mode & 0o7777) as u16,
+            // Of a directory, 1 tells `find` that the number of those below it is unknown.
+            nlink: (!stat.is_removed).into(),
+            uid,
+            gid,
+            rdev: 0,
+            blksize: SMALL_CHUNK_BYTES as u32,
+            flags: 0,
+        }
+    }
+
+    fn entry(&self, found: &Found) -> EntryResponse {
+        // Numbers are never used twice, so they need no generation.
+        EntryResponse::new(
+            found.stat.lifetime,
+            found.lifetime,
+            self.attributes(&found.stat),
+            Generation(0),
+        )
+    }
+
+    fn opened(&self, handle: Handle) -> OpenResponse {
+        // Pages that were stale have been dropped.
+        let mut flags = FopenFlags::FOPEN_KEEP_CACHE;
+        flags.set(FopenFlags::FOPEN_DIRECT_IO, handle.is_direct);
+        flags.set(FopenFlags::FOPEN_NOFLUSH, !handle.may_write);
+        OpenResponse::new(FileHandle(self.fs.handles.add(handle)), flags)
+    }
+
+    async fn make(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new: NewEntry<'_>,
+        by: Owner,
+    ) -> Result<Found> {
+        self.serve(
+            request,
+            self.fs.make(Node(parent.0), text(name)?, new, (by.uid, by.gid)),
+        )
+        .await
+    }
+}
+
+impl AsyncFilesystem for Requests {
+    async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
+        // Not the write-back cache, with which the kernel believes its own length of a file, and not locks, which the
+        // kernel then keeps for this machine. Listings always bring attributes, which come with the names anyway.
+        // Without automatic invalidation the kernel would read without checking the length, and show zeros behind the end
+        // of a file that another client has shortened.
+        let needed = InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_ATOMIC_O_TRUNC | InitFlags::FUSE_AUTO_INVAL_DATA;
+        let welcome = InitFlags::FUSE_PARALLEL_DIROPS
+            | InitFlags::FUSE_CACHE_SYMLINKS
+            | InitFlags::FUSE_HANDLE_KILLPRIV_V2
+            | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+        let added = config.add_capabilities(needed | welcome & config.capabilities());
+        added.map_err(|missing| io::Error::other(format!("the kernel lacks {missing:?}")))?;
+        config
+            .set_max_write(PACKET_BYTES as u32)
+            .expect("a megabyte is allowed");
+        config.set_max_background(64).expect("any number but 0 is allowed");
+        config
+            .set_time_granularity(Duration::from_millis(1))
+            .expect("a power of ten is allowed");
+        // If this process hangs, the kernel aborts the mount. Kernels before 6.14 refuse that, and need `umount -f`.
+        let seconds = self.fs.context.wait.as_secs().saturating_mul(10).max(1200);
+        let _ = config.set_request_timeout(Duration::from_secs(seconds));
+        Ok(())
+    }
+
+    async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
+        Ok(self.entry(
+            &self
+                .serve(request, self.fs.look_up(Node(parent.0), text(name)?))
+                .await?,
+        ))
+    }
+
+    async fn forget(&self, forgets: &[Forget]) {
+        for forget in forgets {
+            self.fs.context.nodes.forget(Node(forget.ino().0), forget.nlookup());
+        }
+    }
+
+    async fn getattr(&self, request: &Request, node: INodeNo, _: Option<FileHandle>) -> Result<AttrResponse> {
+        let stat = self.serve(request, self.fs.stat(Node(node.0))).await?;
+        Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
+    }
+
+    async fn setattr(
+        &self,
+        request: &Request,
+        node: INodeNo,
+        set: SetAttr,
+        handle: Option<FileHandle>,
+        drops_privileges: bool,
+    ) -> Result<AttrResponse> {
+        let new = NewAttributes {
+            length: set.size,
+            mode: set.mode.map(|mode| mode.bits().into()),
+            uid: set.uid,
+            gid: set.gid,
+            modified_ms: set.mtime.map(|time| match time {
+                TimeOrNow::SpecificTime(time) => to_millis(time),
+                TimeOrNow::Now => to_millis(SystemTime::now()),
+            }),
+            drops_privileges,
+        };
+        let handle = handle.map(|handle| handle.0);
+        let stat = self
+            .serve(request, self.fs.set_attributes(Node(node.0), new, handle))
+            .await?;
+        Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
+    }
+
+    async fn readlink(&self, request: &Request, node: INodeNo) -> Result<PathBuf> {
+        let stat = self.serve(request, self.fs.stat(Node(node.0))).await?;
+        stat.metadata.entry.target().map(PathBuf::from).ok_or(Errno::EINVAL)
+    }
+
+    async fn mknod(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        kind: FileType,
+        mode: Mode,
+        _: Mode,
+        _: u32,
+        owner: Owner,
+    ) -> Result<EntryResponse> {
+        if kind != FileType::RegularFile {
+            return Err(Errno::EPERM);
+        }
+        let mode = mode.bits().into();
+        Ok(self.entry(&self.make(request, parent, name, NewEntry::File { mode }, owner).await?))
+    }
+
+    async fn mkdir(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        owner: Owner,
+    ) -> Result<EntryResponse> {
+        let mode = mode.bits().into();
+        Ok(self.entry(
+            &self
+                .make(request, parent, name, NewEntry::Directory { mode }, owner)
+                .await?,
+        ))
+    }
+
+    async fn symlink(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        owner: Owner,
+    ) -> Result<EntryResponse> {
+        let target = text(target.as_os_str())?;
+        Ok(self.entry(
+            &self
+                .make(request, parent, name, NewEntry::Symlink { target }, owner)
+                .await?,
+        ))
+    }
+
+    async fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr) -> Result<EntryResponse> {
+        Err(Errno::EPERM)
+    }
+
+    async fn create(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
+        _: bool,
+        owner: Owner,
+    ) -> Result<(EntryResponse, OpenResponse)> {
+        let (mode, flags) = (mode.bits().into(), open_flags(flags));
+        let made = match self.make(request, parent, name, NewEntry::File { mode }, owner).await {
+            // Another client was faster. The kernel begins again, and checks the permissions of that file.
+            Err(error) if error == Errno::EEXIST && !flags.contains(OFlag::O_EXCL) => return Err(Errno::ESTALE),
+            made => made?,
+        };
+        let handle = self.fs.open_new(&made.stat, flags).map_err(errno)?;
+        Ok((self.entry(&made), self.opened(handle)))
+    }
+
+    async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
+        self.serve(request, self.fs.remove(Node(parent.0), text(name)?, false))
+            .await
+    }
+
+    async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
+        self.serve(request, self.fs.remove(Node(parent.0), text(name)?, true))
+            .await
+    }
+
+    async fn rename(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new_parent: INodeNo,
+        new_name: &OsStr,
+        flags: RenameFlags,
+        _: Option<Owner>,
+    ) -> Result<()> {
+        if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
+            return Err(Errno::EINVAL);
+        }
+        let (from, to) = ((Node(parent.0), text(name)?), (Node(new_parent.0), text(new_name)?));
+        self.serve(request, self.fs.rename(from, to, flags.is_empty())).await
+    }
+
+    async fn open(
+        &self,
+        request: &Request,
+        node: INodeNo,
+        flags: OpenFlags,
+        drops_privileges: bool,
+    ) -> Result<OpenResponse> {
+        let opening = self.fs.open(Node(node.0), open_flags(flags), drops_privileges);
+        Ok(self.opened(self.serve(request, opening).await?))
+    }
+
+    async fn release(&self, _: INodeNo, handle: FileHandle, _: OpenFlags, _: Option<LockOwner>, _: bool) -> Result<()> {
+        self.fs.handles.remove(handle.0);
+        Ok(())
+    }
+
+    async fn read(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        size: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+    ) -> Result<ReadResponse> {
+        let handle = self.handle(handle)?;
+        self.serve(request, handle.read(offset..offset + u64::from(size)))
+            .await
+            .map(ReadResponse::new)
+    }
+
+    async fn write(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        data: WriteData,
+        how: WriteFlags,
+        flags: OpenFlags,
+        _: Option<LockOwner>,
+    ) -> Result<u32> {
+        let (handle, flags) = (self.handle(handle)?, open_flags(flags));
+        let (written, bytes) = (data.len() as u32, Bytes::from_owner(data));
+        let edit = match flags.contains(OFlag::O_APPEND) && !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            true => Edit::Append(bytes),
+            false => Edit::Write { offset, bytes },
+        };
+        let drops_privileges = how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
+        killable(request, self.fs.edit(&handle, edit, drops_privileges).boxed()).await?;
+        // After other writes the kernel sends `fsync` itself.
+        if handle.is_direct && (self.is_sync || flags.contains(OFlag::O_DSYNC)) {
+            killable(request, handle.sync().boxed()).await?;
+        }
+        Ok(written)
+    }
+
+    async fn flush(&self, _: &Request, _: INodeNo, handle: FileHandle, _: LockOwner) -> Result<()> {
+        let handle = self.handle(handle)?;
+        if handle.may_write {
+            handle.sync().await.map_err(errno)
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
+        killable(request, self.handle(handle)?.sync().boxed()).await
+    }
+
+    async fn fallocate(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: FallocateFlags,
+    ) -> Result<()> {
+        let zeroes = mode.intersects(FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_ZERO_RANGE);
+        let keeps_length = mode.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE);
+        let handle = self.handle(handle)?;
+        self.serve(
+            request,
+            self.fs.allocate(
+                &handle,
+                offset..offset + length,
+                zeroes,
+                keeps_length,
+                request.uid() != Some(0),
+            ),
+        )
+        .await
+    }
+
+    async fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, to: Whence) -> Result<u64> {
+        self.serve(request, self.handle(handle)?.seek(offset, to == Whence::Data))
+            .await
+    }
+
+    async fn ioctl(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        _: FileHandle,
+        _: IoctlFlags,
+        _: u32,
+        _: &[u8],
+        _: u32,
+    ) -> Result<IoctlResponse> {
+        // The default would log each `isatty`.
+        Err(Errno::ENOTTY)
+    }
+
+    async fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        let handle = self.fs.listings.add(tokio::sync::Mutex::default());
+        Ok(OpenResponse::new(FileHandle(handle), FopenFlags::empty()))
+    }
+
+    async fn readdirplus(
+        &self,
+        request: &Request,
+        node: INodeNo,
+        handle: FileHandle,
+        position: u64,
+        mut entries: DirEntPlusListBuilder,
+    ) -> Result<DirEntPlusList> {
+        let add = |next, name: &str, found: &Found| entries.add(next, name, &self.entry(found)).is_ok();
+        self.serve(request, self.fs.list(Node(node.0), handle.0, position, add))
+            .await?;
+        Ok(entries.build())
+    }
+
+    async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {
+        self.fs.listings.remove(handle.0);
+        Ok(())
+    }
+
+    async fn fsyncdir(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool) -> Result<()> {
+        // Changes of names are durable when they are answered.
+        Ok(())
+    }
+
+    async fn statfs(&self, request: &Request, _: INodeNo) -> Result<StatfsResponse> {
+        let (bytes, files) = self.serve(request, self.fs.room()).await?;
+        let mut answer = StatfsResponse::default();
+        (answer.bsize, answer.frsize) = (BLOCK_BYTES as u32, BLOCK_BYTES as u32);
+        answer.blocks = bytes.total / BLOCK_BYTES;
+        (answer.bfree, answer.bavail) = (bytes.free / BLOCK_BYTES, bytes.free / BLOCK_BYTES);
+        (answer.files, answer.ffree) = (files.total, files.free);
+        answer.namelen = NAME_BYTES_MAX as u32;
+        Ok(answer)
+    }
+
+    async fn getxattr(&self, request: &Request, node: INodeNo, name: &OsStr) -> Result<Vec<u8>> {
+        self.serve(request, self.fs.xattr(Node(node.0), text(name)?)).await
+    }
+
+    async fn listxattr(&self, request: &Request, node: INodeNo) -> Result<Vec<OsString>> {
+        let names = self.serve(request, self.fs.xattr_names(Node(node.0))).await?;
+        Ok(names.map(OsString::from).collect())
+    }
+
+    async fn setxattr(
+        &self,
+        request: &Request,
+        node: INodeNo,
+        name: &OsStr,
+        value: &[u8],
+        flags: XattrFlags,
+    ) -> Result<()> {
+        let mode = match flags {
+            _ if flags.contains(XattrFlags::XATTR_CREATE) => XattrMode::Create,
+            _ if flags.contains(XattrFlags::XATTR_REPLACE) => XattrMode::Replace,
+            _ => XattrMode::Any,
+        };
+        self.serve(request, self.fs.set_xattr(Node(node.0), text(name)?, value, mode))
+            .await
+    }
+
+    async fn removexattr(&self, request: &Request, node: INodeNo, name: &OsStr) -> Result<()> {
+        self.serve(request, self.fs.remove_xattr(Node(node.0), text(name)?))
+            .await
+    }
+}

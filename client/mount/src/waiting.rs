@@ -1,0 +1,51 @@
+//! Ends requests that wait too long, or for a program that was killed.
+//!
+//! The kernel reports every signal as an interrupt, but programs do not expect `EINTR` from files. So only a fatal
+//! signal ends a request, as on NFS.
+
+use std::time::Duration;
+
+use crate::errors::{Errno, Result};
+
+/// Time between two looks at a thread that was interrupted. A healthy cluster answers before the first.
+const LOOK: Duration = Duration::from_millis(500);
+/// The bit of `SIGKILL` in a set of signals. The kernel sets it for every signal that ends a process.
+const KILL: u64 = 1 << 8;
+
+/// Runs `work` for the thread `thread`, and fails with `EINTR` if that is `interrupted` and dying.
+pub(crate) async fn killable<T>(
+    thread: u32,
+    interrupted: impl Future,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let killed = async {
+        interrupted.await;
+        loop {
+            tokio::time::sleep(LOOK).await;
+            let status = tokio::fs::read(format!("/proc/{thread}/status")).await;
+            if status.is_ok_and(|status| is_dying(&String::from_utf8_lossy(&status))) {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        () = killed => Err(Errno::EINTR),
+    }
+}
+
+/// Runs `work`, and fails with `EIO` if it takes much longer than `wait`. Each call of the client library ends by
+/// itself; this limits a request that stands in line behind many.
+pub(crate) async fn limited<T>(wait: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let limit = wait.saturating_mul(2).saturating_add(Duration::from_secs(30));
+    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| {
+        tracing::warn!(?limit, "a request has waited in vain");
+        Err(Errno::EIO)
+    })
+}
+
+fn is_dying(status: &str) -> bool {
+    let pending = status.lines().find_map(|line| line.strip_prefix("SigPnd:"));
+    pending.is_some_and(|set| u64::from_str_radix(set.trim(), 16).is_ok_and(|set| set & KILL != 0))
+}
