@@ -2,6 +2,7 @@
 # Installs what a build needs and the machine lacks, through the system's package manager, saying so. Sourced.
 # need_build_tools: a C++ compiler and libclang, which the bindings of RocksDB are made with.
 # need_check_tools: shellcheck, which reads the scripts.
+# need_mount_tools DIR: the programs that tests run in a mount; for the full sizes, fsx and pjdfstest are built into DIR.
 # need_fault_tools: what the fault tests use (network namespaces, packet filter, small file systems, failing system
 # calls, wrong clocks); they skip loudly without it.
 
@@ -55,4 +56,18 @@ need_fault_tools() {
     'iproute2 e2fsprogs strace libfaketime' 'iproute2 e2fsprogs strace libfaketime' \
     'iproute2 e2fsprogs strace libfaketime' \
     || say "note: ip, mkfs.ext4, strace or faketime is missing; the tests that need them will be skipped"
+}
+
+need_mount_tools() {
+  { have python3 && have rsync && have sqlite3 && have vim && have make; } || install_packages 'tests run them in a mount' \
+    'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' 'python rsync sqlite vim make' \
+    'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' \
+    || say "note: python3, rsync, sqlite3, vim or make is missing; the tests that need them will be skipped"
+  [ -n "${GABION_TEST_LONG:-}" ] || return 0
+  export PATH=$PATH:$1/bin
+  if have fsx && have pjdfstest; then return; fi
+  {
+    install_packages 'pjdfstest is linked with it' libacl1-dev libacl-devel acl libacl-devel acl-dev \
+      && cargo install --debug --root "$1" fsx@0.3.2 pjdfstest@0.2.2
+  } || say "note: fsx or pjdfstest is missing; the tests that need them will be skipped"
 }

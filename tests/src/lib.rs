@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`cluster`] | starts a whole cluster in a temporary directory, and stops it whatever happens |
 //! | [`process`], [`command`] | one server process; one run of a command-line tool |
+//! | [`mount`] | a mounted directory, and programs that work in it |
 //! | [`load`], [`ledger`] | work that goes on during a fault, and the account of it kept outside the cluster |
 //! | [`network`], [`disk`], [`damage`], [`proxy`] | faults: cut networks, full disks, flipped bits, lost replies, long ways |
 //! | [`syscalls`], [`clock`] | faults: system calls that fail, wall clocks that are wrong |
@@ -33,6 +34,7 @@ pub mod files;
 pub mod ledger;
 pub mod load;
 mod loopback;
+pub mod mount;
 pub mod network;
 pub mod process;
 pub mod proxy;

@@ -34,6 +34,7 @@ mod links;
 mod local;
 mod manual;
 mod merge;
+mod mount;
 mod names;
 mod once;
 mod quiet;

@@ -1,0 +1,248 @@
+//! A mounted directory, and programs that work in it.
+//!
+//! The process of the tests never opens a file in a mount: each child that any test starts would inherit it, flush it, and wait
+//! out the fault of another test. Shell scripts and a Python interpreter do that.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{ChildStdout, Command};
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::binaries::binary;
+use crate::cluster::{Access, Cluster};
+use crate::command::{Outcome, Running, Tool};
+use crate::{scaled, seconds, skip, until};
+
+/// Runs each line of its input, and answers with the value, or with the name of the errno.
+const INTERPRETER: &str = "
+import errno, mmap, os, random, sys, zlib
+from os import *
+from pathlib import Path
+for line in sys.stdin:
+    try:
+        try: code = compile(line, 'test', 'eval')
+        except SyntaxError: code = compile(line, 'test', 'exec')
+        print('ok', eval(code), flush=True)
+    except OSError as error: print(errno.errorcode[error.errno], flush=True)
+    except Exception as error: print(repr(error), flush=True)
+";
+
+/// Whether this machine can mount, and has `tools`. If not, it says that the test is skipped.
+#[must_use]
+pub fn is_possible(tools: &[&str]) -> bool {
+    let device = std::fs::File::options().read(true).write(true).open("/dev/fuse");
+    let why = skip::missing(&[tools, &["python3", "umount"]].concat());
+    let why = why.or_else(|| device.err().map(|error| format!("needs /dev/fuse: {error}")));
+    why.inspect(|why| skip::skip(std::thread::current().name().unwrap_or("mount"), why))
+        .is_none()
+}
+
+/// A directory to mount at. When it is dropped, or its test takes too long, the mount is aborted, which frees every program
+/// that waits for it.
+#[derive(Debug)]
+pub struct Mount {
+    access: Access,
+    process: Option<Running>,
+    watchdog: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
+    top: TempDir,
+}
+
+impl Mount {
+    /// Makes the directory, and mounts nothing yet.
+    ///
+    /// # Panics
+    /// If it cannot be made.
+    #[must_use]
+    pub fn prepare(cluster: &Cluster) -> Self {
+        let top = tempfile::tempdir().expect("a directory can be made");
+        for name in ["mounted", "local"] {
+            std::fs::create_dir(top.path().join(name)).expect("a directory can be made");
+        }
+        let (path, (alive, dropped)) = (top.path().join("mounted"), mpsc::channel());
+        let watchdog = std::thread::spawn(move || {
+            if dropped.recv_timeout(seconds(scaled(600, 7200))) == Err(mpsc::RecvTimeoutError::Timeout) {
+                eprintln!("the test takes too long: aborting the mount at {}", path.display());
+            }
+            // It fails if nothing is mounted.
+            let _ = Command::new("umount")
+                .args(["--force", "--lazy", "--no-canonicalize"])
+                .arg(path)
+                .output();
+        });
+        Self {
+            access: cluster.access(),
+            process: None,
+            watchdog: Some((alive, watchdog)),
+            top,
+        }
+    }
+
+    /// Runs `gabion mount` with `arguments`, and waits until the mount answers.
+    ///
+    /// # Panics
+    /// If it does not.
+    #[must_use]
+    pub fn start(cluster: &Cluster, arguments: &[&str]) -> Self {
+        let mut mount = Self::prepare(cluster);
+        let tool = cluster
+            .gabion()
+            .args(["mount", "--foreground", "--log"])
+            .arg(mount.top.path().join("log"));
+        let mut process = tool.args(arguments).arg(mount.path()).start();
+        until("it is mounted", seconds(60), || {
+            (mount.is_mounted() || !process.is_running()).then_some(())
+        });
+        assert!(process.is_running(), "{}", process.wait());
+        mount.process = Some(process);
+        mount
+    }
+
+    /// Returns where it is mounted.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.top.path().join("mounted")
+    }
+
+    /// Whether the kernel has a mount there.
+    #[must_use]
+    pub fn is_mounted(&self) -> bool {
+        let name = self.top.path().file_name().unwrap_or_default().display();
+        std::fs::read_to_string("/proc/self/mounts").is_ok_and(|table| table.contains(&format!("{name}/mounted ")))
+    }
+
+    /// Sends `signal` to the process of the mount, and returns how it has ended.
+    ///
+    /// # Panics
+    /// If it does not run, or does not end.
+    pub fn end(&mut self, signal: Signal) -> Outcome {
+        let mut process = self.process.take().expect("it runs");
+        process.signal(signal);
+        process.wait()
+    }
+
+    /// Returns the most memory that the process of the mount has had, in bytes.
+    ///
+    /// # Panics
+    /// If it does not run.
+    #[must_use]
+    pub fn peak_memory(&self) -> u64 {
+        let id = self.process.as_ref().expect("it runs").id();
+        let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("it runs");
+        let kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        kib.and_then(|kib| kib.parse::<u64>().ok()).expect("the kernel tells") << 10
+    }
+
+    /// Returns a shell that runs `script` in the mount, up to the first command that fails. `$M` is the mount, `$L` a local
+    /// directory, and `gabion` another client. `fails WORDS COMMAND…` expects an error, `soon CONDITION` waits.
+    #[must_use]
+    pub fn shell(&self, script: &str) -> Tool {
+        let limit = scaled(300, 7000);
+        let functions = r#"
+            fails() { local said; if said=$("${@:2}" 2>&1); then return 1; fi; [[ $said == *"$1"* ]]; }
+            soon() { local - end=$((SECONDS + 60)); set +x; until eval "$1"; do ((SECONDS < end)); sleep 0.05; done; }
+            cd "$M""#;
+        let programs = binary("gabion-mount").with_file_name("");
+        let path = std::env::var("PATH").unwrap_or_default();
+        // `timeout` ends the children of the shell, too.
+        let tool = self
+            .access
+            .tool(Path::new("timeout"))
+            .args(["--signal=KILL", &limit.to_string()]);
+        tool.args(["bash", "-euxo", "pipefail", "-c", &format!("{functions}\n{script}")])
+            .env("PATH", format!("{}:{path}:/usr/sbin:/sbin", programs.display()))
+            .env("LC_ALL", "C")
+            .env("M", self.path())
+            .env("L", self.top.path().join("local"))
+            .deadline(seconds(limit + 10))
+    }
+
+    /// Runs `script` in that shell, and returns its output.
+    ///
+    /// # Panics
+    /// If it fails.
+    #[track_caller]
+    pub fn run(&self, script: &str) -> String {
+        self.shell(script).run().ok().text()
+    }
+
+    /// Starts a program in the mount that makes the system calls that it is told.
+    ///
+    /// # Panics
+    /// If it does not start.
+    #[must_use]
+    pub fn program(&self) -> Program {
+        let mut running = Tool::new(Path::new("python3")).args(["-Ic", INTERPRETER]).start_piped();
+        let answers = BufReader::new(running.stdout.take().expect("its output is a pipe"));
+        let mut program = Program { running, answers };
+        program.run(&format!("chdir({:?})", self.path()));
+        program
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        if let Some((alive, watchdog)) = self.watchdog.take() {
+            drop(alive);
+            let _ = watchdog.join();
+        }
+        if std::thread::panicking() {
+            eprintln!("--- mount\n{}", crate::process::read_log(&self.top.path().join("log")));
+        }
+    }
+}
+
+/// A Python interpreter that has all of the module `os`.
+#[derive(Debug)]
+pub struct Program {
+    /// Its process.
+    pub running: Running,
+    answers: BufReader<ChildStdout>,
+}
+
+impl Program {
+    /// Begins to run `line`.
+    ///
+    /// # Panics
+    /// If the program has ended.
+    pub fn begin(&mut self, line: &str) {
+        writeln!(self.running.stdin.as_ref().expect("its input is a pipe"), "{line}").expect("it runs");
+    }
+
+    /// Waits for the line that was begun, and returns its value.
+    ///
+    /// # Errors
+    /// The name of the errno, or the exception.
+    pub fn finish(&mut self) -> Result<String, String> {
+        let mut answer = String::new();
+        self.answers.read_line(&mut answer).map_err(|error| error.to_string())?;
+        let answer = answer.trim_end_matches('\n');
+        answer
+            .strip_prefix("ok ")
+            .map(str::to_owned)
+            .ok_or_else(|| answer.to_owned())
+    }
+
+    /// Runs `line`, and returns its value.
+    ///
+    /// # Panics
+    /// If it fails.
+    #[track_caller]
+    pub fn run(&mut self, line: &str) -> String {
+        self.begin(line);
+        self.finish().expect(line)
+    }
+
+    /// Runs `line`.
+    ///
+    /// # Panics
+    /// Unless it fails with `errno`.
+    #[track_caller]
+    pub fn fails(&mut self, line: &str, errno: &str) {
+        self.begin(line);
+        assert_eq!(self.finish(), Err(errno.to_owned()), "{line}");
+    }
+}

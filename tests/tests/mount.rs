@@ -1,0 +1,20 @@
+//! `gabion mount`: programs work in it as on a local disk, and under faults they see a pause or a true error, never a wrong byte
+//! or a silent loss. Needs root and `/dev/fuse`.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+/// Skips the test unless this machine can mount and has these tools.
+macro_rules! needs {
+    ($($tool:literal),*) => {
+        if !gabion_tests::mount::is_possible(&[$($tool),*]) {
+            return;
+        }
+    };
+}
+
+mod calls;
+mod exercisers;
+mod faults;
+mod mounting;
+mod programs;
+mod sharing;

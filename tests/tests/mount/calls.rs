@@ -1,0 +1,98 @@
+//! System calls on one machine.
+
+use gabion_tests::Cluster;
+use gabion_tests::mount::Mount;
+
+#[test]
+fn open_files_outlive_their_names() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    program.run("mkdir('d'); data = random.Random(1).randbytes(300_000)");
+    for (change, links) in [
+        ("unlink('d/f')", "0"),
+        ("Path('new').touch(); rename('new', 'd/f')", "0"),
+        ("rename('d/f', 'd/g'); rename('d', 'e')", "1"),
+    ] {
+        program.run("f = open('d/f', O_CREAT | O_RDWR); write(f, data)");
+        program.run(change);
+        program.run("write(f, data); fsync(f); write(f, b'end'); fchmod(f, 0o600); ftruncate(f, 600_001); fsync(f)");
+        program.run("posix_fadvise(f, 0, 0, POSIX_FADV_DONTNEED); assert pread(f, 1 << 20, 0) == 2 * data + b'e'");
+        assert_eq!(program.run("fstat(f).st_nlink"), links, "{change}");
+        program.run("close(f)");
+    }
+    assert_eq!(cluster.stat("/e/g").unwrap().length, 600_001);
+
+    program
+        .run("f = open('log', O_CREAT | O_RDWR | O_APPEND); unlink('log'); write(f, b'a'); fsync(f); write(f, data)");
+    program.run("assert pread(f, 1 << 20, 0) == b'a' + data; close(f)");
+    mount.run("echo old | gabion upload - /old; exec 3< old; rm old; [ $(cat <&3) = old ]; gabion trash restore /old");
+}
+
+#[test]
+fn attributes_that_are_set_before_the_flush_hold() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--allow-other"]);
+    let mut program = mount.program();
+    program.run("mkdir('d'); chmod('d', 0o777); chdir('d'); seteuid(1234)");
+    for (name, flags) in [("written", "0"), ("appended", "O_APPEND")] {
+        program.run(&format!(
+            "f = open('{name}', O_CREAT | O_WRONLY | {flags}, 0o444); write(f, b'abc')"
+        ));
+        program.run("assert fstat(f).st_size == 3; utime(f, (5, 5)); close(f)");
+        let entry = cluster.stat(&format!("/d/{name}")).unwrap();
+        assert_eq!((entry.length, entry.mode, entry.modified_ms), (3, 0o444, 5000));
+    }
+    program.fails("open('written', O_WRONLY)", "EACCES");
+    for change in ["write(f, b'x')", "ftruncate(f, 1)", "posix_fallocate(f, 0, 9)"] {
+        program.run(&format!(
+            "chmod('written', 0o4755); f = open('written', O_WRONLY); {change}; close(f)"
+        ));
+        assert_eq!(program.run("oct(stat('written').st_mode)"), "0o100755", "{change}");
+    }
+}
+
+#[test]
+fn extended_attributes_and_what_is_refused() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    program.run("makedirs('d/e'); Path('f').touch(); setxattr('f', 'user.a', b'1')");
+    assert_eq!(
+        program.run("listxattr('f'), getxattr('f', 'user.a')"),
+        "(['user.a'], b'1')"
+    );
+    for (call, errno) in [
+        ("setxattr('f', 'user.a', b'2', XATTR_CREATE)", "EEXIST"),
+        ("setxattr('f', 'user.b', b'2', XATTR_REPLACE)", "ENODATA"),
+        ("setxattr('f', 'user.b', bytes(65536))", "ENOSPC"),
+        ("setxattr('f', 'trusted.a', b'')", "ENOTSUP"),
+        ("removexattr('f', 'user.a'); getxattr('f', 'user.a')", "ENODATA"),
+        ("link('f', 'g')", "EPERM"),
+        ("mkfifo('g')", "EPERM"),
+        ("mkdir(b'\\xff')", "EILSEQ"),
+        ("mkdir(256 * 'a')", "ENAMETOOLONG"),
+        ("mkdir('.snapshot')", "EEXIST"),
+        ("rmdir('d')", "ENOTEMPTY"),
+        ("makedirs(129 * 'a/')", "ENAMETOOLONG"),
+    ] {
+        program.fails(call, errno);
+    }
+}
+
+#[test]
+fn snapshots_can_be_read_and_are_no_loop() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"mkdir -p d/e; echo old > d/e/f; ln -s e/f d/link; gabion snapshot create /d@s; echo newer > d/e/f
+        [ "$(ls -A d | xargs)" = "e link" ]; [ $(ls d/.snapshot) = s ]; S=d/.snapshot/s
+        [ $(cat $S/link) = old ]; [ $(find d d/.snapshot -printf '%i\n' | sort -u | wc -l) = 9 ]
+        for change in "tee $S/e/f" "rm $S/e/f" "chmod 0 $S/e/f" "mkdir $S/x" "mv d/link $S/x"; do fails Read-only $change; done
+        gabion snapshot rm /d@s; gabion snapshot create /d@s; [ $(cat $S/e/f) = newer ]; echo newest > d/e/f"#,
+    );
+    Mount::start(&cluster, &["/d/.snapshot/s"]).run("[ $(cat e/f) = newer ]; fails Read-only touch x");
+}
