@@ -10,6 +10,7 @@
 //! | [`small`] | small files, written and read |
 //! | [`append`] | records at the end of one file |
 //! | [`meta`] | names: create, stat, list, rename, delete |
+//! | [`mount`] | a mounted directory, beside the client library |
 //! | [`random`] | range reads at random places |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
 //! | [`heal`] | repair after the loss of a chunkserver, and what that costs clients |
@@ -32,6 +33,7 @@ mod heal;
 mod local;
 mod machine;
 mod meta;
+mod mount;
 mod random;
 mod rates;
 mod reclaim;
@@ -93,6 +95,8 @@ enum Benchmark {
     Random(random::Random),
     /// Names a second: create, stat, list, rename, delete.
     Meta(meta::Meta),
+    /// Large files, small files and names through a mount, beside the client library.
+    Mount(mount::Mount),
     /// Stalls of a writer and a reader of 4 KiB files while leading masters or chunkservers are killed, stopped
     /// or cut off.
     Failover(failover::Failover),
@@ -191,6 +195,7 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Small(small) => rates::show(arguments.format, &small::run(&connect().await?, small).await?),
         Benchmark::Append(append) => rates::show(arguments.format, &append::run(&connect().await?, append).await?),
         Benchmark::Meta(meta) => rates::show(arguments.format, &meta::run(&connect().await?, meta).await?),
+        Benchmark::Mount(sizes) => mount::show(arguments.format, &mount::run(&connect().await?, sizes).await?),
         Benchmark::Random(random) => {
             report::throughput(arguments.format, &random::run(&connect().await?, random).await?)
         }
