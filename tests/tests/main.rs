@@ -17,6 +17,7 @@ mod damage;
 mod disks;
 mod downloads;
 mod drain;
+mod edits;
 mod examples;
 mod followers;
 mod full_disk;

@@ -48,6 +48,7 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
         },
         parents: false,
         sync: download.sync,
+        precondition: None,
         is_resumed: download.resume,
         jobs: Jobs::new(download.parallel.jobs),
         quiet: context.quiet || is_own_terminal(target),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use gabion_client::terminal::{Failure, Format, Output, Tally, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
-use gabion_protocol::messages::master::{Attributes, Entry, EntryKind};
-use gabion_protocol::{ErrorCode, FsPath};
+use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
+use gabion_protocol::{ErrorCode, FsPath, Ino};
 use serde::Serialize;
 
 use crate::args::{self, Mkdir, Move, Remove, Stat};
@@ -45,6 +45,9 @@ struct Described<'a> {
     group: &'a str,
     /// Names of its extended attributes.
     attributes: Vec<&'a str>,
+    /// Version of a file's content, for `upload --if-version`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -52,13 +55,23 @@ struct Descriptions<'a> {
     entries: Vec<Described<'a>>,
 }
 
-async fn ask(context: &Context, path: &FsPath, follow: bool) -> Result<(Entry, Attributes), gabion_client::Error> {
+/// Returns what is at `path`, with its version if it is a file.
+async fn ask(
+    context: &Context,
+    path: &FsPath,
+    follow: bool,
+) -> Result<(Entry, Attributes, Option<FileVersion>), gabion_client::Error> {
     let client = &context.client;
-    if follow {
-        let (path, entry) = client.resolve(path).await?;
-        return Ok((entry, client.attributes(&path).await?));
+    let path = if follow { &client.resolve(path).await?.0 } else { path };
+    match client.at(Ino::ROOT).stat(path, AttributeFilter::All).await {
+        Ok(found) if found.entry.is_file() => {
+            let version = found.version();
+            Ok((found.entry, found.attributes, Some(version)))
+        }
+        Err(error) if error.code() != ErrorCode::Protocol => Err(error),
+        // Masters of the first release name no versions, and a directory is shown with the time that `ls` shows.
+        _ => Ok((client.stat(path).await?, client.attributes(path).await?, None)),
     }
-    Ok((client.stat(path).await?, client.attributes(path).await?))
 }
 
 pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
@@ -66,16 +79,17 @@ pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
     let mut found = Vec::new();
     let paths = glob::expand(context, &stat.paths, &mut tally).await;
     each(&paths, &mut tally, async |path| {
-        let (entry, attributes) = ask(context, path, stat.dereference).await?;
-        found.push((path, entry, attributes));
+        let (entry, attributes, version) = ask(context, path, stat.dereference).await?;
+        found.push((path, entry, attributes, version));
         Ok(())
     })
     .await;
     let mut output = Output::stdout();
-    let mut records = found.iter().map(|(path, entry, attributes)| Described {
+    let mut records = found.iter().map(|(path, entry, attributes, version)| Described {
         entry: EntryRecord::new(path, entry),
         owner: &attributes.owner,
         group: &attributes.group,
+        version: version.map(|version| version.to_string()),
         attributes: attributes.extended.iter().map(|(name, _)| name.as_str()).collect(),
     });
     match stat.printing.output {
@@ -85,11 +99,14 @@ pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
         }
         Format::Jsonl => records.try_for_each(|record| output.object(Format::Jsonl, &record))?,
         Format::Table => {
-            for (i, (path, entry, attributes)) in found.iter().enumerate() {
+            for (i, (path, entry, attributes, version)) in found.iter().enumerate() {
                 if i > 0 {
                     output.line("")?;
                 }
                 output.bytes(describe(path, entry, attributes, stat.bytes).as_bytes())?;
+                if let Some(version) = version {
+                    output.line(&format!("version   {version}"))?;
+                }
             }
         }
     }

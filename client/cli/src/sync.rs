@@ -63,6 +63,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
         },
         parents: true,
         sync: false,
+        precondition: None,
         is_resumed: false,
         jobs,
         quiet: context.quiet,

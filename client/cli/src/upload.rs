@@ -4,8 +4,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
-use gabion_client::CreateOptions;
 use gabion_client::terminal::{Failure, text};
+use gabion_client::{CreateOptions, Precondition};
 use gabion_protocol::messages::master::EntryKind;
 use gabion_protocol::{ErrorCode, FsPath};
 
@@ -31,6 +31,19 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
     let Some((target, sources)) = upload.paths.split_last() else {
         return Err(Failure::usage("nothing to upload", "gabion upload SRC… DST"));
     };
+    let precondition = match upload.if_version {
+        Some(version) => Some(Precondition::Version(version)),
+        None => upload.if_absent.then_some(Precondition::Absent),
+    };
+    if precondition.is_some() {
+        if sources.len() > 1 {
+            return Err(Failure::usage(
+                "a precondition is about one file",
+                "upload the files one by one",
+            ));
+        }
+        context.client.require_change_options().await?;
+    }
     let slash = target.as_os_str().as_bytes().ends_with(b"/");
     let target = args::remote_argument(target, "the target", "remote target: gabion upload SRC… DST")?;
     let found = context.find(&target).await?;
@@ -49,13 +62,14 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
         create: CreateOptions {
             replicas: upload.replicas,
             chunk_bytes: upload.chunk_size.map(|size| size.0),
-            replace: upload.force,
+            replace: upload.force || precondition.is_some(),
             parents: upload.parents,
             ..CreateOptions::default()
         },
         // A tree brings its directories with it. A target that ends in a slash is created only if its parent exists.
         parents: upload.recursive || upload.parents,
         sync: false,
+        precondition,
         is_resumed: upload.resume,
         jobs: Jobs::new(upload.parallel.jobs),
         quiet: context.quiet,

@@ -52,6 +52,12 @@ pub(crate) struct Upload {
     /// Replace files that exist
     #[arg(short, long)]
     pub(crate) force: bool,
+    /// Store one file only if nothing is at its target when it is complete; otherwise exit 4, PRECONDITION_FAILED
+    #[arg(long, conflicts_with_all = ["force", "recursive", "resume", "if_version"])]
+    pub(crate) if_absent: bool,
+    /// Replace one file only if it still has this version, which gabion stat shows; otherwise exit 4, PRECONDITION_FAILED
+    #[arg(long, value_name = "VERSION", conflicts_with_all = ["force", "recursive", "resume"])]
+    pub(crate) if_version: Option<gabion_client::FileVersion>,
     /// Make missing directories above the target
     #[arg(short, long)]
     pub(crate) parents: bool,

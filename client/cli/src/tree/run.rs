@@ -30,6 +30,8 @@ pub(crate) struct Options {
     pub(crate) named: Place,
     /// Options for new files. Whether files and symlinks may be replaced also holds for this machine.
     pub(crate) create: CreateOptions,
+    /// What must be at the target of a file that is stored on the cluster.
+    pub(crate) precondition: Option<gabion_client::Precondition>,
     /// Whether directories of the cluster are created with those above them.
     pub(crate) parents: bool,
     /// Whether fetched files are synced to the local disk.

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_client::CreateOptions;
 use gabion_client::terminal::{Failure, FileProgress};
+use gabion_client::{CreateOptions, Precondition};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 
@@ -56,7 +56,10 @@ pub(super) async fn send(
             ));
         }
         create.mode = FILE_MODE;
-        return Ok((send_pipe(context, (source, target), create, file, &bar).await?, 0));
+        return Ok((
+            send_stream(context, (source, target), (create, options.precondition), file, &bar).await?,
+            0,
+        ));
     };
     let length = before.len();
     create.mode = local::mode_of(&before);
@@ -65,6 +68,11 @@ pub(super) async fn send(
     let same_file = file
         .try_clone()
         .map_err(|error| Failure::local("read", source.display(), &error))?;
+    if options.precondition.is_some() {
+        let entry = send_stream(context, (source, target), (create, options.precondition), file, &bar).await?;
+        changed::require_unchanged(context, (source, target), &before, same_file, entry.crc).await?;
+        return Ok((entry, 0));
+    }
     if options.is_resumed
         && let Some(entry) = stored_before(context, (source, target), length, &bar).await?
     {
@@ -136,11 +144,11 @@ async fn send_bytes(
     Ok((entry, resumed.kept))
 }
 
-/// Stores what a pipe returns, which can be read only once.
-async fn send_pipe(
+/// Stores what a pipe or file returns when it is read once, under a precondition if there is one.
+async fn send_stream(
     context: &Context,
     (source, target): (&Path, &FsPath),
-    options: CreateOptions,
+    (options, precondition): (CreateOptions, Option<Precondition>),
     file: File,
     bar: &FileProgress,
 ) -> Result<Entry, Failure> {
@@ -157,7 +165,11 @@ async fn send_pipe(
     };
     match context.until_stopped(copied).await {
         // From here on the masters decide, so that an interrupt waits for their answer.
-        Ok(()) => writer.finish().await.map_err(with_advice),
+        Ok(()) => match precondition {
+            Some(precondition) => writer.finish_with(precondition.into()).await.map(|stored| stored.entry),
+            None => writer.finish().await,
+        }
+        .map_err(with_advice),
         Err(failure) => {
             // If the masters cannot be reached, the upload ends with its lease.
             let _ = tokio::time::timeout(ABORT_WAIT, writer.abort()).await;
