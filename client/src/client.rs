@@ -43,6 +43,18 @@ impl Client {
     /// [`ErrorCode::WrongKey`] if the key is not one of this cluster, or is its root key, and any error of reaching the
     /// masters ([`Error`]). An error that waiting cannot cure is returned at once, any other after [`Config::wait`].
     pub async fn connect(config: Config) -> Result<Self, Error> {
+        let client = Self::connect_lazily(config).await?;
+        let session = client.inner.masters.session().await;
+        session.context(|| "cannot connect to the cluster")?;
+        Ok(client)
+    }
+
+    /// Returns a client that connects when it is first used. Unlike [`Self::connect`] it needs no leader, so it suits
+    /// programs that watch a cluster.
+    ///
+    /// # Errors
+    /// If the key in `config` is not one of a client or an operator.
+    pub async fn connect_lazily(config: Config) -> Result<Self, Error> {
         let identity = config.identity()?;
         let dialer = Dialer {
             cluster: config.key.cluster,
@@ -57,11 +69,6 @@ impl Client {
             },
         };
         let inner = Arc::new(Inner::new(config, dialer));
-        inner
-            .masters
-            .session()
-            .await
-            .context(|| "cannot connect to the cluster")?;
         inner.keep_leases();
         keep_readable(&inner);
         Ok(Self { inner })

@@ -134,6 +134,7 @@ pub use deprecated::{LinkTold, Merges, Resumed, Verdict};
 pub use error::Error;
 pub use file::File;
 pub use gabion_protocol::error::Tried;
+pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{KeyFile, KeyFileError};
 pub use gabion_protocol::messages::data::ReplicaCheck;
 pub use gabion_protocol::messages::master::{

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 pub use check::CheckError;
 pub use tables::{
-    BalanceSettings, ClusterSettings, InventorySettings, MemorySettings, RaftSettings, RepairSettings, Timing,
+    BalanceSettings, ClusterSettings, HealthSettings, InventorySettings, MemorySettings, RaftSettings, RepairSettings,
+    Timing,
 };
 
 /// The prefix of environment variables that change settings.
@@ -73,6 +74,9 @@ pub struct Config {
     /// Comparing what chunkservers hold with what the masters know.
     #[serde(default)]
     pub inventory: InventorySettings,
+    /// When the health checks find something.
+    #[serde(default)]
+    pub health: HealthSettings,
     /// Memory of RocksDB.
     #[serde(default)]
     pub memory: MemorySettings,

@@ -267,10 +267,7 @@ impl WireError {
 }
 
 fn clip(mut text: String) -> String {
-    if text.len() > ERROR_TEXT_BYTES_MAX {
-        let end = (0..=ERROR_TEXT_BYTES_MAX).rev().find(|i| text.is_char_boundary(*i));
-        text.truncate(end.unwrap_or(0));
-    }
+    text.truncate(crate::text::cut(&text, ERROR_TEXT_BYTES_MAX).len());
     text
 }
 

@@ -18,6 +18,8 @@
 //! | [`wal_tail`] | what a power cut leaves of a write-ahead log |
 //! | [`reserve`] | space that is reserved for the recovery from a full disk |
 //! | [`inventory`] | digests of a chunkserver's replicas |
+//! | [`health`] | the checks that find what is wrong with a cluster, and what each finding means |
+//! | [`text`] | sizes, spans and names as people read them |
 //! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
 //! | [`process`] | what every server process does at start: logging, limits, panic, signals |
 //! | [`service`] | readiness and watchdog, for a service manager |
@@ -32,6 +34,7 @@ pub mod checksum;
 pub mod config;
 pub mod error;
 pub mod frame;
+pub mod health;
 pub mod hello;
 pub mod ids;
 pub mod inventory;
@@ -44,6 +47,7 @@ pub mod path;
 pub mod process;
 pub mod reserve;
 pub mod service;
+pub mod text;
 pub mod text_file;
 pub mod token;
 pub mod wal_tail;

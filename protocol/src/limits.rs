@@ -154,3 +154,15 @@ pub const DISKS_MAX: usize = 256;
 pub const LEAVING_PAGE: usize = 256;
 /// Chunks that a plan names as examples.
 pub const PLAN_EXAMPLES_MAX: usize = 8;
+/// Masters, servers or disks that one finding names **[format]**: it stays readable, and all findings fit a message.
+pub const FINDING_DETAILS_MAX: usize = 10;
+/// Bytes of a line in a finding or an event **[format]**.
+pub const HEALTH_TEXT_BYTES_MAX: usize = 300;
+/// Events that the masters keep **[format]**: a few megabytes.
+pub const EVENTS_MAX: u64 = 10_000;
+/// Milliseconds of state time that an event is kept **[format]**: a quarter of a year.
+pub const EVENT_KEEP_MS: u64 = 90 * 24 * 60 * 60 * 1000;
+/// Events in one page: with the longest texts they fit a message.
+pub const EVENTS_PAGE: usize = 200;
+/// Longest time for which a finding is muted, milliseconds: a mute that was forgotten must not hide a fault for good.
+pub const MUTE_MS_MAX: u64 = 30 * 24 * 60 * 60 * 1000;

@@ -99,6 +99,13 @@ pub fn monotonic() -> Duration {
     clock(rustix::time::ClockId::Monotonic)
 }
 
+/// Returns the wall clock in milliseconds since 1970. It is only shown to users: nothing is decided by it.
+#[must_use]
+pub fn wall_ms() -> i64 {
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}
+
 /// Returns the monotonic time that includes suspends. Its distance from [`monotonic`] grows by each suspend.
 #[must_use]
 pub fn boottime() -> Duration {

@@ -240,6 +240,7 @@ fn a_disk_that_is_not_mounted_is_not_a_new_one() {
     cluster.wait_ready();
     let seen = load(&cluster);
     assert_eq!((seen.disks_ok, seen.disks_failed), (1, 1));
+    assert_eq!(cluster.await_finding("DISK_FAILED", 8)["count"], 1);
     let said = cluster.node(VICTIM).process().log();
     assert!(
         said.contains("no mount point") && said.contains("--adopt-disk"),
@@ -257,6 +258,7 @@ fn a_disk_that_is_not_mounted_is_not_a_new_one() {
     cluster.start(VICTIM);
     cluster.wait_ready();
     assert_eq!((load(&cluster).disks_ok, load(&cluster).disks_failed), (2, 0));
+    cluster.await_no_finding("DISK_FAILED");
     assert_right(&cluster, &files);
     cluster.assert_clean();
 }

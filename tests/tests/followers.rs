@@ -96,6 +96,7 @@ fn an_emptied_master_is_refused_and_joins_under_a_new_id() {
     load.await_progress(20, seconds(60));
     let held = cluster.status_of(&victim).map_or(0, |seen| seen.applied);
     assert_eq!(held, 0, "an emptied master must not be given state under its old id");
+    assert_eq!(cluster.await_finding("MASTER_REFUSED", 5)["subjects"][0], victim);
     // It ends by itself, or waits for a person; either way it is stopped now.
     if cluster.ended(&victim) {
         let _ = cluster.wait_ended(&victim, seconds(1));

@@ -94,6 +94,7 @@ fn two_full_chunkservers_leave_two_copies() {
         let full = |server: &&ServerInfo| server.load.bytes_free == 0;
         (cluster.status().servers.iter().filter(full).count() == 2).then_some(())
     });
+    cluster.await_finding("SPACE_LOW", 8);
     let during = content::bytes(2, 20 * MIB);
     let outcome = cluster.gabion().args(["upload", "-", "/during"]).run_with(&during);
     outcome.fails(8, &["2 of 3 replicas"]);
@@ -222,6 +223,7 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
         "void: nothing is there to be removed"
     );
     disks.iter().for_each(SmallDisk::fill);
+    cluster.await_finding("SPACE_FULL", 9);
     cluster.gabion().args(["rm", "--now", "-r", "/tree"]).run().ok();
     cluster.assert_all_run();
     let logs = |cluster: &Cluster| -> String {
@@ -245,6 +247,7 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     upload(&cluster, "/tree").ok();
     cluster.assert_all_run();
     cluster.assert_undamaged();
+    cluster.await_no_finding("SPACE_FULL");
 }
 
 /// The leader's disk fills up under load: it is one of a minority, so work goes on; nothing acknowledged is lost; with
@@ -358,6 +361,11 @@ fn three_full_masters_are_no_outage() {
         let where_room_is_needed = disks[0].path().display().to_string();
         refused.fails(9, &["/late", "m1", &where_room_is_needed, "make room"]);
         cluster.gabion().args(["mkdir", "/dir"]).run().fails(9, &["/dir"]);
+        cluster.await_finding("MASTERS_FULL", 9);
+        until("the status shows it", seconds(30), || {
+            let status = cluster.operator().args(["admin", "status"]).run().ok();
+            status.text().contains("error MASTERS_FULL").then_some(())
+        });
         assert!(cluster.gabion().args(["cat", "/kept"]).run().ok().stdout == bytes);
         // What goes to the trash stays, with rows that say how to restore it.
         cluster
@@ -404,6 +412,7 @@ fn three_full_masters_are_no_outage() {
     });
     cluster.assert_all_run();
     cluster.assert_clean();
+    cluster.await_no_finding("MASTERS_FULL");
 }
 
 /// A write of a master's own finds the disk full, before anybody looked: it gets the reserve, and what it wrote is

@@ -123,6 +123,7 @@ fn a_server_with_an_old_copy_of_its_disk_is_brought_up_to_date() {
     assert!(inventory(&cluster, "c1").unwrap().stopped, "that was only the plan");
     cluster.operator().args(accept).arg("--apply").run().ok();
     until("they are removed", seconds(20), || (on_c1(&cluster) == 9).then_some(()));
+    cluster.await_no_finding("INVENTORY_STOPPED");
     until("and forgotten", seconds(10), || {
         inventory(&cluster, "c1").filter(|server| server.unknown == 0 && server.differing == 0)
     });
@@ -249,6 +250,7 @@ fn masters_from_an_older_copy_make_nobody_remove_anything() {
         status.text().contains("forgotten") && status.stderr.contains("old copy"),
         "{status}"
     );
+    cluster.await_finding("CHUNKS_FORGOTTEN", 7);
     assert_right(&cluster, &new[2..]);
 }
 

@@ -22,6 +22,7 @@ mod examples;
 mod followers;
 mod full_disk;
 mod garbage;
+mod health;
 mod holes;
 mod imports;
 mod interrupt;

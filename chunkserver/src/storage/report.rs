@@ -92,7 +92,5 @@ impl Disk {
 }
 
 fn clipped(text: &str) -> String {
-    let longest = ERROR_TEXT_BYTES_MAX.min(text.len());
-    let end = (0..=longest).rev().find(|at| text.is_char_boundary(*at));
-    text[..end.unwrap_or(0)].to_owned()
+    gabion_protocol::text::cut(text, ERROR_TEXT_BYTES_MAX).to_owned()
 }

@@ -13,6 +13,7 @@ mod common;
 mod copy;
 mod disk;
 mod find;
+pub(crate) mod health;
 pub(crate) mod inventory;
 mod links;
 mod patterns;

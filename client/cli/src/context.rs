@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 use tokio_util::sync::CancellationToken;
 
-use crate::args::Connection;
+use crate::args::{Connection, Verb};
 
 /// The state that all verbs share.
 #[derive(Debug, Clone)]
@@ -17,11 +17,10 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Reads the configuration and connects to the cluster. All transfers together move at most `bandwidth` bytes per
-    /// second; 0 stands for no limit.
+    /// Reads the configuration and connects to the cluster as `verb` needs it.
     pub(crate) async fn connect(
         connection: &Connection,
-        bandwidth: u64,
+        verb: &Verb,
         stop: CancellationToken,
     ) -> Result<Self, Failure> {
         let config = Config::with_settings(Settings {
@@ -29,9 +28,13 @@ impl Context {
             key_file: connection.key_file.clone(),
             wait: connection.wait.map(|wait| wait.0),
         })?
-        .with_bandwidth(bandwidth);
+        .with_bandwidth(verb.bandwidth());
+        let client = match verb {
+            Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,
+            _ => Client::connect(config).await?,
+        };
         Ok(Self {
-            client: Client::connect(config).await?,
+            client,
             quiet: connection.quiet,
             stop,
         })

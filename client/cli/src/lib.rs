@@ -157,7 +157,12 @@ async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failur
     if let Verb::Completions { shell } = arguments.verb {
         return help::print_completions(shell);
     }
-    let context = Context::connect(&arguments.connection, arguments.verb.bandwidth(), stop).await?;
+    if let Verb::Admin(args::Admin::Health(health)) = &arguments.verb
+        && let Some(check) = health.explain
+    {
+        return admin::health::explain(check);
+    }
+    let context = Context::connect(&arguments.connection, &arguments.verb, stop).await?;
     // Each command has a box of its own: as a single future, all of them would be one function, which takes long to
     // compile.
     let command: LocalBoxFuture<'_, Result<(), Failure>> = match arguments.verb {

@@ -45,10 +45,9 @@ fn help(command: &mut Command) -> String {
 }
 
 /// The commands that do something, each with its name as it is typed.
-fn leaves<'a>(name: &str, command: &'a mut Command, all: &mut Vec<(String, &'a mut Command)>) {
-    if !command.has_subcommands() {
-        all.push((name.to_owned(), command));
-        return;
+fn leaves(name: &str, command: &mut Command, all: &mut Vec<(String, Command)>) {
+    if !command.is_subcommand_required_set() {
+        all.push((name.to_owned(), command.clone()));
     }
     for below in command.get_subcommands_mut() {
         let name = format!("{name} {}", below.get_name());
@@ -72,8 +71,8 @@ fn page() -> String {
         page += &format!("| [`{name}`](#{}) | {about} |\n", name.replace(' ', "-"));
     }
     page += &format!("\nEach of them also takes\n\n```text\n{common}\n```\n");
-    for (name, command) in commands {
-        page += &format!("\n## {name}\n\n```text\n{}\n```\n", help(command));
+    for (name, mut command) in commands {
+        page += &format!("\n## {name}\n\n```text\n{}\n```\n", help(&mut command));
     }
     page
 }

@@ -2,6 +2,7 @@
 
 mod disks;
 mod fleet;
+mod health;
 mod inventory;
 mod masters;
 mod scrub;
@@ -76,7 +77,7 @@ impl Client {
 }
 
 impl Operator {
-    /// Returns an overview of the cluster, as the leader sees it.
+    /// Returns the status of the cluster, as the leader sees it.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]). [`Self::status_of`] also works without a leader.

@@ -15,6 +15,8 @@ mod session;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures_util::Stream;
+use futures_util::stream::FuturesUnordered;
 use gabion_protocol::ids::{Ino, MasterId};
 use gabion_protocol::messages::master::{
     Admin, AppendCommand, Freshness, Op, Query, QueryOptions, Request, Response, SessionCommand, SignedAppend,
@@ -260,6 +262,48 @@ impl Masters {
                 format!("no answer from {} within {} s", endpoint.label(), self.wait.as_secs()),
             ))
         })
+    }
+
+    /// Sends `request` once to each known master, and yields the answers as they come, for at most `wait`. Each comes with
+    /// the id of its master, if that is known.
+    pub(crate) fn ask_each<'a>(
+        &'a self,
+        request: &'a Request,
+        wait: Duration,
+    ) -> impl Stream<Item = (Option<MasterId>, Result<Response, WireError>)> + Unpin + use<'a> {
+        let answers = FuturesUnordered::new();
+        let endpoints = self.fleet.lock().endpoints.clone();
+        for endpoint in endpoints {
+            answers.push(async move {
+                let doubts = InDoubt::default();
+                let answer = tokio::time::timeout(wait, endpoint.ask(&self.dialer, request, &doubts, wait)).await;
+                let silent = |_| {
+                    Err(WireError::new(
+                        ErrorCode::Timeout,
+                        format!("no answer from {}", endpoint.label()),
+                    ))
+                };
+                (endpoint.id(), answer.unwrap_or_else(silent))
+            });
+        }
+        answers
+    }
+
+    /// Sends a read to the leader; if none answers within `wait`, to any master, whose answer may be stale.
+    pub(crate) async fn ask_leader_or_any(
+        &self,
+        request: impl Fn(Freshness) -> Request,
+        wait: Duration,
+    ) -> Result<Response, WireError> {
+        let fresh = self.ask_within(
+            request(Freshness::Linearizable),
+            wait.min(self.wait),
+            InDoubt::default(),
+        );
+        match fresh.await {
+            Err(error) if can_retry_elsewhere(error.code) => self.ask(request(Freshness::Stale)).await,
+            answer => answer,
+        }
     }
 
     /// Sends `request` to masters until one of them answers it or the time is up.

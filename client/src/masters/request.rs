@@ -15,7 +15,14 @@ pub(super) fn answerer(request: &Request) -> Answerer {
         return Answerer::Anyone;
     }
     match request {
-        Request::Access { .. } => Answerer::Anyone,
+        Request::Access { .. }
+        | Request::Admin(
+            Admin::Overview
+            | Admin::Events {
+                freshness: Freshness::Stale,
+                ..
+            },
+        ) => Answerer::Anyone,
         // A follower redirects the opening of a session, so that the leader is known before the first command.
         Request::OpenSession
         | Request::Command { .. }
@@ -52,6 +59,8 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::InspectChunk { .. }
             | Admin::RepairChunk { .. }
             | Admin::UpgradeStatus
+            | Admin::Overview
+            | Admin::Events { .. }
             // If it was done already, the answer is the same.
             | Admin::FinishUpgrade { .. },
         ) => true,

@@ -226,6 +226,8 @@ impl Config {
             ("repair.urgent", self.repair.urgent, 500),
             ("inventory.keep_unknown", self.inventory.keep_unknown, 1_000),
             ("inventory.quiet", self.inventory.quiet, 500),
+            ("health.scrub_age", self.health.scrub_age, 1_000),
+            ("health.grace_max", self.health.grace_max, 1_000),
         ] {
             if span.millis() < least {
                 return out(key, &span, format!("at least {}", Span::from_millis(least)));
@@ -259,6 +261,9 @@ impl Config {
         }
         if !(1..=50).contains(&self.balance.threshold) {
             return out("balance.threshold", &self.balance.threshold, "1 to 50".to_owned());
+        }
+        if self.health.free_percent > 100 {
+            return out("health.free_percent", &self.health.free_percent, "0 to 100".to_owned());
         }
         if self.raft.snapshot_every == 0 {
             return out(

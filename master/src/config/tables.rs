@@ -1,6 +1,7 @@
 //! The tables of a master's configuration, and what holds where they say nothing.
 
 use gabion_protocol::config::{Size, Span};
+use gabion_protocol::health::Thresholds;
 use gabion_protocol::limits;
 use serde::{Deserialize, Serialize};
 
@@ -179,6 +180,41 @@ impl Default for InventorySettings {
         Self {
             keep_unknown: Span::from_millis(limits::UNKNOWN_MS),
             quiet: Span::from_millis(5_000),
+        }
+    }
+}
+
+/// When the health checks find something.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct HealthSettings {
+    /// The chunkservers' space is low if less than this share of it is free, in percent.
+    pub free_percent: u8,
+    /// A chunkserver's scrub is late if no pass has ended for so long. Masters do not know its `scrub_period`.
+    pub scrub_age: Span,
+    /// The longest time for which any fault is only a note.
+    pub grace_max: Span,
+}
+
+impl HealthSettings {
+    /// Returns the settings as the checks take them.
+    #[must_use]
+    pub fn thresholds(&self) -> Thresholds {
+        Thresholds {
+            free_percent: self.free_percent,
+            scrub_age: self.scrub_age.0,
+            grace_max: self.grace_max.0,
+        }
+    }
+}
+
+impl Default for HealthSettings {
+    fn default() -> Self {
+        let defaults = Thresholds::default();
+        Self {
+            free_percent: defaults.free_percent,
+            scrub_age: Span(defaults.scrub_age),
+            grace_max: Span(defaults.grace_max),
         }
     }
 }

@@ -8,6 +8,7 @@
 //! | [`repair`] | which replicas of sealed chunks are made, abandoned and dropped |
 //! | [`inventory`] | what differs between the replicas that a chunkserver lists and the rows |
 //! | [`compaction`] | for which small extents of a file one large chunk is made |
+//! | [`events`] | which events the findings of an overview call for |
 //! | [`room`] | how much space has to be freed so that new chunks fit |
 //! | [`search`] | finds the chunks that need repair, in bounded steps |
 //! | [`verified_replicas`] | for which replicas of a chunkserver others may be dropped |
@@ -15,6 +16,7 @@
 pub mod balance;
 pub mod cluster_view;
 pub mod compaction;
+pub mod events;
 pub mod inventory;
 pub mod placement;
 pub mod repair;

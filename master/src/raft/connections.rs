@@ -14,11 +14,13 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
+use gabion_protocol::health::Overview;
 use gabion_protocol::hello::Target;
 use gabion_protocol::ids::{ClusterId, Incarnation};
 use gabion_protocol::keys::{Identity, Key, Role};
 use gabion_protocol::net::{self, Connection, Dialer};
 use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
 
 use super::acked_states::AckedStates;
 use super::peers::Peers;
@@ -38,7 +40,7 @@ pub(crate) enum Purpose {
     Heartbeat,
     /// Log entries.
     Replication,
-    /// Snapshots of the state.
+    /// Snapshots of the state, and overviews.
     Snapshot,
 }
 
@@ -76,6 +78,9 @@ impl Local {
     }
 }
 
+/// Another master's request for this one's overview: where the answer goes.
+pub(crate) type OverviewRequest = oneshot::Sender<Result<Overview, WireError>>;
+
 type Dialing = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
 
 #[derive(Default)]
@@ -96,6 +101,8 @@ pub(crate) struct PeerConnections {
     pub(crate) refused: Mutex<Option<String>>,
     /// The outcome of the last connection attempt to each peer, for operators.
     pub(crate) reports: Mutex<BTreeMap<u64, String>>,
+    /// Where the peers' requests for an overview go; `None` until the master has started.
+    pub(crate) overview_requests: Mutex<Option<mpsc::Sender<OverviewRequest>>>,
     #[cfg(test)]
     pretended_levels: Mutex<BTreeMap<u64, u32>>,
 }
@@ -109,6 +116,7 @@ impl PeerConnections {
             slots: Mutex::new(HashMap::new()),
             refused: Mutex::new(None),
             reports: Mutex::new(BTreeMap::new()),
+            overview_requests: Mutex::new(None),
             #[cfg(test)]
             pretended_levels: Mutex::default(),
         }

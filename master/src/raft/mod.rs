@@ -18,6 +18,7 @@
 //! | [`timings`], `suspend`, `slow_syncs` | heartbeats, leases and elections; suspended machines; slow disks |
 //! | [`node`] | the start, which puts all of the above together |
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
+//! | `overviews` | carries the leader's overview of the cluster to followers |
 
 mod acked_states;
 pub(crate) mod codec;
@@ -37,6 +38,7 @@ mod membership;
 mod metrics;
 mod network;
 pub mod node;
+mod overviews;
 mod peers;
 mod pipeline;
 mod proposal_batcher;

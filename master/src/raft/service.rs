@@ -17,7 +17,7 @@ use gabion_protocol::process::monotonic;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::connections::PeerConnections;
 use super::log_store::LogStore;
@@ -234,6 +234,7 @@ impl Service {
             }
             Request::Space => Ok(Response::Space(self.space.room())),
             Request::Hearing => Ok(Response::Hearing(self.fleet.hearing(monotonic()))),
+            Request::Overview => self.overview().await,
             Request::Vote(ask) => {
                 self.note_vote(connection, &ask.vote());
                 Ok(self.raft.vote(ask.into()).await.map_err(stopped)?.into())
@@ -286,6 +287,15 @@ impl Service {
                 Ok(Response::Installed { vote })
             }
         }
+    }
+
+    /// Passes a request for the overview on to the layer that makes it, and returns its answer.
+    async fn overview(&self) -> Result<Response, WireError> {
+        let busy = || WireError::new(ErrorCode::Busy, "this master gives no overview at the moment");
+        let requests = self.links.overview_requests.lock().clone().ok_or_else(busy)?;
+        let (reply, answer) = oneshot::channel();
+        requests.try_send(reply).map_err(|_| busy())?;
+        Ok(Response::Overview(Box::new(answer.await.map_err(|_| busy())??)))
     }
 
     /// Runs disk work of the snapshot receiver, one call at a time, outside the Raft runtime.

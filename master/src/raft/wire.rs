@@ -5,6 +5,7 @@
 //! the entries, and the payload their bodies; the payload's CRC is in the message.
 
 use bytes::Bytes;
+use gabion_protocol::health::Overview;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
@@ -116,6 +117,8 @@ pub(crate) enum Request {
     Space,
     /// Asks when the master received the chunkservers' heartbeats.
     Hearing,
+    /// Asks the leader for its overview of the cluster.
+    Overview,
 }
 
 /// The response to a request.
@@ -155,6 +158,8 @@ pub(crate) enum Response {
     Space(DiskSpace),
     /// To `Hearing`.
     Hearing(HeartbeatView),
+    /// To `Overview`.
+    Overview(Box<Overview>),
 }
 
 impl From<AckedState> for Response {
@@ -428,6 +433,7 @@ mod tests {
             (Request::Acked, vec![8]),
             (Request::Space, vec![9]),
             (Request::Hearing, vec![10]),
+            (Request::Overview, vec![11]),
         ];
         for (request, golden) in requests {
             assert_eq!(encode(&request), golden);

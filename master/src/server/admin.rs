@@ -1,9 +1,10 @@
-//! Operators' requests. Only the leader carries them out.
+//! Operators' requests. Only the leader carries them out, except for those that tell why there is none.
 
 use std::time::Duration;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
+use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{Admin, Response};
 
 use super::heartbeat::unexpected;
@@ -20,10 +21,15 @@ impl Master {
     ///
     /// # Errors
     /// The reason why the request is refused; or a redirect to the leader.
-    pub(super) async fn admin(&self, admin: Admin) -> Result<Response, WireError> {
-        // This read fails with a redirect if another master leads.
-        drop(self.view().await?);
+    pub(super) async fn admin(&self, operator: &Identity, admin: Admin) -> Result<Response, WireError> {
+        if !matches!(admin, Admin::Overview | Admin::Events { .. }) {
+            // This read fails with a redirect if another master leads.
+            drop(self.view().await?);
+        }
         match admin {
+            Admin::Overview => Ok(Response::Overview(Box::new(self.overview().await?.fitting_a_message()))),
+            Admin::Events { from, freshness } => self.list_events(from, freshness).await,
+            Admin::Mute { code, for_ms } => self.mute(operator, &code, for_ms).await,
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,
@@ -55,7 +61,7 @@ impl Master {
             }
             Admin::StartScrub { request, servers } => self.start_scrub(request, servers).await,
             Admin::ScrubStatus => self.scrub_status().await,
-            Admin::InventoryStatus => self.inventory_status().await,
+            Admin::InventoryStatus => self.inventories().await.map(Response::Inventories),
             Admin::AcceptUnknown { server } => self.accept_unknown(server).await,
             Admin::DiskStatus => self.disk_status().await,
             Admin::InspectChunk { chunk } => self.inspect_chunk(chunk).await,

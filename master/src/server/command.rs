@@ -6,6 +6,7 @@ use gabion_protocol::ids::{RequestId, ServerId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, GRANT_CHUNKS_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::master::{ChunkGrant, Op, PlacementRequest, Response, ServerAccess, SessionCommand};
+use gabion_protocol::process::wall_ms;
 
 use super::access::Signer;
 use super::placement::seed;
@@ -294,10 +295,4 @@ fn check(op: &Op) -> Result<(), WireError> {
         Some((what, length)) => at_most(BATCH_ROWS_MAX, what, length),
         None => Ok(()),
     }
-}
-
-/// Returns the wall clock in milliseconds since 1970. It is only shown to users: nothing is decided by it.
-pub(super) fn wall_ms() -> i64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
-use gabion_protocol::keys::Identity;
+use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{Request, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
@@ -117,6 +117,10 @@ async fn handle(master: &Arc<Master>, identity: &Identity, frame: &Frame) -> Ans
 
 /// Passes a request to the function that answers it.
 async fn dispatch(master: &Arc<Master>, identity: &Identity, request: Request) -> Answer<Response> {
+    let audit = match identity.role {
+        Role::Operator => Box::pin(master.begin_audit(identity, &request)).await,
+        _ => None,
+    };
     // Each in a box of its own: as one future, every task that holds it would be as large as all of them together,
     // also for the compiler.
     let answering: BoxFuture<'_, Answer<Response>> = match request {
@@ -147,8 +151,12 @@ async fn dispatch(master: &Arc<Master>, identity: &Identity, request: Request) -
             } else {
                 tracing::info!(by = %identity, ?admin, "operator's request");
             }
-            Box::pin(master.admin(admin))
+            Box::pin(master.admin(identity, admin))
         }
     };
-    answering.await
+    let response = answering.await?;
+    if let Some(audit) = audit {
+        Box::pin(master.finish_audit(identity, audit)).await;
+    }
+    Ok(response)
 }

@@ -37,6 +37,9 @@ impl Master {
     ) -> Result<Response, WireError> {
         self.check_name(identity, &registration).await?;
         let (address, incarnation) = (registration.address.clone(), registration.incarnation);
+        let (known, boot) = (registration.server, registration.boot);
+        let before = self.read_stale(move |view| known.map_or(Ok(None), |id| read::server(view, id)));
+        let boot_before = before.await?.map(|row| row.boot);
         let command = Command::RegisterServer {
             name: identity.id.clone(),
             registration,
@@ -46,6 +49,19 @@ impl Master {
                 tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
                 self.fleet.restarted(server, monotonic());
                 self.fleet.announce();
+                if boot_before != Some(boot) {
+                    let verb = if boot_before.is_some() {
+                        "started again"
+                    } else {
+                        "joined"
+                    };
+                    self.log_note(
+                        "SERVER_STARTED",
+                        &format!("{} has {verb} at {address}", identity.id),
+                        None,
+                    )
+                    .await;
+                }
                 Ok(Response::Registered { server })
             }
             other => Err(unexpected(&command, &other)),

@@ -182,7 +182,7 @@ impl Master {
     ///
     /// # Errors
     /// A redirect to the leader.
-    pub(super) async fn inventory_status(&self) -> Result<Response, WireError> {
+    pub(super) async fn inventories(&self) -> Result<Vec<ServerInventory>, WireError> {
         let epoch = self.epoch().ok_or_else(|| self.not_leader())?;
         let rows = self.read_stale(|view| {
             let servers = read::servers(view)?.into_iter().filter(|(_, row)| !row.retired);
@@ -212,7 +212,7 @@ impl Master {
                 forgotten: tracker.map_or(0, Tracker::forgotten),
             }
         });
-        Ok(Response::Inventories(shown.collect()))
+        Ok(shown.collect())
     }
 
     /// Accepts, for an operator, that so many replicas of `server` are unknown: they are then set aside and removed like few

@@ -12,10 +12,9 @@ use std::time::Duration;
 use gabion_protocol::config::Span;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::Timeline;
-use gabion_protocol::process::monotonic;
+use gabion_protocol::process::{monotonic, wall_ms};
 use tokio::time::MissedTickBehavior;
 
-use super::command::wall_ms;
 use super::shared::Master;
 use super::{balance, compaction, levels, peer_heartbeats, reclaim, repair};
 use crate::config::Config;
@@ -83,7 +82,8 @@ async fn lead(master: &Master, term: u64) {
     }
 }
 
-/// Logs the first commands of a cluster: its state and the terms of its trash. Does nothing if they are there.
+/// Logs the first commands of a cluster: its state and the terms of its trash, unless they are there. Then logs the
+/// event that this master leads.
 async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     let view = master.view().await?;
     let run = async |command: Command| master.propose_in_term(term, &command).await;
@@ -105,6 +105,8 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
         let keep_ms = master.config.cluster.trash.millis();
         run(Command::BeginTrash { keep_ms }).await?;
     }
+    let elected = format!("m{} leads in term {term}", master.id);
+    master.log_note("LEADER_ELECTED", &elected, None).await;
     Ok(())
 }
 

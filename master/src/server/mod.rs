@@ -24,6 +24,10 @@
 //! | `inventory` | compares the replicas that chunkservers report with the rows |
 //! | `highest_ids` | keeps new ids above all that chunkservers report |
 //! | `admin` | operators' requests |
+//! | `audit` | an event for each change that an operator makes |
+//! | `health` | checks the cluster's health once a second, logs what has changed, and mutes findings |
+//! | `overview` | the overview of the cluster, on any master |
+//! | `events` | logs and reads events |
 //! | `conditions` | admin states of chunkservers; a change is checked against their replicas before it is logged |
 //! | `leader` | what only the leader does: the first commands of a cluster, state time |
 //! | `levels` | the cluster's feature level: what is refused below it, and how it rises |
@@ -46,6 +50,7 @@
 
 mod access;
 mod admin;
+mod audit;
 mod balance;
 mod chunk;
 mod command;
@@ -53,6 +58,8 @@ mod compaction;
 mod conditions;
 mod connection;
 mod disks;
+mod events;
+mod health;
 mod heartbeat;
 mod highest_ids;
 mod inventory;
@@ -63,6 +70,7 @@ mod memory;
 mod metadata;
 mod open_files;
 mod order_results;
+mod overview;
 mod peer_heartbeats;
 mod placement;
 mod query;

@@ -78,6 +78,7 @@ impl Master {
         if made.is_empty() && failed.is_empty() && suspected.is_empty() {
             return Ok(());
         }
+        self.memory.health.record_replicas(made.len(), monotonic());
         let made = batches(&made, BATCH_ROWS_MAX, |made| Command::ReplicasCreated { server, made });
         let failed = batches(&failed, BATCH_ROWS_MAX, |copies| Command::ReplicasAbandoned { copies });
         let suspected = batches(&suspected, BATCH_ROWS_MAX, |found| Command::DamageSuspected { found });

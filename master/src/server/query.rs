@@ -315,6 +315,15 @@ impl Master {
     async fn status(&self, view: View) -> Result<Response, WireError> {
         let fleet = self.fleet_now();
         let counts = self.replica_counts(view, &fleet).await;
+        Ok(Response::Status(Box::new(self.status_with(counts, fleet).await?)))
+    }
+
+    /// Returns the status of the cluster with these counts of its chunks and these heartbeats.
+    pub(super) async fn status_with(
+        &self,
+        counts: Arc<ReplicaCounts>,
+        fleet: FleetAtTime,
+    ) -> Result<Status, WireError> {
         let metrics = self.raft.metrics();
         let leader = self.recent_leader().map(|(id, _)| MasterId(id));
         let (id, cluster) = (self.id, self.keys.cluster);
@@ -322,7 +331,7 @@ impl Master {
             let totals = read::totals(view)?;
             let servers = read::servers(view)?.into_iter();
             let servers = servers.map(|(server, row)| fleet.server_info(server, row));
-            Ok(Response::Status(Box::new(Status {
+            Ok(Status {
                 cluster,
                 answered_by: id,
                 leader,
@@ -340,7 +349,7 @@ impl Master {
                 copies: counts.replicas.clone(),
                 under_replicated: counts.under_replicated,
                 damaged: counts.damaged,
-            })))
+            })
         })
         .await
     }

@@ -9,8 +9,8 @@ use gabion_protocol::limits::BATCH_RECORDS_MAX;
 use gabion_protocol::messages::master::{
     AppendBatch, AppendCommand, Change, FileChange, Op, RecordPosition, Response, SharedChunk, SignedAppend,
 };
+use gabion_protocol::process::wall_ms;
 
-use super::command::wall_ms;
 use super::heartbeat::unexpected;
 use super::shared::Master;
 use crate::state::Command;

@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::access::Keys;
 use super::memory::Memory;
 use super::shared::Master;
-use super::{leader, listen, peer_heartbeats, space};
+use super::{health, leader, listen, overview, peer_heartbeats, space};
 use crate::config::Config;
 use crate::fleet::{FleetMonitor, LivenessTimeouts};
 use crate::raft::directory::DirectoryError;
@@ -167,8 +167,10 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     });
     let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
-    let watching: [BoxFuture<'static, ()>; 4] = [
+    let watching: [BoxFuture<'static, ()>; 6] = [
         Box::pin(leader::follow(Arc::clone(&master))),
+        Box::pin(health::watch(Arc::clone(&master))),
+        Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(space::watch(Arc::clone(&master))),
         Box::pin(async move { raft.step_down_if_log_stalls().await }),
         Box::pin(peer_heartbeats::watch_for_pauses(Arc::clone(&master))),

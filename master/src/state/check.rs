@@ -76,6 +76,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_sessions(&mut report);
     state.check_servers(&mut report);
     state.check_clock(&mut report);
+    state.check_events(&mut report);
     state.check_snapshots(rows, &mut report)?;
     Ok(report)
 }
@@ -128,6 +129,9 @@ struct Loaded {
     pins: Vec<SnapshotRef>,
     is_pruning: bool,
     clock: Option<Clock>,
+    health_log: HealthLog,
+    /// The number of each event in its key, and in its value.
+    events: Vec<(u64, u64)>,
     /// The first key of each kind.
     first: BTreeMap<Kind, Vec<u8>>,
 }
@@ -204,6 +208,7 @@ impl Loaded {
             Kind::Condition => put(row, |ConditionKey(id), _| self.conditions.insert(id)),
             Kind::Move => put(row, |MoveKey(id), row| self.moves.insert(id, row)),
             Kind::Meta => {
+                put(row, |HealthLogKey, log| self.health_log = log);
                 put(row, |ClockKey, clock| self.clock = Some(clock));
                 put(row, |TrashTotalKey, total| self.trash_total = Some(total));
                 put(row, |SnapshotRefsKey, pins| self.pins = pins.live);
@@ -215,11 +220,26 @@ impl Loaded {
             Kind::Reservation => put(row, |ReservationKey(ino), held| self.reservations.insert(ino, held)),
             Kind::TreeCopy => put(row, |TreeCopyKey(ino), copy| self.tree_copies.insert(ino, copy)),
             Kind::FileCopy => put(row, |FileCopyKey(ino), copy| self.file_copies.insert(ino, copy)),
+            Kind::Event => put(row, |EventKey(number), stored| {
+                self.events.push((number, stored.event.number))
+            }),
             Kind::Fragmented => put(row, |FragmentedKey(ino), _| self.fragmented.insert(ino)),
             Kind::Compaction => put(row, |CompactionKey(id), row| self.merges.insert(id, row)),
             Kind::Snapshot => put(row, |key: SnapshotKey, snapshot| {
                 self.snapshots.insert((key.root, key.name), (snapshot.moment, key.root))
             }),
+        }
+    }
+
+    /// Checks that the events are exactly those that their log counts.
+    fn check_events(&self, report: &mut Report) {
+        let HealthLog { expired, last, .. } = self.health_log;
+        let expected = (expired..last).map(|before| (before + 1, before + 1));
+        if !expected.eq(self.events.iter().copied()) {
+            report.find(format!(
+                "the {} events are not those after {expired} up to {last}",
+                self.events.len()
+            ));
         }
     }
 

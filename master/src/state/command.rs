@@ -5,6 +5,7 @@
 //! wall clock, and the chunkservers that the leader chose. Each command needs a feature level ([`super::level`]): the
 //! leader logs nothing above the cluster's level, and `apply` refuses it too.
 
+use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ChunkId, ClusterId, Ino, ReplicaNumber, ServerId, Timeline};
 use gabion_protocol::messages::DecodeError;
 use gabion_protocol::messages::master::{Damage, Registration};
@@ -14,6 +15,7 @@ use super::balance::ReplicaMove;
 use super::client_command::rules;
 pub use super::client_command::{ClientCommand, ClientRequest};
 use super::compaction::CompactionStep;
+use super::events::HealthChange;
 use super::key::Settings;
 use super::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
@@ -156,6 +158,13 @@ pub enum Command {
         /// Whether files that a client has asked for since they were unlinked are freed too.
         with_readers: bool,
     },
+    /// Stores an event, and makes the change that it reports. Answer: `Done`.
+    RecordEvent {
+        /// The event, whose number is ignored: it gets the next one.
+        event: Event,
+        /// What changes with it.
+        change: HealthChange,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -201,6 +210,7 @@ impl Command {
             Self::ReplicasDropped { server, .. } => format!("cannot take note of what c{server} removed"),
             Self::DamageFound { server, .. } => format!("cannot take note of damage on c{server}"),
             Self::DamageCleared { server, .. } => format!("cannot record replicas on c{server}"),
+            Self::RecordEvent { .. } => "cannot record an event".to_owned(),
             Self::MarkHash => "cannot mark a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

@@ -32,6 +32,7 @@
 //! | [`repair`] | background replicas of sealed chunks, and dropping replicas |
 //! | `reclaim` | deleting in steps what unlinked inodes held |
 //! | [`inventory`] | replicas that chunkservers hold and no row names |
+//! | [`events`] | the history of the cluster for operators; open findings and their mutes |
 //! | `clock`, `deadlines` | state time, and the work that is due |
 //! | `plans` | what the leader plans in the background |
 //! | `servers` | registration of chunkservers, the replicas they removed, damage reports |
@@ -67,6 +68,7 @@ pub mod compaction;
 pub mod conditions;
 mod deadlines;
 mod edits;
+pub mod events;
 mod file_copies;
 mod history;
 mod holes;
@@ -172,6 +174,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::DamageCleared { server, intact } => {
             run(batch, world, |tx| servers::damage_cleared(tx, *server, intact))
         }
+        Command::RecordEvent { event, change } => run(batch, world, |tx| events::record(tx, event, change)),
         Command::MarkHash => Ok(Reply(Ok(Outcome::Marked { index: at.index }))),
         Command::SetLevel { level } => run(batch, world, |tx| level::set(tx, *level)),
         Command::BeginTrash { keep_ms } => run(batch, world, |tx| Ok(trash::begin(tx, *keep_ms)?)),

@@ -163,7 +163,5 @@ fn note(
 
 /// Returns the beginning of a report's text, at most [`DAMAGE_TEXT_BYTES_MAX`] bytes.
 fn clip(text: &str) -> String {
-    let longest = DAMAGE_TEXT_BYTES_MAX.min(text.len());
-    let end = (0..=longest).rev().find(|at| text.is_char_boundary(*at));
-    text[..end.unwrap_or(0)].to_owned()
+    gabion_protocol::text::cut(text, DAMAGE_TEXT_BYTES_MAX).to_owned()
 }

@@ -16,6 +16,7 @@ mod changes;
 mod conditions;
 mod copies;
 mod edits;
+mod events;
 mod exactly_once;
 mod fleet;
 mod golden;

@@ -16,6 +16,7 @@ mod chunks;
 mod conditions;
 mod edits;
 mod healing;
+mod health;
 mod holes;
 mod key_listing;
 mod links;
@@ -144,6 +145,7 @@ fn golden_messages() {
     all.extend(edits::edits());
     all.extend(edits::metadata());
     all.extend(key_listing::key_listing());
+    all.extend(health::health());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

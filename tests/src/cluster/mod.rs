@@ -5,6 +5,7 @@
 //! Each cluster has a loopback address of its own, so several run side by side.
 
 mod chunks;
+mod health;
 mod lend;
 mod processes;
 mod programs;

@@ -166,22 +166,6 @@ pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Res
     Ok(())
 }
 
-/// Returns the problems for the status screen: those that need an operator.
-pub(crate) fn troubles(servers: &[ServerInventory]) -> Vec<String> {
-    let stopped = servers.iter().filter(|server| server.stopped).count() as u64;
-    let forgotten: u64 = servers.iter().map(|server| server.forgotten).sum();
-    let mut troubles = Vec::new();
-    if stopped > 0 {
-        let servers = text::count(stopped, "chunkserver");
-        troubles.push(format!("{servers} with too many unknown replicas"));
-    }
-    if forgotten > 0 {
-        let copies = text::count(forgotten, "replica");
-        troubles.push(format!("{copies} of chunks the masters have forgotten"));
-    }
-    troubles
-}
-
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ServerId;
@@ -238,15 +222,7 @@ c3      unheard       never    5000          2         3        4        1      
     }
 
     #[test]
-    fn what_needs_somebody_is_a_trouble() {
-        assert_eq!(
-            troubles(&servers()),
-            [
-                "1 chunkserver with too many unknown replicas",
-                "9 replicas of chunks the masters have forgotten"
-            ]
-        );
-        assert!(troubles(&servers()[..1]).is_empty());
+    fn a_stopped_server_comes_with_advice() {
         assert!(record().servers[1].advice().unwrap().contains("inventory accept c2"));
     }
 }

@@ -4,6 +4,8 @@
 mod balance;
 mod chunk;
 mod disk;
+mod events;
+pub(crate) mod health;
 mod inventory;
 mod raft;
 mod scrub;
@@ -24,6 +26,8 @@ use crate::context::Context;
 pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<(), Failure>> {
     match admin {
         Admin::Status(status) => Box::pin(status::run(context, status)),
+        Admin::Health(health) => Box::pin(health::run(context, health)),
+        Admin::Events(events) => Box::pin(events::run(context, events)),
         Admin::Raft(raft) => match raft {
             Raft::Status(status) => Box::pin(raft::status(context, status)),
             Raft::Add(add) => Box::pin(raft::add(context, add)),

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
-use gabion_protocol::MasterId;
+use gabion_protocol::ErrorCode;
+use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
 use gabion_protocol::messages::master::{Health, MasterInfo, ServerInfo, ServerInventory, Status};
+use gabion_protocol::process::wall_ms;
 use rustix::termios::isatty;
 use serde::Serialize;
 
-use super::inventory;
 use crate::args;
 use crate::context::Context;
 
@@ -40,7 +41,7 @@ struct StatusRecord {
 
 /// The status together with the state of repair and compaction.
 #[derive(Serialize)]
-struct FullStatusRecord {
+struct FullStatusRecord<'a> {
     #[serde(flatten)]
     status: StatusRecord,
     copies_in_progress: u64,
@@ -55,6 +56,9 @@ struct FullStatusRecord {
     copies_forgotten: u64,
     /// Masters that do not answer the leader.
     masters_silent: Vec<u64>,
+    /// `ok`, `warning` or `error`.
+    health: &'static str,
+    findings: Vec<FindingRecord<'a>>,
 }
 
 #[derive(Serialize)]
@@ -159,7 +163,7 @@ impl StatusRecord {
 pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<(), Failure> {
     let mut output = Output::stdout();
     let Some(pause) = arguments.watch else {
-        let asked = ask_status(context).await?;
+        let asked = ask_status(context, None).await?;
         show_status(&mut output, &arguments, &asked)?;
         return output.flush();
     };
@@ -167,19 +171,29 @@ pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<()
     let mut beats = tokio::time::interval(pause.0.max(Duration::from_millis(100)));
     beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let redraw = arguments.printing.output == Format::Table && isatty(std::io::stdout());
+    let mut is_first = true;
     loop {
         tokio::select! {
             _ = beats.tick() => {}
             () = context.stop.cancelled() => return Err(Failure::interrupted()),
         }
-        let asked = ask_status(context).await;
+        // First, because it is answered without a leader, for which all else would wait.
+        let asked = match context.client.operator().overview().await {
+            Ok(overview) if overview.leader.is_none() => Err(health::render(&overview, true)),
+            // A wrong address or key is an error of the command.
+            Err(error) if error.code() != ErrorCode::WrongRole && is_first => return Err(error.into()),
+            Err(error) if error.code() != ErrorCode::WrongRole => Err(error.report()),
+            overview => ask_status(context, overview.ok()).await.map_err(|error| error.report()),
+        };
+        is_first = false;
         if redraw {
             output.bytes(CLEAR.as_bytes())?;
+            output.flush()?;
         }
         match asked {
             Ok(asked) => show_status(&mut output, &arguments, &asked)?,
             // People watch the status when something is wrong, so an error does not end it.
-            Err(error) => eprintln!("{}", error.report()),
+            Err(report) => eprintln!("{report}"),
         }
         output.flush()?;
     }
@@ -192,26 +206,27 @@ struct Asked {
     copying: u64,
     merges: CompactionStatus,
     inventories: Vec<ServerInventory>,
-    /// Masters that do not answer the leader.
-    silent: Vec<MasterId>,
+    overview: Overview,
 }
 
-async fn ask_status(context: &Context) -> Result<Asked, gabion_client::Error> {
+/// Asks for all that is shown, except for the `overview` if the caller has one.
+async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Asked, gabion_client::Error> {
     let operator = context.client.operator();
     let (status, copying) = tokio::try_join!(operator.status(), operator.replicas_in_progress())?;
     // Masters of an older release do not know this query.
     let merges = operator.compaction_status().await.unwrap_or_default();
     // For operators only; other users see the rest.
     let inventories = operator.inventories().await.unwrap_or_default();
-    let levels = operator.upgrade_status().await;
-    let levels = levels.map_or_else(|_| Vec::new(), |upgrade| upgrade.masters);
-    let silent = levels.into_iter().filter(|master| master.silent.is_some());
+    let overview = match overview {
+        Some(overview) => Ok(overview),
+        None => operator.overview().await,
+    };
     Ok(Asked {
+        overview: overview.unwrap_or_else(|_| assess_status(status.clone(), wall_ms())),
         status,
         copying,
         merges,
         inventories,
-        silent: silent.map(|master| master.id).collect(),
     })
 }
 
@@ -219,6 +234,7 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
     match arguments.printing.output {
         format @ (Format::Json | Format::Jsonl) => {
             let stopped = asked.inventories.iter().filter(|server| server.stopped);
+            let silent = asked.overview.masters.iter().filter(|master| master.silent.is_some());
             let record = FullStatusRecord {
                 status: StatusRecord::new(&asked.status),
                 copies_in_progress: asked.copying,
@@ -227,21 +243,24 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
                 merges_waiting: asked.merges.waiting,
                 servers_stopped: stopped.count() as u64,
                 copies_forgotten: asked.inventories.iter().map(|server| server.forgotten).sum(),
-                masters_silent: asked.silent.iter().map(|master| master.0).collect(),
+                masters_silent: silent.map(|master| master.info.id.0).collect(),
+                health: asked.overview.health(),
+                findings: asked.overview.findings.iter().map(FindingRecord::new).collect(),
             };
             output.object(format, &record)
         }
         Format::Table => {
-            output.bytes(render(&asked.status, &asked.silent, arguments.bytes).as_bytes())?;
+            output.bytes(render(&asked.status, &asked.overview, arguments.bytes).as_bytes())?;
+            if asked.status.damaged > 0 {
+                let replicas = text::count(asked.status.damaged, "replica");
+                output.line(&format!("\ndamage    {replicas} reported damaged"))?;
+            }
             if asked.copying > 0 {
                 let copies = text::count(asked.copying, "replica");
                 output.line(&format!("\nrepair    {copies} in progress"))?;
             }
             if asked.merges != CompactionStatus::default() {
                 output.line(&format!("\ncompaction {}", merges(asked.merges)))?;
-            }
-            for trouble in inventory::troubles(&asked.inventories) {
-                output.line(&format!("\ninventory {trouble}; see: gabion admin inventory status"))?;
             }
             Ok(())
         }
@@ -260,7 +279,7 @@ fn merges(merges: CompactionStatus) -> String {
 }
 
 /// Formats the status for a terminal.
-fn render(status: &Status, silent: &[MasterId], exact: bool) -> String {
+fn render(status: &Status, overview: &Overview, exact: bool) -> String {
     let leader = status
         .leader
         .map_or_else(|| "none".to_owned(), |leader| format!("m{leader}"));
@@ -274,8 +293,8 @@ fn render(status: &Status, silent: &[MasterId], exact: bool) -> String {
             .snapshot
             .map_or_else(|| "none yet".to_owned(), |index| index.to_string()),
         contents(status, exact),
-        health(status, silent),
-        masters(status),
+        health(overview),
+        masters(status, overview, exact),
         servers(status, exact),
         copies(status).map_or_else(String::new, |table| format!("\n{table}")),
     )
@@ -287,42 +306,15 @@ fn contents(status: &Status, exact: bool) -> String {
     format!("{files} in {directories}, {}", text::size_or_bytes(status.bytes, exact))
 }
 
-/// Returns one line that shows whether anything needs an operator.
-fn health(status: &Status, silent: &[MasterId]) -> String {
-    let mut troubles = Vec::new();
-    let mut add = |number: u64, noun: &str, what: &str| {
-        if number > 0 {
-            troubles.push(format!("{} {what}", text::count(number, noun)));
-        }
-    };
-    let with = |health: Health| status.servers.iter().filter(|server| server.health == health).count() as u64;
-    add(u64::from(status.leader.is_none()), "leader", "missing");
-    add(silent.len() as u64, "master", "silent");
-    add(with(Health::Suspect), "chunkserver", "suspect");
-    add(with(Health::Lost), "chunkserver", "lost");
-    add(
-        status
-            .servers
-            .iter()
-            .map(|server| u64::from(server.load.disks_failed))
-            .sum(),
-        "disk",
-        "failed",
-    );
-    add(
-        status.copies.first().copied().unwrap_or(0),
-        "chunk",
-        "without a live replica",
-    );
-    add(status.under_replicated, "chunk", "with fewer replicas than wanted");
-    add(status.damaged, "replica", "reported damaged");
-    if troubles.is_empty() {
-        return "ok".to_owned();
-    }
-    troubles.join(", ")
+/// Returns the health in a word, and a line for each finding.
+fn health(overview: &Overview) -> String {
+    let advice = overview.worst().map_or("", |_| "; what to do: gabion admin health");
+    let mut lines = vec![format!("{}{advice}", overview.health())];
+    lines.extend(overview.findings.iter().map(Finding::headline));
+    lines.join("\n          ")
 }
 
-fn masters(status: &Status) -> Table {
+fn masters(status: &Status, overview: &Overview, exact: bool) -> Table {
     use Column::{Numbers, Words};
     let mut table = Table::new(&[
         Words("master"),
@@ -331,9 +323,12 @@ fn masters(status: &Status) -> Table {
         Numbers("lag"),
         Words("clients"),
         Words("masters"),
+        Numbers("disk free"),
     ]);
     for master in &status.masters {
         let record = MasterRecord::new(master, status);
+        let known = overview.masters.iter().find(|known| known.info.id == master.id);
+        let disk = known.and_then(|known| known.disk.as_ref());
         table.row([
             format!("m{}", record.id),
             record.role.to_owned(),
@@ -341,6 +336,7 @@ fn masters(status: &Status) -> Table {
             or_dash(record.lag),
             text::printable(&record.client_address).into_owned(),
             text::printable(&record.raft_address).into_owned(),
+            disk.map_or_else(|| "-".to_owned(), |disk| text::size_or_bytes(disk.bytes_free, exact)),
         ]);
     }
     table
@@ -454,12 +450,14 @@ mod tests {
 cluster   07070707070707070707070707070707
 leader    m2, term 4, log 100, applied 99, snapshot none yet
 files     3 files in 1 directory, 1.2 GiB
-health    1 master silent, 1 chunkserver lost, 2 chunks with fewer replicas than wanted
+health    warning; what to do: gabion admin health
+          warning SERVER_LOST: 1 chunkserver lost: c2
+          warning CHUNKS_UNDER: 2 chunks with fewer replicas than wanted
 
-MASTER  ROLE      MATCHED  LAG  CLIENTS  MASTERS
-m1      follower       98    2  h1:7001  h1:7101
-m2      leader        100    0  h2:7001  h2:7101
-m3      follower        -    -  h3:7001  h3:7101
+MASTER  ROLE      MATCHED  LAG  CLIENTS  MASTERS  DISK FREE
+m1      follower       98    2  h1:7001  h1:7101          -
+m2      leader        100    0  h2:7001  h2:7101          -
+m3      follower        -    -  h3:7001  h3:7101          -
 
 SERVER  HEALTH  LAST HEARTBEAT    USED    FREE  CHUNKS  STREAMS  DISKS  RACK  ADDRESS
 c1      alive       120 ms ago  40 GiB  60 GiB      20        1  1 ok   r1    h1:7201
@@ -469,7 +467,10 @@ LIVE REPLICAS  CHUNKS
             2       2
             3      18
 ";
-        assert_eq!(render(&status_of_three(), &[MasterId(3)], false), expected);
+        assert_eq!(
+            render(&status_of_three(), &assess_status(status_of_three(), 0), false),
+            expected
+        );
     }
 
     #[test]
@@ -486,6 +487,6 @@ LIVE REPLICAS  CHUNKS
         let mut status = status_of_three();
         status.servers.pop();
         status.under_replicated = 0;
-        assert_eq!(health(&status, &[]), "ok");
+        assert_eq!(health(&assess_status(status, 0)), "ok");
     }
 }

@@ -5,12 +5,16 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
 use super::common::{Printing, remote_path};
-use super::{Chunk, Disk, Server, balance, inventory, upgrade};
+use super::{Chunk, Disk, Server, balance, health, inventory, upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
     /// Show the cluster at a glance: masters, chunkservers, replicas
     Status(Status),
+    /// Say what is wrong, what it means, and what to do; also without a leader
+    Health(health::Health),
+    /// Show what has happened to the cluster, and who did it
+    Events(health::Events),
     /// Look at and change the group of masters
     #[command(subcommand)]
     Raft(Raft),
@@ -35,6 +39,16 @@ pub(crate) enum Admin {
     /// See how far the change to a newer release is, and finish it
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
+}
+
+impl Admin {
+    /// Returns whether the command has something to say about a cluster without a leader.
+    pub(crate) fn works_without_leader(&self) -> bool {
+        matches!(
+            self,
+            Self::Health(_) | Self::Events(_) | Self::Status(Status { watch: Some(_), .. })
+        )
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -5,6 +5,7 @@
 
 pub(crate) mod compactions;
 pub(crate) mod disks;
+pub(crate) mod health;
 pub(crate) mod highest_ids;
 pub(crate) mod inventories;
 pub(crate) mod levels;
@@ -32,6 +33,7 @@ pub(crate) struct Memory {
     pub(crate) scrubs: scrubs::Scrubs,
     pub(crate) inventories: inventories::Inventories,
     pub(crate) disks: disks::Disks,
+    pub(crate) health: health::HealthMemory,
     pub(crate) highest_ids: highest_ids::HighestIds,
     /// The last replica that each chunkserver was ordered to remove, if it has more drop orders than one answer holds. The next
     /// answer goes on behind it: the replicas of a disk that is out of service stay ordered for as long as it is, and must not

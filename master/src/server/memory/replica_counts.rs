@@ -1,20 +1,20 @@
 //! Counts chunks by their live replicas, for the status: a scan of all chunk rows, off the request path.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::Health;
-use gabion_protocol::process::monotonic;
+use gabion_protocol::messages::master::{ChunkGroup, ChunkSummary, Health};
+use gabion_protocol::process::{monotonic, wall_ms};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::scan_pacer::{ScanPacer, ScanState};
 use crate::fleet;
-use crate::state::key::{Chunk, Phase, Replica, ReplicaState};
+use crate::state::key::{Chunk, Condition, Phase, Replica, ReplicaState};
 use crate::state::rows::{Rows, RowsError};
-use crate::state::{read, unlinked};
+use crate::state::{conditions, read, unlinked};
 use crate::store::state_db::View;
 
 /// Chunk rows that are read at a time.
@@ -39,6 +39,32 @@ pub(crate) struct ReplicaCounts {
     pub(crate) damaged: u64,
     /// Bytes of replicas that are being removed, or will be when no client reads them any more.
     pub(crate) reclaimable: u64,
+    /// Number of replicas that each server has confirmed to be damaged.
+    pub(crate) confirmed_damage: BTreeMap<ServerId, u64>,
+    /// Number of sealed chunks by their wanted and their good replicas.
+    groups: BTreeMap<(u8, u8), u64>,
+    /// See [`ChunkSummary::to_repair`].
+    to_repair: u64,
+    /// The wall clock when the scan began; `None` if there was none.
+    counted_at_ms: Option<i64>,
+}
+
+impl ReplicaCounts {
+    /// Returns the counts as an overview has them.
+    pub(crate) fn summary(&self) -> ChunkSummary {
+        let groups = self
+            .groups
+            .iter()
+            .map(|(&(wanted, good), &chunks)| ChunkGroup { wanted, good, chunks });
+        ChunkSummary {
+            counted_at_ms: self.counted_at_ms,
+            groups: groups.collect(),
+            missing: self.replicas.first().copied().unwrap_or(0),
+            under_replicated: self.under_replicated,
+            to_repair: self.to_repair,
+            damaged: self.damaged,
+        }
+    }
 }
 
 /// The result of the last scan, and whether another one is running.
@@ -71,6 +97,11 @@ impl ReplicaCounter {
         Arc::clone(&count.borrow())
     }
 
+    /// Returns the counts of the last scan, however old they are.
+    pub(crate) fn last(&self) -> Arc<ReplicaCounts> {
+        Arc::clone(&self.count.borrow())
+    }
+
     /// Scans `view`, and publishes the result.
     fn walk(&self, view: &View, fleet: &fleet::FleetView) {
         let began = monotonic();
@@ -100,8 +131,15 @@ fn count_replicas(rows: &dyn Rows, fleet: &fleet::FleetView, now: Duration) -> R
     let mut count = ReplicaCounts {
         damaged: reports.len() as u64,
         reclaimable: unlinked::bytes(rows, UNLINKED_MAX)?,
+        counted_at_ms: Some(wall_ms()),
         ..ReplicaCounts::default()
     };
+    for (_, server) in &damaged {
+        *count.confirmed_damage.entry(*server).or_default() += 1;
+    }
+    let conditions = conditions::all(rows)?;
+    let is_away =
+        |server| !serving.contains(&server) && matches!(conditions.get(&server), Some(Condition::Maintenance { .. }));
     let mut after = None;
     loop {
         let page = read::chunks(rows, after, PAGE)?;
@@ -109,14 +147,15 @@ fn count_replicas(rows: &dyn Rows, fleet: &fleet::FleetView, now: Duration) -> R
         after = Some(*last);
         for (id, chunk) in &page {
             let good = |server: ServerId| serving.contains(&server) && !damaged.contains(&(*id, server));
-            add(&mut count, chunk, good);
+            add(&mut count, chunk, good, is_away);
         }
     }
     Ok(count)
 }
 
-/// Adds `chunk` to the counts; `good` tells whether the replica on a server is one to count.
-fn add(count: &mut ReplicaCounts, chunk: &Chunk, good: impl Fn(ServerId) -> bool) {
+/// Adds `chunk` to the counts; `good` tells whether the replica on a server is one to count, and `is_away` whether
+/// the server is silent in maintenance, so that repair waits for it.
+fn add(count: &mut ReplicaCounts, chunk: &Chunk, good: impl Fn(ServerId) -> bool, is_away: impl Fn(ServerId) -> bool) {
     let is_garbage = matches!(chunk.phase, Phase::Garbage { .. });
     let goes = |replica: &&Replica| is_garbage || replica.state == ReplicaState::Dropping;
     let replicas = chunk.replicas.iter().filter(goes).count() as u64;
@@ -128,13 +167,19 @@ fn add(count: &mut ReplicaCounts, chunk: &Chunk, good: impl Fn(ServerId) -> bool
         .replicas
         .iter()
         .filter(|replica| replica.state == ReplicaState::Live);
-    let replicas = live.filter(|replica| good(replica.server)).count();
+    let replicas = live.clone().filter(|replica| good(replica.server)).count();
     if count.replicas.len() <= replicas {
         count.replicas.resize(replicas + 1, 0);
     }
     count.replicas[replicas] += 1;
+    *count
+        .groups
+        .entry((chunk.wanted, u8::try_from(replicas).unwrap_or(u8::MAX)))
+        .or_default() += 1;
     if replicas < usize::from(chunk.wanted) {
         count.under_replicated += 1;
+        let away = live.filter(|replica| is_away(replica.server)).count();
+        count.to_repair += u64::from(replicas > 0 && replicas + away < usize::from(chunk.wanted));
     }
 }
 
@@ -167,15 +212,23 @@ mod tests {
     fn replicas_on_lost_servers_do_not_count() {
         let serving = |server: ServerId| (1..=3).contains(&server.0);
         let mut count = ReplicaCounts::default();
-        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 3]), serving);
-        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 9]), serving);
-        add(&mut count, &chunk(Phase::Sealed, &[9]), serving);
-        add(&mut count, &chunk(Phase::Open, &[1]), serving);
+        let is_away = |server: ServerId| server.0 == 8;
+        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 3]), serving, is_away);
+        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 9]), serving, is_away);
+        add(&mut count, &chunk(Phase::Sealed, &[9]), serving, is_away);
+        add(&mut count, &chunk(Phase::Open, &[1]), serving, is_away);
         assert_eq!(count.replicas, [1, 0, 1, 1]);
         assert_eq!(count.under_replicated, 2);
         assert_eq!(count.reclaimable, 0);
         let tokens_end = StateTime(5);
-        add(&mut count, &chunk(Phase::Garbage { tokens_end }, &[1, 9]), serving);
+        add(
+            &mut count,
+            &chunk(Phase::Garbage { tokens_end }, &[1, 9]),
+            serving,
+            is_away,
+        );
         assert_eq!((count.reclaimable, count.under_replicated), (2, 2));
+        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 8]), serving, is_away);
+        assert_eq!((count.under_replicated, count.to_repair), (3, 1));
     }
 }

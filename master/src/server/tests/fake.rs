@@ -76,6 +76,7 @@ impl Cluster {
                 raft: Default::default(),
                 repair: Default::default(),
                 balance: Default::default(),
+                health: Default::default(),
                 inventory: Default::default(),
                 memory: Default::default(),
                 members: members.clone(),

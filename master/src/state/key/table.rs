@@ -143,6 +143,7 @@ table! {
         TrashTotalKey = 9 => TrashTotal,
         SnapshotRefsKey = 12 => SnapshotRefs,
         PruningKey = 13 => Pruning,
+        HealthLogKey = 20 => HealthLog,
         ForgottenIdsKey = 22 => ForgottenIds,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
@@ -393,6 +394,9 @@ table! {
 
     /// Unlinked files that a client keeps open: they can be written, and stay also when chunkservers lack space.
     KeptOpen = 44: KeptOpenKey(Ino) => KeptOpen,
+
+    /// Events by their numbers, the oldest first.
+    Event = 50: EventKey(u64) => StoredEvent,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -19,6 +19,7 @@ use crate::state::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
 mod balance;
 mod edits;
+mod events;
 mod holes;
 mod inventory;
 mod merges;
@@ -947,6 +948,7 @@ fn bytes_are_frozen() {
         holes::all,
         upload_targets::all,
         edits::all,
+        events::all,
     ] {
         part(&mut golden);
     }
@@ -979,7 +981,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
 
 proptest! {
     #[test]
-    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..43) {
+    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=50) {
         let mut framed = vec![1];
         framed.extend(&bytes);
         for bytes in [&bytes, &framed] {

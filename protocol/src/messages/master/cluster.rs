@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Load;
+use super::{EventsFrom, Freshness, Load};
 use crate::ids::{ChunkId, Generation, MasterId, ReplicaNumber, ServerId, StateTime};
 
 /// A request of an operator to the leader.
@@ -88,6 +88,22 @@ pub enum Admin {
         /// The new level.
         level: u32,
     },
+    /// Reads the overview of the cluster. Any master answers. Answer: `Response::Overview`.
+    Overview,
+    /// Reads a page of events. Answer: `Response::Events`.
+    Events {
+        /// Where the page begins.
+        from: EventsFrom,
+        /// Whether the leader must answer, or any master may.
+        freshness: Freshness,
+    },
+    /// Mutes a finding, or ends its mute. Answer: `Response::Done`.
+    Mute {
+        /// The code of the finding.
+        code: String,
+        /// Milliseconds of state time, at most [`crate::limits::MUTE_MS_MAX`]; 0 ends the mute.
+        for_ms: u64,
+    },
 }
 
 impl Admin {
@@ -99,6 +115,8 @@ impl Admin {
             | Self::InventoryStatus
             | Self::DiskStatus
             | Self::InspectChunk { .. }
+            | Self::Overview
+            | Self::Events { .. }
             | Self::UpgradeStatus => true,
             Self::MarkHash
             | Self::AddMaster { .. }
@@ -109,6 +127,7 @@ impl Admin {
             | Self::AcceptUnknown { .. }
             | Self::RepairChunk { .. }
             | Self::DrainDisk { .. }
+            | Self::Mute { .. }
             | Self::FinishUpgrade { .. } => false,
         }
     }

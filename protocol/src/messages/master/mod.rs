@@ -14,13 +14,16 @@ mod command;
 mod condition;
 mod disk;
 mod edit;
+mod finding;
 mod fleet;
+mod freshness;
 mod inventory;
 mod key_listing;
 mod links;
 mod metadata;
 mod namespace;
 mod options;
+mod overview;
 mod quota;
 mod record;
 mod scrub;
@@ -49,10 +52,12 @@ pub use disk::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
 pub use edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
 };
+pub use finding::{Event, EventPage, EventsFrom, Finding, Severity};
 pub use fleet::{
     CompactOrder, CompactionInput, Damage, Heartbeat, Load, Order, OrderResult, Registration, ReplicaSource,
     ReplicateOrder, ServerAccess,
 };
+pub use freshness::Freshness;
 pub use inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
 pub use key_listing::{KeyPage, KeyQuery, ListedKey};
 pub use links::LinkChange;
@@ -61,6 +66,9 @@ pub use namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Replica, Seal, UploadOptions,
 };
 pub use options::{FileHandle, QueryOptions};
+pub use overview::{
+    BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview, ServerOverview,
+};
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
@@ -191,15 +199,6 @@ impl Request {
             _ => None,
         }
     }
-}
-
-/// How fresh the answer to a query must be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Freshness {
-    /// The answer contains every change that was acknowledged before the query began; the leader answers.
-    Linearizable,
-    /// The answer contains what the asked master has applied, which may lag behind the leader.
-    Stale,
 }
 
 /// A master's answer to a [`Request`].
@@ -483,4 +482,8 @@ pub enum Response {
     },
     /// A page of keys. It may be short or empty although more follow.
     Keys(KeyPage),
+    /// The state of the cluster, and what is wrong with it.
+    Overview(Box<Overview>),
+    /// A page of events.
+    Events(EventPage),
 }

@@ -1,0 +1,104 @@
+//! `gabion admin events`: what has happened to the cluster, and who did it.
+
+use std::time::Duration;
+
+use gabion_client::terminal::{Failure, Format, Output, text};
+use gabion_protocol::health::{Event, EventsFrom};
+use serde::Serialize;
+
+use crate::args::health::Events;
+use crate::context::Context;
+
+/// Time between two requests for new events: the leader looks for findings once a second.
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Serialize)]
+struct EventRecord {
+    number: u64,
+    time: String,
+    severity: &'static str,
+    code: String,
+    text: String,
+    operator: Option<String>,
+}
+
+impl From<Event> for EventRecord {
+    fn from(event: Event) -> Self {
+        Self {
+            number: event.number,
+            time: text::rfc3339(event.time_ms),
+            severity: event.severity.name(),
+            code: event.code,
+            text: event.text,
+            operator: event.operator,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct EventsRecord {
+    events: Vec<EventRecord>,
+}
+
+pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Failure> {
+    if arguments.follow && arguments.printing.output == Format::Json {
+        return Err(Failure::usage(
+            "--follow never ends, so it cannot print one JSON document",
+            "use -o jsonl",
+        ));
+    }
+    context.until_stopped(list(context, &arguments)).await
+}
+
+async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
+    let (mut output, format) = (Output::stdout(), arguments.printing.output);
+    let since = arguments.since.map(|since| EventsFrom::Age(since.millis()));
+    let mut from = since.unwrap_or(EventsFrom::Newest(arguments.lines));
+    let mut events = Vec::new();
+    loop {
+        match context.client.operator().events(from).await {
+            Ok(page) => {
+                for event in page.events {
+                    match format {
+                        Format::Table => output.line(&line(&event))?,
+                        Format::Jsonl => output.object(format, &EventRecord::from(event))?,
+                        Format::Json => events.push(event.into()),
+                    }
+                }
+                from = EventsFrom::After(page.last);
+                if page.more {
+                    continue;
+                }
+            }
+            // Events are followed when something is wrong, so masters that are away do not end it.
+            Err(error) if arguments.follow && error.is_retryable() => eprintln!("{}", error.report()),
+            Err(error) => return Err(error.into()),
+        }
+        if format == Format::Json {
+            output.object(
+                format,
+                &EventsRecord {
+                    events: std::mem::take(&mut events),
+                },
+            )?;
+        }
+        output.flush()?;
+        if !arguments.follow {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Formats an event in columns of fixed widths, because later ones are not known yet.
+fn line(event: &Event) -> String {
+    let (time, severity) = (text::table_time(event.time_ms), event.severity.name());
+    let by = event.operator.as_ref().map(|name| format!(" (by {name})"));
+    let line = format!(
+        "{time}  {severity:<7}  {:<19}  {}{}",
+        event.code,
+        event.text,
+        by.unwrap_or_default()
+    );
+    text::printable(&line).into_owned()
+}

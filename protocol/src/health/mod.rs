@@ -1,0 +1,23 @@
+//! The health of a cluster: one table of checks, and one pure function that applies them to an [`Overview`].
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | [`checks`] | the table: when each check finds something, what that means, and what to do |
+//! | `rules` | [`findings`], the function |
+//! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
+
+pub mod checks;
+mod report;
+mod rules;
+
+pub use checks::{CHECKS, Check};
+pub use report::{FindingRecord, HealthRecord, render};
+pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, has_repair_work, sort};
+
+pub use crate::messages::master::{
+    BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary, MasterDisk,
+    MasterOverview, Overview, ServerOverview, Severity,
+};
+
+#[cfg(test)]
+mod tests;

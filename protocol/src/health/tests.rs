@@ -1,0 +1,289 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::*;
+use crate::ids::{ClusterId, MasterId, ServerId, StateTime};
+use crate::limits::MESSAGE_BYTES_MAX;
+use crate::messages::master::{
+    AdminState, Defaults, DiskInfo, DiskState, Health, Load, MasterInfo, Response, ServerInfo, Status,
+};
+use crate::messages::{Answer, encode};
+
+const DAY: u64 = 24 * 60 * 60;
+
+fn disk(state: DiskState) -> DiskInfo {
+    DiskInfo {
+        disk: Some([1; 16]),
+        directory: "/disk1".to_owned(),
+        state,
+        why: String::new(),
+        bytes_total: 100 << 30,
+        bytes_free: 50 << 30,
+        copies: Some(1),
+    }
+}
+
+/// Returns a healthy cluster of three masters and `servers` chunkservers.
+fn healthy(servers: u32) -> Overview {
+    let master = |id| MasterInfo {
+        id: MasterId(id),
+        raft_address: format!("h{id}:7101"),
+        client_address: format!("h{id}:7001"),
+        voter: true,
+        matched: Some(9),
+    };
+    let server = |id| ServerInfo {
+        server: ServerId(id),
+        name: format!("c{id}"),
+        address: format!("h{id}:7201"),
+        rack: String::new(),
+        health: Health::Alive,
+        beat_age_ms: Some(20_000),
+        load: Load {
+            bytes_total: 100 << 30,
+            bytes_free: 50 << 30,
+            chunks: 5,
+            disks_ok: 1,
+            ..Load::default()
+        },
+    };
+    let status = Status {
+        cluster: ClusterId([7; 16]),
+        answered_by: MasterId(1),
+        leader: Some(MasterId(1)),
+        term: 1,
+        last_log: 9,
+        applied: 9,
+        snapshot: None,
+        now: StateTime(0),
+        level: 2,
+        masters: (1..=3).map(master).collect(),
+        servers: (1..=servers).map(server).collect(),
+        files: 5,
+        directories: 1,
+        bytes: 5,
+        copies: vec![0, 0, 0, 5],
+        under_replicated: 0,
+        damaged: 0,
+    };
+    let mut overview = Overview::from_status(status, 0);
+    overview.defaults = Some(Defaults {
+        replicas: 3,
+        chunk_bytes: 64 << 20,
+    });
+    with_replicas(&mut overview, 3);
+    overview
+}
+
+/// Gives each chunk `good` of its three replicas.
+fn with_replicas(overview: &mut Overview, good: u8) {
+    overview.chunks.groups = vec![ChunkGroup {
+        wanted: 3,
+        good,
+        chunks: 5,
+    }];
+    overview.chunks.missing = if good == 0 { 5 } else { 0 };
+    overview.chunks.to_repair = if matches!(good, 1 | 2) { 5 } else { 0 };
+}
+
+fn low_master_disk(overview: &mut Overview) {
+    overview.masters[1].disk = Some(MasterDisk {
+        directory: "/m2".to_owned(),
+        bytes_free: 1,
+        bytes_needed: 2,
+        is_low: true,
+    });
+}
+
+/// Returns a cluster of three chunkservers that has had `fault` for `seconds`.
+fn after(seconds: u64, fault: impl FnOnce(&mut Overview)) -> Overview {
+    let mut overview = healthy(3);
+    fault(&mut overview);
+    overview.findings = findings(&overview, &Thresholds::default(), |_| Duration::from_secs(seconds));
+    overview
+}
+
+fn codes(overview: &Overview) -> Vec<&str> {
+    overview.findings.iter().map(|finding| finding.code.as_str()).collect()
+}
+
+#[test]
+fn each_fault_has_its_finding_and_no_other() {
+    type Fault = fn(&mut Overview);
+    let cases: &[(&[&str], u8, Fault)] = &[
+        (&[], 0, |_| {}),
+        (&["NO_LEADER"], 5, |o| o.leader = None),
+        (&["MASTER_DOWN"], 8, |o| o.masters[1].silent = Some("x".into())),
+        (&["MASTER_REFUSED"], 5, |o| {
+            o.masters[1].silent = Some("x".into());
+            o.masters[1].refused = Some("x".into());
+        }),
+        (&["MASTER_DISK_LOW"], 8, low_master_disk),
+        (&["MASTERS_FULL"], 9, |o| {
+            low_master_disk(o);
+            o.are_masters_full = true;
+        }),
+        (&["CHUNKS_MISSING"], 7, |o| with_replicas(o, 0)),
+        (&["CHUNKS_LAST_REPLICA", "CHUNKS_UNDER"], 8, |o| with_replicas(o, 1)),
+        (&[], 0, |o| {
+            (o.chunks.groups[0].wanted, o.chunks.groups[0].good) = (1, 1)
+        }),
+        (&["CHUNKS_UNDER"], 8, |o| with_replicas(o, 2)),
+        (&[], 0, |o| o.work.repair_stalled_ms = Some(599_999)),
+        (&["REPAIR_STUCK"], 8, |o| o.work.repair_stalled_ms = Some(600_000)),
+        (&["CHUNKS_FORGOTTEN"], 7, |o| o.servers[0].forgotten = 1),
+        (&["REPLICAS_DAMAGED"], 8, |o| o.servers[0].damaged = 1),
+        (&["INVENTORY_STOPPED"], 8, |o| o.servers[0].is_inventory_stopped = true),
+        (&[], 0, |o| o.servers[0].scrub_age_ms = Some(27_000 * DAY)),
+        (&["SCRUB_LATE"], 8, |o| o.servers[0].scrub_age_ms = Some(29_000 * DAY)),
+        (&["SERVER_SUSPECT"], 0, |o| o.servers[0].info.health = Health::Suspect),
+        (&["SERVER_LOST"], 8, |o| o.servers[0].info.health = Health::Lost),
+        (&["SWITCHED_OFF"], 0, |o| {
+            o.servers[0].info.health = Health::Lost;
+            o.servers[0].admin_state = AdminState::Maintenance { until: StateTime(9) };
+        }),
+        (&["SWITCHED_OFF"], 0, |o| o.work.is_balance_stopped = true),
+        (&["DISK_FAILED"], 8, |o| o.servers[0].info.load.disks_failed = 1),
+        (&["DISK_FAILED"], 8, |o| {
+            o.servers[0].disks = vec![disk(DiskState::Failing)]
+        }),
+        (&["TOO_FEW_SERVERS"], 5, |o| o.servers.truncate(1)),
+        (&[], 0, |o| o.fleet.bytes_free = 45 << 30),
+        (&["SPACE_LOW"], 8, |o| o.fleet.bytes_free = 44 << 30),
+        (&["SPACE_LOW"], 8, |o| o.fleet.days_left = Some(6)),
+        (&["SPACE_LOW"], 8, |o| o.servers[0].info.load.bytes_free = 63 << 20),
+        (&["SPACE_FULL"], 9, |o| {
+            o.servers[0].info.load.bytes_free = 0;
+            o.servers[1].info.load.bytes_free = 0;
+        }),
+        (&["UPGRADE_OPEN"], 8, |o| o.masters[2].level = Some(3)),
+    ];
+    for (number, (expected, exit_code, fault)) in cases.iter().enumerate() {
+        let overview = after(8 * DAY, fault);
+        assert_eq!(
+            (codes(&overview).as_slice(), overview.exit_code()),
+            (*expected, *exit_code),
+            "case {number}"
+        );
+    }
+    let covered: BTreeSet<_> = cases.iter().flat_map(|case| case.0).collect();
+    assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
+}
+
+#[test]
+fn a_young_fault_is_a_note_that_is_waited_for() {
+    let down = |overview: &mut Overview| overview.masters[1].silent = Some("x".into());
+    assert_eq!((after(29, down).health(), after(29, down).is_settled()), ("ok", false));
+    let mut old = after(30, down);
+    assert_eq!(old.health(), "warning");
+    old.findings[0].muted_for_ms = Some(1);
+    assert_eq!((old.exit_code(), old.is_settled()), (0, true));
+    assert!(
+        after(60, |overview| overview.masters[2].level = Some(3)).is_settled(),
+        "a rolling upgrade goes on"
+    );
+}
+
+#[test]
+fn what_a_master_cannot_know_is_no_finding() {
+    let cut_off = after(60, |overview| {
+        overview.leader = None;
+        with_replicas(overview, 0);
+    });
+    assert_eq!(codes(&cut_off), ["NO_LEADER"]);
+    let just_started = after(60, |overview| {
+        for server in &mut overview.servers[1..] {
+            (server.info.beat_age_ms, server.info.load) = (None, Load::default());
+        }
+    });
+    assert_eq!(just_started.findings, []);
+}
+
+#[test]
+fn stuck_repair_says_what_it_lacks() {
+    let summary = |fault: fn(&mut Overview)| {
+        let mut overview = after(0, |overview| {
+            fault(overview);
+            assert!(has_repair_work(overview));
+            overview.work.repair_stalled_ms = Some(u64::MAX);
+        });
+        overview.findings.remove(0).summary
+    };
+    assert!(
+        summary(|o| o.servers[0].admin_state = AdminState::Draining).ends_with("3 chunkservers in service and has 2")
+    );
+    assert!(
+        summary(|o| o.servers[0].disks = vec![disk(DiskState::Draining)])
+            .ends_with("4 chunkservers in service and has 3")
+    );
+    let full = summary(|overview| {
+        with_replicas(overview, 2);
+        overview.servers[0].info.load.bytes_free = 0;
+    });
+    assert!(full.ends_with("3 chunkservers with free space and has 2"), "{full}");
+}
+
+#[test]
+fn names_cannot_command_the_terminal() {
+    let overview = after(0, |overview| {
+        let info = &mut overview.servers[0].info;
+        (info.name, info.address, info.health) = ("\u{1b}[2J".into(), "a\nhealth: ok".into(), Health::Lost);
+    });
+    let text = render(&overview, true);
+    assert!(!text.contains('\u{1b}') && !text.contains("\nhealth"), "{text}");
+}
+
+#[test]
+fn the_largest_cluster_fits_a_message() {
+    let mut small = healthy(100);
+    small
+        .servers
+        .iter_mut()
+        .for_each(|server| server.disks = vec![disk(DiskState::Serving); 12]);
+    assert_eq!(small.fitting_a_message(), small);
+    for state in [DiskState::Serving, DiskState::Failing] {
+        let overview = after(0, |overview| {
+            *overview = healthy(4000);
+            for server in &mut overview.servers {
+                server.disks = vec![
+                    DiskInfo {
+                        why: "ä".repeat(500),
+                        ..disk(state)
+                    };
+                    4
+                ];
+            }
+        });
+        let fitting = overview.fitting_a_message();
+        assert_eq!(fitting.servers[0], overview.servers[0]);
+        assert_eq!(fitting.servers.len() == 4000, state == DiskState::Serving);
+        assert!(encode(&Answer::Ok(Response::Overview(Box::new(fitting)))).len() <= MESSAGE_BYTES_MAX);
+    }
+}
+
+#[test]
+fn the_manual_has_the_table_and_a_true_example() {
+    let page = std::fs::read_to_string("../docs/health.md").unwrap();
+    let row = |check: &Check| {
+        let Check {
+            code,
+            exit_code,
+            when,
+            meaning,
+            advice,
+            ..
+        } = check;
+        format!(
+            "| `{code}` | {} | {exit_code} | {when} | {meaning} | {advice} |\n",
+            check.severity_text()
+        )
+    };
+    let table = format!("---|\n{}\n", CHECKS.iter().map(row).collect::<String>());
+    assert!(page.contains(&table), "docs/health.md must have these rows:\n{table}");
+    let lost = after(40, |overview| {
+        overview.servers[2].info.health = Health::Lost;
+        with_replicas(overview, 2);
+    });
+    let example = render(&lost, false);
+    assert!(page.contains(&example), "docs/health.md must show:\n{example}");
+}
