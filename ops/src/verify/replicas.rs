@@ -10,14 +10,15 @@ use std::collections::{BTreeMap, HashSet};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use gabion_client::terminal::{Column, Failure, FileProgress, Format, Progress, Table, text};
-use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, Walk};
+use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, Walk};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::Severity;
 use super::away::Verifier;
 
-/// How often the extents of a file are located again because their tokens expired during a long check.
+/// How often the extents of a file are located again because their tokens expired or their replicas moved during a long
+/// check.
 const RELOCATIONS_MAX: u32 = 1000;
 
 /// What is wrong with a replica or chunk.
@@ -241,7 +242,7 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
         let asked = extent.replicas.iter().map(|replica| verifier.verify(extent, replica));
         let verdicts = join_all(asked).await;
         let expired = verdicts.iter().any(|verdict| is_expired(verdict.as_ref()));
-        if expired && relocations < RELOCATIONS_MAX {
+        if relocations < RELOCATIONS_MAX && (expired || has_moved(client, extent, &verdicts).await) {
             relocations += 1;
             match client.locate(path).await {
                 // If it is still the same file, its unchecked chunks have new tokens, wherever they are in the file by then.
@@ -276,6 +277,23 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
 
 fn is_expired(verdict: Result<&ReplicaCheck, &Error>) -> bool {
     verdict.err().is_some_and(|error| error.code() == ErrorCode::BadToken)
+}
+
+/// Returns whether a replica is missing because the masters have dropped it since `extent` was located, as they do after
+/// balance, repair and compaction.
+async fn has_moved(client: &Client, extent: &Extent, verdicts: &[Result<ReplicaCheck, Error>]) -> bool {
+    let checked = extent.replicas.iter().zip(verdicts);
+    let missing: Vec<_> = checked
+        .filter(|(_, verdict)| matches!(verdict, Ok(ReplicaCheck::Missing)))
+        .map(|(replica, _)| (replica.server, replica.token.grant.replica, ReplicaState::Live))
+        .collect();
+    if missing.is_empty() {
+        return false;
+    }
+    match client.operator().chunk(extent.chunk).await {
+        Ok(chunk) => missing.iter().any(|replica| !chunk.replicas.contains(replica)),
+        Err(error) => error.is_not_found(),
+    }
 }
 
 fn too_few(path: &FsPath, entry: &Entry, extent: &Extent) -> Option<Finding> {
