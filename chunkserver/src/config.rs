@@ -6,7 +6,9 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size, Span};
+use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_status::HttpSettings;
 use serde::{Deserialize, Serialize};
 
 /// The prefix of environment variables that change settings.
@@ -31,6 +33,12 @@ pub struct Config {
     /// Where others reach it; `listen` if not said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
+    /// Where it answers HTTP, `host:port`; empty for nowhere. By default on loopback, see [`http_port`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<String>,
+    /// The token that HTTP clients must send.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_token_file: Option<PathBuf>,
     /// Client addresses of the masters.
     pub masters: Vec<String>,
     /// Servers of one rack fail together.
@@ -131,6 +139,17 @@ impl Config {
         self.advertise.as_ref().unwrap_or(&self.listen)
     }
 
+    /// Returns the settings of its HTTP port.
+    #[must_use]
+    pub fn http_settings(&self) -> HttpSettings<'_> {
+        HttpSettings {
+            name: self.name.clone(),
+            http: self.http.as_deref(),
+            token_file: self.http_token_file.as_deref(),
+            default: http_port::of_chunkserver(&self.listen),
+        }
+    }
+
     /// Checks what types cannot.
     ///
     /// # Errors
@@ -228,6 +247,8 @@ mod tests {
             insecure: true,
             listen: "127.0.0.1:7201".into(),
             advertise: None,
+            http: None,
+            http_token_file: None,
             masters: vec!["127.0.0.1:7001".into()],
             rack: String::new(),
             reserve: None,

@@ -5,6 +5,8 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use gabion_protocol::frame::{Frame, Kind};
@@ -19,6 +21,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::counters::Operation;
 use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Writer};
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
@@ -111,7 +114,7 @@ impl ConnectionHandler {
         let stream = frame.stream;
         if self.stopping {
             let error = WireError::new(ErrorCode::Unreachable, "this chunkserver is stopping").help("use another one");
-            self.spawn(room, stream, async move { Err(error) });
+            self.spawn(Operation::Other, room, stream, async move { Err(error) });
             return Ok(());
         }
         let pipeline = self.pipeline.clone();
@@ -134,14 +137,17 @@ impl ConnectionHandler {
             }
             Request::PutSmall { spec, crcs } => {
                 let share = self.share.clone();
-                self.spawn((room, pipeline.clients.begin()), stream, async move {
-                    Box::pin(pipeline.put_small(spec, crcs, frame.payload, &share)).await
-                });
+                self.spawn(
+                    Operation::SmallWrite,
+                    (room, pipeline.clients.begin()),
+                    stream,
+                    async move { Box::pin(pipeline.put_small(spec, crcs, frame.payload, &share)).await },
+                );
             }
             Request::PutEach(chunks) => {
                 let share = self.share.clone();
                 let working = pipeline.clients.begin();
-                self.spawn(room, stream, async move {
+                self.spawn(Operation::SmallWrite, room, stream, async move {
                     let _working = working;
                     Box::pin(pipeline.put_each(chunks, frame.payload, &share)).await
                 });
@@ -160,9 +166,12 @@ impl ConnectionHandler {
                     stock_generation,
                     order,
                 };
-                self.spawn((room, pipeline.clients.begin()), stream, async move {
-                    Box::pin(pipeline.append(brought, crcs, frame.payload, &share)).await
-                });
+                self.spawn(
+                    Operation::SmallWrite,
+                    (room, pipeline.clients.begin()),
+                    stream,
+                    async move { Box::pin(pipeline.append(brought, crcs, frame.payload, &share)).await },
+                );
             }
             Request::Read { token, offset, length } => {
                 let connection = self.connection.clone();
@@ -178,7 +187,14 @@ impl ConnectionHandler {
                     } else {
                         None
                     };
-                    let answer = Box::pin(read(&pipeline, &token, offset, length, stream)).await;
+                    let (counters, began) = (&pipeline.counters, Instant::now());
+                    let bytes = if is_repair {
+                        &counters.replication_bytes
+                    } else {
+                        &counters.client_bytes
+                    };
+                    let answer = Box::pin(read(&pipeline, &token, offset, length, stream, bytes)).await;
+                    counters.record(Operation::Read, began, &answer);
                     let sent = match answer {
                         Ok(outgoing) => connection.send(outgoing).await,
                         Err(error) => reply(&connection, stream, &Err(error)).await,
@@ -187,16 +203,18 @@ impl ConnectionHandler {
                 });
             }
             Request::Verify { token } => {
-                self.spawn(room, stream, async move {
+                self.spawn(Operation::Other, room, stream, async move {
                     let grant = reading(&pipeline, &token)?;
                     let verdict = pipeline.store.verify(grant.chunk, grant.replica).await?;
                     Ok(Response::Verified(verdict))
                 });
             }
             Request::Describe { token } => {
-                self.spawn(room, stream, async move { describe(&pipeline, &token).await });
+                self.spawn(Operation::Other, room, stream, async move {
+                    describe(&pipeline, &token).await
+                });
             }
-            Request::Probe => self.spawn(room, stream, async { Ok(Response::Alive) }),
+            Request::Probe => self.spawn(Operation::Other, room, stream, async { Ok(Response::Alive) }),
         }
         Ok(())
     }
@@ -204,25 +222,30 @@ impl ConnectionHandler {
     /// Runs a request that has one reply without payload, and holds `held` until that is sent.
     fn spawn(
         &self,
+        operation: Operation,
         held: impl Send + 'static,
         stream: u64,
         work: impl Future<Output = Answer<Response>> + Send + 'static,
     ) {
         let connection = self.connection.clone();
+        let (counters, began) = (Arc::clone(&self.pipeline.counters), Instant::now());
         self.tasks.spawn(async move {
             let _held = held;
-            ignore_lost(reply(&connection, stream, &work.await).await);
+            let answer = work.await;
+            counters.record(operation, began, &answer);
+            ignore_lost(reply(&connection, stream, &answer).await);
         });
     }
 }
 
-/// Returns the reply to a read. Its bytes come straight from the page cache if they are in a file.
+/// Returns the reply to a read, and adds its bytes to `bytes_read`. They come straight from the page cache if they are in a file.
 async fn read(
     pipeline: &Pipeline,
     token: &Token,
     offset: u64,
     length: u32,
     stream: u64,
+    bytes_read: &AtomicU64,
 ) -> Result<Outgoing, WireError> {
     let grant = reading(pipeline, token)?;
     let blocks = pipeline
@@ -236,6 +259,11 @@ async fn read(
         chunk_length: blocks.chunk_length,
         chunk_crc: blocks.chunk_crc,
     }));
+    let bytes = match &blocks.data {
+        Data::Bytes(payload) => payload.len(),
+        Data::File { len, .. } => *len,
+    };
+    bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
     let kind = Kind::DataResponse;
     Ok(match blocks.data {
         Data::Bytes(payload) => Outgoing::Frame {

@@ -9,6 +9,7 @@
 //! | [`masters`] | registration, heartbeats, orders, state time |
 //! | [`peers`] | connections to other chunkservers |
 //! | `repair` | creates replicas that the masters order, from those on other chunkservers |
+//! | `http`, `counters` | what the HTTP port shows, and what is counted for it |
 //! | [`server`] | the server, which puts the others together |
 //! | [`offline`] | checking the directory of a stopped server |
 //! | [`config`] | settings |
@@ -19,7 +20,9 @@
 
 pub mod config;
 mod connection;
+mod counters;
 mod foreground;
+mod http;
 pub mod masters;
 pub mod offline;
 pub mod peers;

@@ -29,6 +29,9 @@ struct Arguments {
     /// Prints the effective configuration and ends.
     #[arg(long)]
     print_config: bool,
+    /// Asks the running chunkserver with this configuration whether it is ready; exits 0 if so, else 1.
+    #[arg(long)]
+    probe: bool,
     /// Makes an empty directory of dirs a disk though a disk of this stopped server is missing, and ends. For a disk
     /// that is gone for good; one that is only not mounted should be mounted instead.
     #[arg(long, value_name = "DIR")]
@@ -51,11 +54,17 @@ pub fn main() -> ExitCode {
     if arguments.print_config {
         return print(&config);
     }
+    if arguments.probe {
+        return gabion_status::probe(&config.http_settings());
+    }
     let key = match config.key() {
         Ok(key) => key,
         Err(error) => return settings_failed(&error.into()),
     };
     if arguments.check_config {
+        if let Err(error) = config.http_settings().check() {
+            return failed(&error);
+        }
         let server = format!("chunkserver {}", config.name);
         return end(&describe_checked(&server, key.cluster, arguments.config.as_deref()), 0);
     }

@@ -10,12 +10,14 @@ use gabion_protocol::hello::{Hello, Target};
 use gabion_protocol::keys::{Key, KeyFile, Role, connection_key};
 use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, accept_limited};
 use gabion_protocol::{ErrorCode, Incarnation, WireError};
+use gabion_status::HttpPort;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Config;
 use crate::connection::serve;
+use crate::http::ChunkserverSource;
 use crate::masters::{Masters, MastersOptions};
 use crate::pipeline::Pipeline;
 use crate::repair::{self, RepairContext};
@@ -32,6 +34,7 @@ const STOP: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Server {
     listener: TcpListener,
+    http: HttpPort,
     store: Store,
     masters: Masters,
     pipeline: Pipeline,
@@ -57,6 +60,7 @@ impl Server {
             WireError::new(ErrorCode::Busy, format!("cannot listen on {}: {error}", config.listen))
                 .help("stop whoever uses the port, or set another one with listen")
         })?;
+        let http = HttpPort::open(&config.http_settings()).await?;
         let options = StoreOptions {
             dirs: config.dirs.clone(),
             cluster: key.cluster,
@@ -112,6 +116,7 @@ impl Server {
         let pipeline = Pipeline::new(store.clone(), masters.clone(), config.write_memory.0, streams);
         Ok(Self {
             listener,
+            http,
             store,
             masters,
             pipeline,
@@ -195,6 +200,7 @@ impl Server {
         // The scrub ends with `stop`, and must have ended before the disks are closed.
         let _ = scrubbing.await;
         let _ = watching.await;
+        self.http.close().await;
         drop(self.pipeline);
         self.store.close().await;
         talked
@@ -203,6 +209,11 @@ impl Server {
     /// Accepts connections until `stop`, and serves each in a task that ends with `connections`.
     async fn listen(&self, stop: &CancellationToken, connections: &CancellationToken, tasks: &TaskTracker) {
         let seats = ConnectionLimiter::new(ConnectionLimits::of_this_process());
+        self.http.show(ChunkserverSource {
+            pipeline: self.pipeline.clone(),
+            connections: seats.clone(),
+            stop: stop.clone(),
+        });
         let mut handshakes = Handshakes::default();
         loop {
             let accepted = tokio::select! {

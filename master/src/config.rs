@@ -9,8 +9,10 @@ mod tables;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size};
+use gabion_protocol::http_port;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::keys::{KeyFile, KeyFileError, KeyOwner};
+use gabion_status::HttpSettings;
 use serde::{Deserialize, Serialize};
 
 pub use check::CheckError;
@@ -49,6 +51,12 @@ pub struct Config {
     /// Where everyone else reaches it; by default what the member list says, else `client_listen`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_advertise: Option<String>,
+    /// Where it answers HTTP, `host:port`; empty for nowhere. By default on loopback, see [`http_port`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<String>,
+    /// The token that HTTP clients must send.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_token_file: Option<PathBuf>,
     /// Space on its disk that is kept for the way out of a full one; by default 256 MiB, or an eighth of the disk if that
     /// is less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -140,6 +148,17 @@ impl Config {
         match &self.key_file {
             Some(path) => KeyFile::load_for(path, &KeyOwner::Root),
             None => Ok(KeyFile::insecure_root()),
+        }
+    }
+
+    /// Returns the settings of its HTTP port.
+    #[must_use]
+    pub fn http_settings(&self) -> HttpSettings<'_> {
+        HttpSettings {
+            name: format!("m{}", self.id),
+            http: self.http.as_deref(),
+            token_file: self.http_token_file.as_deref(),
+            default: http_port::of_master(&self.client_listen),
         }
     }
 

@@ -48,6 +48,9 @@ struct RunArguments {
     /// Print the effective configuration, and end.
     #[arg(long)]
     print_config: bool,
+    /// Ask the running master with this configuration whether it is ready; exit 0 if so, else 1.
+    #[arg(long)]
+    probe: bool,
 }
 
 /// Returns the definition of the command line, from which man pages and completions are made.
@@ -60,12 +63,12 @@ pub fn command() -> clap::Command {
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let done = match arguments.command {
-        Some(Command::Keys(command)) => keys(&command),
+        Some(Command::Keys(command)) => keys(&command).map(|()| ExitCode::SUCCESS),
         Some(Command::Run(run)) => self::run(&run),
         None => run(&arguments.run),
     };
     match done {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             let told = error.downcast_ref::<WireError>().cloned();
             let told = told.unwrap_or_else(|| WireError::new(ErrorCode::Internal, format!("{error:#}")));
@@ -104,13 +107,17 @@ fn load(arguments: &RunArguments) -> Result<Config, WireError> {
     })
 }
 
-fn run(arguments: &RunArguments) -> anyhow::Result<()> {
+fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let config = load(arguments)?;
     if arguments.print_config {
         output::data(&toml::to_string(&config).context("cannot print the configuration")?)?;
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
+    }
+    if arguments.probe {
+        return Ok(gabion_status::probe(&config.http_settings()));
     }
     if arguments.check_config {
+        config.http_settings().check()?;
         let key = config
             .root_key()
             .map_err(server::StartError::from)
@@ -120,7 +127,7 @@ fn run(arguments: &RunArguments) -> anyhow::Result<()> {
             "{}",
             describe_checked(&server, key.cluster, arguments.config.as_deref())
         );
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
     process::init_logging();
     process::abort_on_panic();
@@ -135,7 +142,7 @@ fn run(arguments: &RunArguments) -> anyhow::Result<()> {
     let served = runtime.block_on(serve(&config));
     // Tasks that still run have had their time to end.
     runtime.shutdown_background();
-    served
+    served.map(|()| ExitCode::SUCCESS)
 }
 
 async fn serve(config: &Config) -> anyhow::Result<()> {

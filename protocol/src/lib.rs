@@ -21,6 +21,7 @@
 //! | [`health`] | the checks that find what is wrong with a cluster, and what each finding means |
 //! | [`text`] | sizes, spans and names as people read them |
 //! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
+//! | [`http_port`] | where servers answer HTTP by default |
 //! | [`process`] | what every server process does at start: logging, limits, panic, signals |
 //! | [`service`] | readiness and watchdog, for a service manager |
 //! | [`output`] | the one place that writes to standard output |
@@ -36,6 +37,7 @@ pub mod error;
 pub mod frame;
 pub mod health;
 pub mod hello;
+pub mod http_port;
 pub mod ids;
 pub mod inventory;
 pub mod keys;

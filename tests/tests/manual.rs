@@ -114,7 +114,7 @@ fn every_setting_is_listed_with_its_default() {
         };
         let printed = print(&[]);
         // These are printed only if they are set.
-        let optional = match printed.get("raft_listen") {
+        let mut optional = match printed.get("raft_listen") {
             Some(address) => vec![
                 "cluster.level=1".to_owned(),
                 format!("raft_advertise={address}"),
@@ -123,6 +123,7 @@ fn every_setting_is_listed_with_its_default() {
             ],
             None => vec!["reserve=1GiB".to_owned()],
         };
+        optional.extend(["http=127.0.0.1:7301", "http_token_file=http.token"].map(str::to_owned));
         let keys: Vec<_> = print(&optional).into_keys().collect();
         assert_eq!(shown.keys().cloned().collect::<Vec<_>>(), keys, "{section}");
         // What the file of this cluster sets is no default.

@@ -26,6 +26,7 @@ use gabion_protocol::token::{Grant, Mode};
 use gabion_protocol::{ErrorCode, ServerId, WireError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::counters::RequestCounters;
 use crate::foreground::Foreground;
 use crate::masters::Masters;
 use crate::peers::Peers;
@@ -51,6 +52,7 @@ pub(crate) struct Pipeline {
     pub(crate) masters: Masters,
     pub(crate) peers: Peers,
     pub(crate) streams: Arc<AtomicU32>,
+    pub(crate) counters: Arc<RequestCounters>,
     /// Clients' requests in progress.
     pub(crate) clients: Arc<Foreground>,
     /// Limits what is sent to servers that create replicas.
@@ -86,6 +88,7 @@ impl Pipeline {
             store,
             masters,
             streams,
+            counters: Arc::default(),
             records: Arc::default(),
             memory: Arc::new(Semaphore::new(units)),
             // This is at least one packet: the configuration requires memory for four or more.
@@ -117,6 +120,11 @@ impl Pipeline {
             _share: take(&share.0, " of this connection")?,
             _all: take(&self.memory, "")?,
         })
+    }
+
+    /// Returns the number of bytes that no stream has reserved.
+    pub(crate) fn memory_left(&self) -> u64 {
+        self.memory.available_permits() as u64 * UNIT_BYTES
     }
 
     /// Returns the number of bytes that a stream with this share could reserve.

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::stream::{Upstream, WriteStream};
 use super::{MemoryShare, Pipeline, from_below, new_chunk, rest_of};
+use crate::counters::Operation;
 use crate::peers::unexpected;
 
 /// Most bytes of a stream in flight: covers the latency of disk and chain several times over.
@@ -93,7 +94,9 @@ impl Pipeline {
             share,
         } = writer;
         let upstream = Upstream { connection, stream };
+        let began = Instant::now();
         let opened = Box::pin(self.open(&spec, upstream.clone(), inbox, &share)).await;
+        self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
         let answer = opened.as_ref().map(|(_, window)| Response::Opened {
             window_bytes: *window as u32,
         });

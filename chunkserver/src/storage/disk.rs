@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::{ChunkId, ServerId};
@@ -29,6 +29,7 @@ use super::recover::{Recovered, recover};
 use super::reserve_file::ReserveFile;
 use super::space::{Gauge, Space};
 use super::threads::ThreadPool;
+use crate::counters::DiskCounters;
 use crate::foreground::Foreground;
 
 /// Threads that write and sync: enough to keep a disk's queue filled while one of them waits for a sync.
@@ -125,6 +126,7 @@ impl Claimed {
             foreground,
             chunks: AtomicU64::new(recovered.chunks),
             holdings,
+            counters: DiskCounters::default(),
             sealed_bytes: AtomicU64::new(recovered.sealed_bytes),
             identity: Mutex::new(identity),
             failed: Mutex::new(None),
@@ -177,6 +179,7 @@ pub(crate) struct Disk {
     /// Work in progress for which the scrub waits.
     pub(crate) foreground: std::sync::Arc<Foreground>,
     pub(crate) chunks: AtomicU64,
+    pub(crate) counters: DiskCounters,
     /// Digests and number of its sealed replicas.
     pub(crate) holdings: DiskInventory,
     /// Bytes of sealed chunks: what a scrub pass reads.
@@ -334,7 +337,9 @@ impl Disk {
     /// Applies `changes` to the index and returns when they are durable.
     pub(crate) async fn commit(&self, changes: Vec<Change>) -> Result<(), DiskError> {
         let _working = self.foreground.begin();
+        let began = Instant::now();
         let result = self.index()?.commit(changes).await;
+        self.counters.commits.record(began.elapsed());
         result.inspect_err(|error| self.record_error(error))
     }
 
@@ -429,6 +434,7 @@ impl Disk {
 
     /// Adds a chunk that was sealed to the inventory and the byte count.
     pub(crate) fn count_sealed(&self, chunk: ChunkId, record: &Record) {
+        self.counters.written_bytes.fetch_add(record.length, Ordering::Relaxed);
         self.holdings.sealed(chunk, record.replica);
         self.sealed_bytes.fetch_add(record.length, Ordering::Relaxed);
     }

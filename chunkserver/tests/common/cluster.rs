@@ -308,6 +308,8 @@ impl Node {
             insecure: true,
             listen: address.clone(),
             advertise: None,
+            http: None,
+            http_token_file: None,
             masters: vec![master.address.clone()],
             rack: String::new(),
             reserve: Some(Size(0)),

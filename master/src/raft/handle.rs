@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::process::monotonic;
+use gabion_status::metrics::Durations;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::raft::linearizable_read::LinearizerOption;
@@ -568,6 +569,11 @@ impl RaftHandle {
             refused: self.0.links.refused.lock().clone(),
             failed: watched.running_state.err().map(|fatal| fatal.to_string()),
         }
+    }
+
+    /// Returns how long the synced writes of the log took.
+    pub(crate) fn sync_durations(&self) -> &Durations {
+        &self.0.stats.sync_durations
     }
 
     /// Waits until Raft has stopped on this master, and returns the reason. The process must then end.

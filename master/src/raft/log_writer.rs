@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use gabion_protocol::config::Span;
 use gabion_protocol::process::monotonic;
+use gabion_status::metrics::Durations;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
@@ -70,6 +71,8 @@ pub(crate) struct WriterStats {
     pub(crate) entries: AtomicU64,
     /// Microseconds spent in synced writes.
     pub(crate) sync_micros: AtomicU64,
+    /// How long each synced write took.
+    pub(crate) sync_durations: Durations,
     /// Microseconds of the slowest synced write.
     pub(crate) sync_micros_max: AtomicU64,
     /// Microseconds from which on a synced write is too slow for Raft's time settings; 0 to count no slow writes.
@@ -87,6 +90,7 @@ pub(crate) struct WriterStats {
 impl WriterStats {
     fn sync(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.sync_durations.record(took);
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.sync_micros.fetch_add(micros, Ordering::Relaxed);
         self.sync_micros_max.fetch_max(micros, Ordering::Relaxed);

@@ -3,7 +3,7 @@
 //! The reader never waits for a request. A request beyond the limits is refused with `Busy` at once.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -58,6 +58,7 @@ async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
         ErrorCode::Busy,
         format!("master {} has too many requests under way", master.id),
     );
+    master.memory.counters.failures.record(busy.code);
     let answer: Answer<Response> = Err(busy);
     if let Err(error) = connection
         .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
@@ -78,6 +79,7 @@ async fn carry_out(
     let handled = async {
         let answer = Box::pin(handle(&master, identity, &frame)).await;
         if let Err(error) = &answer {
+            master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request refused");
         }
         connection
@@ -111,7 +113,9 @@ async fn handle(master: &Arc<Master>, identity: &Identity, frame: &Frame) -> Ans
             ),
         )
     };
+    let (durations, began) = (master.memory.counters.durations_of(&request), Instant::now());
     let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, identity, request)).await;
+    durations.record(began.elapsed());
     done.unwrap_or_else(|_| Err(timeout()))
 }
 

@@ -9,6 +9,7 @@
 //! | `run` | starts and stops a master |
 //! | `listen` | accepts connections, within limits |
 //! | `connection` | reads the requests of a connection and answers them concurrently |
+//! | `http` | what the HTTP port shows: readiness, metrics, the overview |
 //! | `roles` | which role may send which request |
 //! | `command` | carries a client's command out: placement, one log entry, signed tokens in the answer |
 //! | `records` | appends that chunkservers forward in batches for the writers of one file |
@@ -62,6 +63,7 @@ mod events;
 mod health;
 mod heartbeat;
 mod highest_ids;
+mod http;
 mod inventory;
 mod leader;
 mod levels;

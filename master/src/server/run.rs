@@ -9,10 +9,12 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::keys::KeyFileError;
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
+use gabion_status::HttpPort;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::access::Keys;
+use super::http::{MasterSource, count_leader_changes};
 use super::memory::Memory;
 use super::shared::Master;
 use super::{health, leader, listen, overview, peer_heartbeats, space};
@@ -43,6 +45,9 @@ pub enum StartError {
         /// The error of the operating system.
         source: std::io::Error,
     },
+    /// The HTTP port cannot be opened.
+    #[error(transparent)]
+    Http(WireError),
     /// Raft does not start, or the master's directory cannot be used.
     #[error(transparent)]
     Raft(#[from] raft::StartError),
@@ -60,6 +65,7 @@ impl StartError {
                 .why("another process listens there")
                 .help("stop it, or give this master another port"),
             Self::Listen { .. } => error(ErrorCode::Unreachable).help("give an address of this machine"),
+            Self::Http(error) => error.clone(),
             Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
                 .why("the disk is full, and its reserve is used up")
                 .help("make room on it, or move the master's directory to a larger disk while it is stopped"),
@@ -108,6 +114,7 @@ pub struct Running {
     master: Arc<Master>,
     leading: CancellationToken,
     tasks: TaskTracker,
+    http: HttpPort,
 }
 
 /// Starts a master with the settings `config`. Its requests are served on the current runtime; Raft brings its own.
@@ -127,6 +134,9 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let raft_listener = bind("raft_listen", &config.raft_listen)?;
     let client_listener = bind("client_listen", &config.client_listen)?;
     let client_listener = tokio::net::TcpListener::from_std(client_listener).map_err(raft::StartError::System)?;
+    let http = HttpPort::open(&config.http_settings())
+        .await
+        .map_err(StartError::Http)?;
     let incarnation = Incarnation::random();
     let keys = Keys {
         cluster: key.cluster,
@@ -178,12 +188,20 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     for task in watching {
         tasks.spawn(leading.clone().run_until_cancelled_owned(task));
     }
-    tasks.spawn(listen::accept_all(
-        Arc::clone(&master),
-        client_listener,
-        ConnectionLimiter::new(seats),
-    ));
-    Ok(Running { master, leading, tasks })
+    let counting = count_leader_changes(Arc::clone(&master));
+    tasks.spawn(leading.clone().run_until_cancelled_owned(counting));
+    let connections = ConnectionLimiter::new(seats);
+    http.show(MasterSource {
+        master: Arc::clone(&master),
+        connections: connections.clone(),
+    });
+    tasks.spawn(listen::accept_all(Arc::clone(&master), client_listener, connections));
+    Ok(Running {
+        master,
+        leading,
+        tasks,
+        http,
+    })
 }
 
 /// Binds a listener for an async runtime to `address`, which is the value of the setting `key`.
@@ -266,6 +284,7 @@ impl Running {
         {
             tracing::warn!("some requests did not end in time");
         }
+        self.http.close().await;
         self.master.raft.shutdown().await;
     }
 
@@ -273,6 +292,7 @@ impl Running {
     pub async fn abort(self) {
         self.leading.cancel();
         self.master.stopping.cancel();
+        self.http.close().await;
         self.master.raft.abort().await;
     }
 }

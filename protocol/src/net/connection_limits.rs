@@ -130,6 +130,12 @@ impl ConnectionLimiter {
         Self { counts, permits }
     }
 
+    /// Returns the number of permits that connections of `role` hold.
+    #[must_use]
+    pub fn in_use(&self, role: Role) -> usize {
+        self.counts.of(role) - self.permits.of(role).available_permits()
+    }
+
     /// Returns a permit for a connection to `identity`, which the peer must have proved.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 //! Nothing here knows [`super::shared::Master`], which holds all of it: the tasks, which know both, do the work.
 
 pub(crate) mod compactions;
+pub(crate) mod counters;
 pub(crate) mod disks;
 pub(crate) mod health;
 pub(crate) mod highest_ids;
@@ -40,6 +41,7 @@ pub(crate) struct Memory {
     /// hold up all others.
     pub(crate) drops: Mutex<BTreeMap<ServerId, (ChunkId, ReplicaNumber)>>,
     pub(crate) requests: request_limits::RequestLimits,
+    pub(crate) counters: counters::Counters,
     pub(crate) space: space::SpaceStatus,
     pub(crate) repairs: repairs::Repairs,
     /// Starts a round of balance at once, because a replica has ended and another one may begin.

@@ -69,6 +69,8 @@ impl Cluster {
                 raft_advertise: None,
                 client_listen: member.client.clone(),
                 client_advertise: None,
+                http: None,
+                http_token_file: None,
                 reserve: Some(Size(0)),
                 join: false,
                 cluster: ClusterSettings::default(),

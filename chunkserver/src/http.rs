@@ -1,0 +1,130 @@
+//! What a chunkserver tells its HTTP port.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use gabion_protocol::messages::master::DiskState;
+use gabion_protocol::net::ConnectionLimiter;
+use gabion_status::metrics::{Scrape, measure_connections};
+use gabion_status::{Source, Subject};
+use tokio_util::sync::CancellationToken;
+
+use crate::pipeline::Pipeline;
+
+/// The values of the label `state`.
+const DISK_STATES: [(&str, DiskState); 5] = [
+    ("serving", DiskState::Serving),
+    ("full", DiskState::Full),
+    ("draining", DiskState::Draining),
+    ("failing", DiskState::Failing),
+    ("out_of_service", DiskState::OutOfService),
+];
+
+/// A chunkserver as its HTTP port sees it.
+#[derive(Debug)]
+pub(crate) struct ChunkserverSource {
+    pub(crate) pipeline: Pipeline,
+    pub(crate) connections: ConnectionLimiter,
+    pub(crate) stop: CancellationToken,
+}
+
+impl Source for ChunkserverSource {
+    /// A server stays ready while the masters are away, because it serves the clients that have tokens.
+    fn readiness(&self) -> Result<(), String> {
+        let lack = if self.stop.is_cancelled() {
+            "it is stopping"
+        } else if !self.pipeline.store.disks().iter().any(|disk| disk.serves()) {
+            "it has no disk in service"
+        } else if self.pipeline.masters.standing().is_err() {
+            "it has not registered with a leading master yet"
+        } else {
+            return Ok(());
+        };
+        Err(lack.to_owned())
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        Subject::Disks(self.pipeline.store.disk_infos())
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        let counters = &self.pipeline.counters;
+        for (operation, durations) in counters.operations() {
+            let (name, help) = (
+                "gabion_chunkserver_request_duration_seconds",
+                "Time for a request or a batch",
+            );
+            scrape.histogram(name, help, &[("operation", operation)], durations);
+        }
+        counters.failures.measure(scrape);
+        let read = scrape.counter(
+            "gabion_chunkserver_read_bytes",
+            "Bytes read for clients, and for new replicas",
+        );
+        read.with(&[("purpose", "client")], counters.client_bytes.load(Relaxed));
+        read.with(&[("purpose", "replication")], counters.replication_bytes.load(Relaxed));
+        scrape
+            .gauge("gabion_chunkserver_write_streams", "Chunks that are being written")
+            .is(self.pipeline.streams.load(Relaxed));
+        scrape
+            .gauge(
+                "gabion_chunkserver_write_memory_free_bytes",
+                "What is left of write_memory",
+            )
+            .is(self.pipeline.memory_left());
+        measure_connections(scrape, &self.connections);
+        self.measure_scrub(scrape);
+        self.measure_disks(scrape);
+    }
+}
+
+impl ChunkserverSource {
+    fn measure_scrub(&self, scrape: &mut Scrape) {
+        let (_, pass) = self.pipeline.masters.scrub().report().unwrap_or_default();
+        for (name, help, value) in [
+            (
+                "gabion_scrub_pass_bytes",
+                "Bytes to read in this pass",
+                pass.bytes_total,
+            ),
+            ("gabion_scrub_done_bytes", "Bytes read in this pass", pass.bytes_done),
+            (
+                "gabion_scrub_damaged_replicas",
+                "Damage found in this pass",
+                pass.damaged,
+            ),
+        ] {
+            scrape.gauge(name, help).is(value);
+        }
+    }
+
+    fn measure_disks(&self, scrape: &mut Scrape) {
+        for info in self.pipeline.store.disk_infos() {
+            let disk = ("disk", info.directory.as_str());
+            for (name, help, value) in [
+                ("gabion_disk_size_bytes", "Size of the file system", info.bytes_total),
+                ("gabion_disk_free_bytes", "Space for new replicas", info.bytes_free),
+                ("gabion_disk_replicas", "Replicas on the disk", info.copies.unwrap_or(0)),
+            ] {
+                scrape.gauge(name, help).with(&[disk], value);
+            }
+            let states = scrape.gauge("gabion_disk_state", "1 for the state that the disk is in");
+            for (label, state) in DISK_STATES {
+                states.with(&[disk, ("state", label)], info.state == state);
+            }
+        }
+        for disk in self.pipeline.store.disks() {
+            let directory = disk.dir.to_string_lossy();
+            let labels = [("disk", &*directory)];
+            scrape
+                .counter("gabion_disk_written_bytes", "Bytes of the replicas that were stored")
+                .with(&labels, disk.counters.written_bytes.load(Relaxed));
+            let help = "Time until a change of the disk's index is durable";
+            scrape.histogram(
+                "gabion_disk_sync_duration_seconds",
+                help,
+                &labels,
+                &disk.counters.commits,
+            );
+        }
+    }
+}

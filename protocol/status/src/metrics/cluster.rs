@@ -1,0 +1,84 @@
+//! The metrics of the whole cluster, from the leader's overview.
+
+use std::time::Duration;
+
+use gabion_protocol::health::{CHECKS, Finding, Overview};
+use gabion_protocol::limits::REPLICAS_MAX;
+
+use super::scrape::Scrape;
+
+/// Adds what `overview` tells.
+pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
+    let help = "1 while a finding stands, is past its grace period and is not muted";
+    let health = scrape.gauge("gabion_health", help);
+    for check in CHECKS {
+        let counts =
+            |found: &Finding| found.code == check.code && found.severity >= check.severity && !found.is_muted();
+        let labels = [("code", check.code), ("severity", check.severity.name())];
+        health.with(&labels, overview.findings.iter().any(counts));
+    }
+    let Overview {
+        fleet, chunks, work, ..
+    } = overview;
+    for (name, help, value) in [
+        ("gabion_files", "Files", overview.files),
+        ("gabion_directories", "Directories", overview.directories),
+        (
+            "gabion_file_bytes",
+            "Bytes of all files, each counted once",
+            overview.file_bytes,
+        ),
+        (
+            "gabion_capacity_bytes",
+            "Size of the chunkservers' disks",
+            fleet.bytes_total,
+        ),
+        ("gabion_free_bytes", "Space for new replicas", fleet.bytes_free),
+        (
+            "gabion_feature_level",
+            "The cluster's feature level",
+            overview.level.into(),
+        ),
+        (
+            "gabion_under_replicated_chunks",
+            "Chunks with too few good replicas",
+            chunks.under_replicated,
+        ),
+        (
+            "gabion_damaged_replicas",
+            "Replicas that were reported damaged",
+            chunks.damaged,
+        ),
+    ] {
+        scrape.gauge(name, help).is(value);
+    }
+    let servers = scrape.gauge("gabion_chunkservers", "Chunkservers by state");
+    servers.with(&[("state", "alive")], fleet.alive);
+    servers.with(&[("state", "suspect")], fleet.suspect);
+    servers.with(&[("state", "lost")], fleet.lost);
+    servers.with(&[("state", "maintenance")], fleet.in_maintenance);
+
+    let orders = scrape.gauge("gabion_background_orders", "Replicas or chunks that are being made");
+    orders.with(&[("kind", "repair")], work.repairs);
+    orders.with(&[("kind", "balance")], work.moves);
+    orders.with(&[("kind", "compaction")], work.compactions);
+
+    let by_replicas = scrape.gauge("gabion_chunks", "Chunks by their good replicas");
+    for replicas in 0..=REPLICAS_MAX {
+        let groups = chunks
+            .groups
+            .iter()
+            .filter(|group| group.good.min(REPLICAS_MAX) == replicas);
+        by_replicas.with(
+            &[("replicas", &replicas.to_string())],
+            groups.map(|group| group.chunks).sum::<u64>(),
+        );
+    }
+    let counted_at = u64::try_from(chunks.counted_at_ms.unwrap_or(0)).unwrap_or(0);
+    scrape
+        .gauge(
+            "gabion_chunks_counted_timestamp_seconds",
+            "When chunks were counted; 0 if not yet",
+        )
+        .seconds(Duration::from_millis(counted_at));
+}

@@ -1,0 +1,194 @@
+//! The first page of a master: the whole cluster.
+
+use gabion_protocol::health::{ChunkGroup, Event, MasterOverview, Overview, Severity, checks};
+use gabion_protocol::messages::master::Health;
+use gabion_protocol::text::{count, printable, size};
+use maud::{Markup, html};
+
+use super::frame::Page;
+use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table};
+use super::{events, findings, servers};
+
+/// A count of chunks that is older than this is shown with its age.
+const COUNT_FRESH_MS: u64 = 10_000;
+
+/// Returns the page with the chunkservers of page `number`.
+pub(crate) fn cluster(overview: &Overview, events: &[Event], number: usize) -> Page {
+    if overview.masters.is_empty() {
+        return not_formed(overview);
+    }
+    let (tone, title) = headline(overview);
+    let body = html! {
+        (banner(tone, &title, &servers_up(overview)))
+        (findings::list(overview))
+        div.tiles { (space(overview)) (replicas(overview)) (files(overview)) }
+        h2 { "Masters" }
+        (table(
+            ["Name", "State", "Address", "Log", "Space"],
+            overview.masters.iter().map(|master| master_row(overview, master)),
+        ))
+        h2 { "Chunkservers" }
+        (servers::list(overview, number))
+        h2 { "Latest events" }
+        (events::list(events))
+        p { a href="/events" { "More events" } }
+        small { "Cluster " (overview.cluster) " · feature level " (overview.level) " · Raft term " (overview.term) }
+    };
+    Page { title, body }
+}
+
+/// Returns the page of a master that is no member yet, and so has no figures.
+fn not_formed(overview: &Overview) -> Page {
+    let title = format!("m{} does not belong to a cluster yet", overview.made_by);
+    let advice = "A new cluster begins when all masters of its list have been started and reach each other. \
+                  To a running cluster, a master is added with: gabion admin raft add";
+    let body = banner(Tone::Warning, &title, advice);
+    Page { title, body }
+}
+
+/// Returns how the cluster is. For an error that is what its users notice.
+fn headline(overview: &Overview) -> (Tone, String) {
+    match overview.worst() {
+        Some(worst) if worst.severity == Severity::Error => {
+            let effect = worst.check().and_then(|check| check.meaning.split(['.', ';']).next());
+            (
+                Tone::Error,
+                format!("Error: {}", printable(effect.unwrap_or(&worst.summary))),
+            )
+        }
+        _ if overview.leader.is_none() => (Tone::Warning, "Waiting for a master to lead".to_owned()),
+        Some(_) => (
+            Tone::Warning,
+            "Warning: The cluster works but needs attention".to_owned(),
+        ),
+        None if overview.findings.is_empty() => (Tone::Ok, "OK: All is well".to_owned()),
+        // A fault in its grace period is no reason to act, and none to call the cluster well.
+        None if !overview.is_settled() => (Tone::Note, "Notice: A fault is being watched".to_owned()),
+        None => (Tone::Note, "OK, apart from the notes below".to_owned()),
+    }
+}
+
+fn servers_up(overview: &Overview) -> String {
+    let (masters, fleet) = (&overview.masters, &overview.fleet);
+    let servers = fleet.alive + fleet.suspect + fleet.lost + fleet.in_maintenance;
+    let up = format!(
+        "{} of {} and {} of {} are in service.",
+        masters
+            .iter()
+            .filter(|master| master.silent.is_none() && master.refused.is_none())
+            .count(),
+        count(masters.len() as u64, "master"),
+        fleet.alive,
+        count(servers.into(), "chunkserver"),
+    );
+    if overview.is_from_leader() {
+        return up;
+    }
+    format!(
+        "{up} This is what m{} knows without a leader; figures may be old.",
+        overview.made_by
+    )
+}
+
+fn space(overview: &Overview) -> Markup {
+    let fleet = &overview.fleet;
+    if fleet.bytes_total == 0 {
+        return html! { section { h2 { "Space" } b { "No disk in service" } } };
+    }
+    let codes = [checks::SPACE_FULL.code, checks::SPACE_LOW.code];
+    let finding = overview
+        .findings
+        .iter()
+        .find(|finding| codes.contains(&finding.code.as_str()));
+    let tone = finding.map_or(Tone::Note, |finding| finding.severity.into());
+    let fullest = (overview.servers.iter().map(|server| &server.info))
+        .filter(|info| info.health != Health::Lost)
+        .map(|info| (percent_used(info.load.bytes_free, info.load.bytes_total), &info.name))
+        .max();
+    let used = percent_used(fleet.bytes_free, fleet.bytes_total);
+    html! {
+        section.(tone.class()) {
+            h2 { "Space" }
+            b { (size(fleet.bytes_free)) " free" }
+            progress max="100" value=(used) aria-label="used" {}
+            p { (used) " % of " (size(fleet.bytes_total)) " used" }
+            @if let Some((used, name)) = fullest { p { "Fullest: " (printable(name)) ", " (used) " %" } }
+            @if let Some(days) = fleet.days_left { p { "Full in " (count(days.into(), "day")) " at this week's pace" } }
+        }
+    }
+}
+
+fn replicas(overview: &Overview) -> Markup {
+    let (chunks, work) = (&overview.chunks, &overview.work);
+    let short = chunks.groups.iter().filter(|group| group.good < group.wanted);
+    let whole = chunks.groups.iter().filter(|group| group.good >= group.wanted);
+    let whole: u64 = whole.map(|group| group.chunks).sum();
+    let line = |group: &ChunkGroup| {
+        let words = format!(
+            "{} with {} of {} replicas",
+            count(group.chunks, "chunk"),
+            group.good,
+            group.wanted
+        );
+        state(if group.good == 0 { Tone::Error } else { Tone::Warning }, &words)
+    };
+    let age = chunks.counted_at_ms.map(|at| overview.made_at_ms.abs_diff(at));
+    html! {
+        section {
+            h2 { "Replicas" }
+            b {
+                @if chunks.missing > 0 { (count(chunks.missing, "chunk")) " missing" }
+                @else if chunks.under_replicated > 0 { "Incomplete" }
+                @else if age.is_none() { "Not counted yet" }
+                @else { "Complete" }
+            }
+            @for group in short { p { (line(group)) } }
+            @if whole > 0 { p { (state(Tone::Ok, &format!("{} with all replicas", count(whole, "chunk")))) } }
+            @if work.repairs > 0 {
+                p {
+                    "Repairing " (count(work.repairs, "replica"))
+                    @if let Some(left) = work.repair_left_ms { ", about " (span(left)) " left" }
+                }
+            }
+            @if work.moves > 0 { p { "Balance is moving " (count(work.moves, "replica")) } }
+            @if let Some(age) = age.filter(|age| *age > COUNT_FRESH_MS) { small { "Counted " (span(age)) " ago" } }
+        }
+    }
+}
+
+fn files(overview: &Overview) -> Markup {
+    html! {
+        section {
+            h2 { "Files" }
+            b { (size(overview.file_bytes)) }
+            p { (count(overview.files, "file")) ", " (count(overview.directories, "directory")) }
+            @if let Some(defaults) = overview.defaults { p { "New files get " (count(defaults.replicas.into(), "replica")) } }
+        }
+    }
+}
+
+fn master_row(overview: &Overview, master: &MasterOverview) -> [Markup; 5] {
+    let role = match overview.leader {
+        _ if master.refused.is_some() => state(Tone::Error, "refused"),
+        _ if master.silent.is_some() => state(Tone::Error, "does not answer"),
+        _ if !master.info.voter => state(Tone::Note, "learner"),
+        Some(leader) if leader == master.info.id => state(Tone::Ok, "leader"),
+        Some(_) => state(Tone::Ok, "follower"),
+        None => state(Tone::Note, "waits for a leader"),
+    };
+    let log = master.lag.filter(|_| master.silent.is_none()).map(|lag| match lag {
+        0 => "up to date".to_owned(),
+        lag => format!("{lag} behind"),
+    });
+    let disk = master.disk.as_ref().map(|disk| {
+        let free = format!("{} free", size(disk.bytes_free));
+        html! { @if disk.is_low { (state(Tone::Warning, &free)) (aside(&disk.directory)) } @else { (free) } }
+    });
+    [
+        html! { "m" (master.info.id) },
+        role,
+        html! { (printable(&master.info.client_address)) },
+        or_dash(log),
+        or_dash(disk),
+    ]
+}

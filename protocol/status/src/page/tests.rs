@@ -1,0 +1,133 @@
+use gabion_protocol::health::{Event, Finding, Overview, Severity, checks};
+use gabion_protocol::messages::master::{DiskInfo, DiskState, Health, Load, MasterInfo, ServerInfo, Status};
+use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
+
+use super::Page;
+
+/// An overview in which every text that another machine chose is `text`, or begins with it.
+fn overview(servers: u32, text: &str) -> Overview {
+    let server = |number| ServerInfo {
+        server: ServerId(number),
+        name: format!("{text}{number}"),
+        address: text.to_owned(),
+        rack: text.to_owned(),
+        health: Health::Alive,
+        beat_age_ms: Some(0),
+        load: Load {
+            bytes_total: u64::MAX,
+            ..Load::default()
+        },
+    };
+    let master = MasterInfo {
+        id: MasterId(1),
+        raft_address: text.to_owned(),
+        client_address: text.to_owned(),
+        voter: true,
+        matched: None,
+    };
+    let status = Status {
+        cluster: ClusterId::random(),
+        answered_by: master.id,
+        leader: Some(master.id),
+        term: 1,
+        last_log: 1,
+        applied: 1,
+        snapshot: None,
+        now: StateTime::default(),
+        level: 2,
+        masters: vec![master],
+        servers: (1..=servers).map(server).collect(),
+        files: 0,
+        directories: 0,
+        bytes: 0,
+        copies: Vec::new(),
+        under_replicated: 0,
+        damaged: 0,
+    };
+    Overview::from_status(status, 0)
+}
+
+fn finding(code: &str, severity: Severity, text: &str) -> Finding {
+    Finding {
+        code: code.to_owned(),
+        severity,
+        summary: text.to_owned(),
+        count: 1,
+        subjects: vec![text.to_owned()],
+        details: vec![text.to_owned(); 5],
+        command: text.to_owned(),
+        age_ms: u64::MAX,
+        muted_for_ms: None,
+    }
+}
+
+fn html(page: Page) -> String {
+    page.into_html("m1", jiff::Timestamp::UNIX_EPOCH, 1, false)
+}
+
+#[test]
+fn names_stay_text() {
+    let text = "\"><i>\u{202e}";
+    let mut overview = overview(1, text);
+    overview.findings = [text, "SERVER_LOST"]
+        .map(|code| finding(code, Severity::Error, text))
+        .into();
+    overview.servers[0].disks.push(DiskInfo {
+        disk: None,
+        directory: text.to_owned(),
+        state: DiskState::Failing,
+        why: text.to_owned(),
+        bytes_total: 0,
+        bytes_free: 1,
+        copies: None,
+    });
+    let events = [Event {
+        number: 1,
+        time_ms: i64::MAX,
+        severity: Severity::Note,
+        code: text.to_owned(),
+        text: text.to_owned(),
+        operator: Some(text.to_owned()),
+    }];
+    let pages = [
+        super::cluster(&overview, &events, 1),
+        super::server(&overview, &format!("{text}1")).unwrap(),
+        super::own_disks("c1", &Ok(()), &overview.servers[0].disks),
+        super::help(&checks::SERVER_LOST, &overview),
+        super::events(&events),
+    ];
+    for page in pages.map(html) {
+        assert!(page.contains("&quot;&gt;&lt;i&gt;\\u{202e}"), "{page}");
+        assert!(!page.contains("<i>") && !page.contains('\u{202e}'), "{page}");
+    }
+}
+
+#[test]
+fn a_large_cluster_has_small_pages() {
+    let overview = overview(1001, "storage-node-");
+    for (number, first, servers) in [(0, 1, 100), (2, 101, 100), (11, 1001, 1), (usize::MAX, 1001, 1)] {
+        let page = html(super::cluster(&overview, &[], number));
+        assert!(page.len() < 60_000, "{} bytes", page.len());
+        assert!(page.contains(&format!("\"/server/storage-node-{first}\"")));
+        assert_eq!(page.matches("\"/server/").count(), servers);
+    }
+}
+
+#[test]
+fn the_headline_is_no_better_than_the_cluster() {
+    let mut overview = overview(3, "c");
+    let title = |overview: &Overview| super::cluster(overview, &[], 1).title;
+    assert_eq!(title(&overview), "OK: All is well");
+    overview.findings = vec![finding("MASTER_DOWN", Severity::Note, "")];
+    assert_eq!(title(&overview), "Notice: A fault is being watched");
+    overview.leader = None;
+    assert_eq!(title(&overview), "Waiting for a master to lead");
+    overview.findings = vec![finding("CHUNKS_MISSING", Severity::Error, "")];
+    assert_eq!(title(&overview), "Error: Parts of files cannot be read");
+    overview.findings.push(finding("SERVER_LOST", Severity::Warning, ""));
+    let page = html(super::cluster(&overview, &[], 1));
+    assert!(
+        page.contains("SERVER_LOST") && !page.contains("server remove"),
+        "no advice against the error's"
+    );
+}

@@ -1,0 +1,218 @@
+//! Answers one request.
+
+use std::sync::OnceLock;
+use std::time::{Duration, SystemTime};
+
+use gabion_protocol::health::{self, Check, HealthRecord, Overview, Severity};
+use gabion_protocol::{ErrorCode, WireError};
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode, Uri};
+
+use crate::access::Access;
+use crate::metrics::{self, Scrape};
+use crate::page::{self, Page};
+use crate::source::{ClusterSource, Source, Subject};
+
+type Response = hyper::Response<Full<Bytes>>;
+
+/// Longest wait for a master's state: half of the time that Prometheus gives a scrape.
+const STATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of events on the first page.
+const EVENTS_FEW: u32 = 10;
+/// Number of events on their own page.
+const EVENTS_MANY: u32 = 200;
+
+/// All that a server's HTTP port answers.
+#[derive(Debug)]
+pub(crate) struct Site {
+    name: String,
+    access: Access,
+    started: SystemTime,
+    /// Empty while the server starts.
+    pub(crate) source: OnceLock<Box<dyn Source>>,
+}
+
+impl Site {
+    pub(crate) fn new(name: String, access: Access) -> Self {
+        Self {
+            name,
+            access,
+            started: SystemTime::now(),
+            source: OnceLock::new(),
+        }
+    }
+
+    /// Returns the answer to `request`.
+    pub(crate) async fn answer(&self, request: &Parts) -> Response {
+        if ![Method::GET, Method::HEAD].contains(&request.method) {
+            let refusal = line(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "this port only shows; changes are made with gabion admin",
+            );
+            return with(refusal, header::ALLOW, "GET, HEAD");
+        }
+        let name = &self.name;
+        match (request.uri.path(), self.access.check(&request.headers)) {
+            // Probes need no token, which few supervisors could send. This one runs on the threads that serve clients: if
+            // these hang, it is not answered.
+            ("/live", _) => line(StatusCode::OK, &format!("{name} is alive")),
+            ("/ready", _) => match self.readiness() {
+                Ok(()) => line(StatusCode::OK, &format!("{name} is ready")),
+                Err(why) => line(StatusCode::SERVICE_UNAVAILABLE, &format!("{name} is not ready: {why}")),
+            },
+            (_, Err((status @ StatusCode::UNAUTHORIZED, why))) => {
+                with(line(status, why), header::WWW_AUTHENTICATE, "Basic realm=\"Gabion\"")
+            }
+            (_, Err((status, why))) => line(status, why),
+            ("/metrics", Ok(())) => response(StatusCode::OK, Scrape::CONTENT_TYPE, self.scrape().await.into_text()),
+            ("/health", Ok(())) => self.health(&request.uri).await,
+            (_, Ok(())) => self.page(&request.uri).await,
+        }
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        self.source.get().ok_or("it is starting")?.readiness()
+    }
+
+    fn subject(&self) -> Result<Subject<'_>, WireError> {
+        let starting = || WireError::new(ErrorCode::Busy, format!("{} is starting", self.name));
+        Ok(self.source.get().ok_or_else(starting)?.subject())
+    }
+
+    async fn scrape(&self) -> Scrape {
+        let mut scrape = Scrape::default();
+        metrics::process::measure(&mut scrape, self.started);
+        scrape
+            .gauge("gabion_ready", "1 if the server does its work")
+            .is(self.readiness().is_ok());
+        if let Some(source) = self.source.get() {
+            source.measure(&mut scrape);
+        }
+        // Only the leader exports the cluster's metrics, so that no sum counts them several times.
+        if let Ok(Subject::Cluster(cluster)) = self.subject()
+            && cluster.is_leading()
+            && let Ok(overview) = in_time(cluster.overview()).await
+            && overview.is_from_leader()
+        {
+            metrics::cluster::measure(&mut scrape, &overview);
+        }
+        scrape
+    }
+
+    async fn health(&self, uri: &Uri) -> Response {
+        let overview = match self.subject() {
+            Ok(Subject::Cluster(cluster)) => in_time(cluster.overview()).await,
+            Ok(Subject::Disks(_)) => {
+                return line(
+                    StatusCode::NOT_FOUND,
+                    "masters tell the cluster's health; a chunkserver has /ready",
+                );
+            }
+            Err(error) => Err(error),
+        };
+        match overview {
+            Ok(overview) => health_of(&overview, parameter(uri, "format")),
+            Err(error) => line(StatusCode::SERVICE_UNAVAILABLE, &error.report()),
+        }
+    }
+
+    async fn page(&self, uri: &Uri) -> Response {
+        let page = match self.subject() {
+            Ok(Subject::Cluster(cluster)) => in_time(cluster_page(cluster, uri)).await,
+            Ok(Subject::Disks(disks)) => {
+                Ok((uri.path() == "/").then(|| page::own_disks(&self.name, &self.readiness(), &disks)))
+            }
+            Err(error) => Err(error),
+        };
+        let (status, page) = match page {
+            Ok(Some(page)) => (StatusCode::OK, page),
+            Ok(None) => (StatusCode::NOT_FOUND, page::not_found()),
+            Err(error) => (StatusCode::SERVICE_UNAVAILABLE, page::unavailable(&error)),
+        };
+        let is_still = parameter(uri, "still").is_some();
+        let html = page.into_html(&self.name, jiff::Timestamp::now(), page_number(uri), is_still);
+        let answer = response(status, "text/html; charset=utf-8", html);
+        if is_still {
+            answer
+        } else {
+            with(answer, header::REFRESH, page::REFRESH_SECONDS)
+        }
+    }
+}
+
+/// Returns the page of a master at `uri`, if there is one.
+async fn cluster_page(cluster: &dyn ClusterSource, uri: &Uri) -> Result<Option<Page>, WireError> {
+    let steps: Vec<_> = uri.path().split('/').skip(1).collect();
+    Ok(match steps[..] {
+        [""] => {
+            let (overview, events) = (cluster.overview().await?, cluster.events(EVENTS_FEW).await?);
+            Some(page::cluster(&overview, &events, page_number(uri)))
+        }
+        ["server", name] => page::server(&*cluster.overview().await?, name),
+        ["events"] => Some(page::events(&cluster.events(EVENTS_MANY).await?)),
+        ["help", code] => {
+            let overview = cluster.overview().await?;
+            Check::named(code).map(|check| page::help(check, &overview))
+        }
+        _ => None,
+    })
+}
+
+fn health_of(overview: &Overview, format: Option<&str>) -> Response {
+    let status = match overview.worst() {
+        Some(worst) if worst.severity == Severity::Error => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::OK,
+    };
+    match format {
+        None | Some("text") => line(status, health::render(overview, true).trim_end()),
+        Some("json") => {
+            let mut record = serde_json::json!(HealthRecord::new(overview));
+            record["schema"] = 1.into();
+            response(status, "application/json", format!("{record}\n"))
+        }
+        Some(_) => line(StatusCode::BAD_REQUEST, "format must be text or json"),
+    }
+}
+
+async fn in_time<T>(read: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
+    let late =
+        |_| WireError::new(ErrorCode::Timeout, "this master cannot read its state in time").help("ask another master");
+    tokio::time::timeout(STATE_TIMEOUT, read).await.map_err(late)?
+}
+
+/// Returns the value of `name` in the query of `uri`. None of ours needs decoding.
+fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
+    let mut pairs = uri
+        .query()?
+        .split('&')
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.find_map(|(key, value)| (key == name).then_some(value))
+}
+
+fn page_number(uri: &Uri) -> usize {
+    parameter(uri, "page").and_then(|page| page.parse().ok()).unwrap_or(1)
+}
+
+fn line(status: StatusCode, text: &str) -> Response {
+    response(status, "text/plain; charset=utf-8", format!("{text}\n"))
+}
+
+fn response(status: StatusCode, media_type: &'static str, body: String) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    let headers = [
+        (header::CONTENT_TYPE, media_type),
+        (header::CONTENT_SECURITY_POLICY, page::POLICY.as_str()),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (headers.into_iter()).fold(response, |response, (name, value)| with(response, name, value))
+}
+
+fn with(mut response: Response, name: HeaderName, value: &'static str) -> Response {
+    response.headers_mut().insert(name, HeaderValue::from_static(value));
+    response
+}

@@ -1,0 +1,101 @@
+//! The settings `http` and `http_token_file`, which both servers have.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use gabion_protocol::{ErrorCode, WireError};
+
+use crate::access::{Access, is_loopback};
+
+/// Where a server answers HTTP, and to whom.
+#[derive(Debug, Clone)]
+pub struct HttpSettings<'a> {
+    /// The name of the server: `m1`, `c1`.
+    pub name: String,
+    /// The setting `http`: `host:port`, or empty for no port.
+    pub http: Option<&'a str>,
+    /// The setting `http_token_file`.
+    pub token_file: Option<&'a Path>,
+    /// What [`gabion_protocol::http_port`] returns for the address at which the server listens to clients.
+    pub default: Option<(&'a str, u16)>,
+}
+
+impl HttpSettings<'_> {
+    /// Returns the address to listen at; `None` for no port.
+    pub(crate) fn address(&self) -> Option<String> {
+        if let Some(address) = self.http {
+            return (!address.is_empty()).then(|| address.to_owned());
+        }
+        // Servers that share a machine and a port differ in their loopback addresses.
+        let (host, port) = self.default?;
+        let host = host.parse().ok().filter(Ipv4Addr::is_loopback);
+        Some(format!("{}:{port}", host.unwrap_or(Ipv4Addr::LOCALHOST)))
+    }
+
+    /// Checks the settings, and the token if there is one.
+    ///
+    /// # Errors
+    /// [`ErrorCode::InvalidArgument`] if `http` is no address, or is open to other machines without a token;
+    /// [`ErrorCode::WrongKey`] if the token's file cannot be used.
+    pub fn check(&self) -> Result<(), WireError> {
+        self.access().map(drop)
+    }
+
+    /// As [`Self::check`], and returns who may read.
+    pub(crate) fn access(&self) -> Result<Access, WireError> {
+        let Some(address) = self.address() else {
+            return Ok(Access::ThisMachine);
+        };
+        let wrong = |why: &str| {
+            let message = format!("the configuration is wrong: http = {address:?} {why}");
+            WireError::new(ErrorCode::InvalidArgument, message)
+        };
+        let is_valid = address.rsplit_once(':').is_some_and(|(host, port)| {
+            !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|port| port > 0)
+        });
+        match self.token_file {
+            _ if !is_valid => Err(wrong("is not host:port with a port from 1 to 65535")
+                .help("write it like \"127.0.0.1:7301\", or \"\" for no HTTP port")),
+            Some(file) => Access::by_token_in(file),
+            None if is_loopback(&address) => Ok(Access::ThisMachine),
+            None => Err(wrong("is not a loopback address, and http_token_file is missing").help(Access::TOKEN_HELP)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings<'a>(http: Option<&'a str>, listen: &'a str) -> HttpSettings<'a> {
+        HttpSettings {
+            name: "m1".to_owned(),
+            http,
+            token_file: None,
+            default: gabion_protocol::http_port::of_master(listen),
+        }
+    }
+
+    #[test]
+    fn the_default_is_on_loopback() {
+        for listen in ["0.0.0.0:7001", "[::]:7001", "192.0.2.1:7001", "m1.example.net:7001"] {
+            assert_eq!(settings(None, listen).address().unwrap(), "127.0.0.1:7301");
+        }
+        assert_eq!(settings(None, "127.0.0.9:7002").address().unwrap(), "127.0.0.9:7302");
+        assert_eq!(settings(Some(""), "127.0.0.1:7001").address(), None);
+    }
+
+    #[test]
+    fn other_machines_need_a_token() {
+        let check = |http| settings(Some(http), "").check().map_err(|error| error.to_string());
+        for http in ["", "localhost:1", "[::1]:7301", "127.0.0.1:7301"] {
+            assert_eq!(check(http), Ok(()));
+        }
+        for http in ["0.0.0.0:7301", "[::]:7301", "localhost.example.net:7301"] {
+            assert!(check(http).unwrap_err().contains("http_token_file"), "{http}");
+        }
+        for http in ["7301", ":7301", "localhost:0", "http://localhost:7301"] {
+            assert!(check(http).unwrap_err().contains("host:port"), "{http}");
+        }
+    }
+}
