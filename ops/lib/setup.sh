@@ -71,3 +71,10 @@ need_mount_tools() {
       && cargo install --debug --root "$1" fsx@0.3.2 pjdfstest@0.2.2
   } || say "note: fsx or pjdfstest is missing; the tests that need them will be skipped"
 }
+
+# For the long test of alerts, which runs a Prometheus of its own.
+need_prometheus() {
+  { have prometheus && have promtool; } || install_packages 'for the test of alerts; a service that it starts is not needed' \
+    prometheus golang-github-prometheus prometheus golang-github-prometheus-prometheus prometheus \
+    || say "note: Prometheus is not installed; the test of alerts will be skipped"
+}

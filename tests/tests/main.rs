@@ -36,6 +36,7 @@ mod links;
 mod local;
 mod manual;
 mod merge;
+mod monitoring;
 mod mount;
 mod names;
 mod once;

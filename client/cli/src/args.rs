@@ -16,6 +16,7 @@ mod find;
 pub(crate) mod health;
 pub(crate) mod inventory;
 mod links;
+pub(crate) mod monitoring;
 mod patterns;
 mod quota;
 mod server;

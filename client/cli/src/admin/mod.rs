@@ -7,6 +7,7 @@ mod disk;
 mod events;
 pub(crate) mod health;
 mod inventory;
+mod monitoring;
 mod raft;
 mod scrub;
 mod server;
@@ -62,6 +63,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
             Inventory::Status(status) => Box::pin(inventory::status(context, status)),
             Inventory::Accept(accept) => Box::pin(inventory::accept(context, accept)),
         },
+        Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {
             Upgrade::Status(status) => Box::pin(upgrade::status(context, status)),
             Upgrade::Finish(finish) => Box::pin(upgrade::finish(context, finish)),

@@ -5,7 +5,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
 use super::common::{Printing, remote_path};
-use super::{Chunk, Disk, Server, balance, health, inventory, upgrade};
+use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
@@ -39,6 +39,8 @@ pub(crate) enum Admin {
     /// See how far the change to a newer release is, and finish it
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
+    /// Write the configuration and alert rules for Prometheus, and a dashboard for Grafana
+    Monitoring(monitoring::Monitoring),
 }
 
 impl Admin {

@@ -1,0 +1,104 @@
+//! `gabion admin monitoring`: writes what Prometheus and Grafana need to watch this cluster.
+//!
+//! Texts in the YAML files are written as JSON strings, which YAML reads alike.
+
+mod alerts;
+mod dashboard;
+
+use std::num::NonZeroU16;
+use std::path::Path;
+
+use gabion_client::terminal::{Failure, text};
+use gabion_protocol::http_port;
+use gabion_protocol::messages::master::Status;
+use serde_json::{Value, json};
+
+use crate::args::monitoring::Monitoring;
+use crate::context::Context;
+
+pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failure> {
+    let status = context.client.operator().status().await?;
+    let Monitoring { out, job, .. } = &args;
+    // Each name begins with the job's, so that a directory with Prometheus' own files is safe.
+    let files = [
+        ("targets.json", format!("{:#}\n", targets(&status, &args)?)),
+        ("alerts.yml", alerts::rules(job)),
+        ("dashboard.json", format!("{:#}\n", dashboard::dashboard(job))),
+        ("prometheus.yml", configuration(job, args.token_file.as_deref())?),
+    ];
+    std::fs::create_dir_all(out).map_err(|error| Failure::local("create", out.display(), &error))?;
+    let path = |name: &str| out.join(format!("{job}-{name}"));
+    for (name, content) in files {
+        // A running Prometheus reads the targets whenever they change, and must not find half of them.
+        let (new, path) = (path(&format!("{name}.new")), path(name));
+        let written = std::fs::write(&new, content).and_then(|()| std::fs::rename(&new, &path));
+        written.map_err(|error| Failure::local("write", path.display(), &error))?;
+    }
+    context.say(&format!(
+        "wrote the targets of {} and {}, alert rules and a dashboard\nnext: prometheus --config.file={}\n      in Grafana, import {}",
+        text::count(status.masters.len() as u64, "master"),
+        text::count(status.servers.len() as u64, "chunkserver"),
+        path("prometheus.yml").display(),
+        path("dashboard.json").display(),
+    ));
+    if args.token_file.is_none() {
+        context.say(
+            "note: servers on other machines need the settings http and http_token_file, and this command --token-file",
+        );
+    }
+    Ok(())
+}
+
+/// Returns all servers in the form of Prometheus' discovery by file.
+fn targets(status: &Status, args: &Monitoring) -> Result<Value, Failure> {
+    let masters = status.masters.iter().map(|master| {
+        let address = http_address(&master.client_address, args.master_port, http_port::of_master);
+        ("master", format!("m{}", master.id), address)
+    });
+    let chunkservers = status.servers.iter().map(|server| {
+        let address = http_address(&server.address, args.chunkserver_port, http_port::of_chunkserver);
+        ("chunkserver", server.name.clone(), address)
+    });
+    let target = |(kind, name, address): (&str, String, Option<String>)| {
+        let unknown = || {
+            Failure::usage(
+                format!("{name} has no default HTTP port"),
+                format!("give --{kind}-port"),
+            )
+        };
+        Ok(json!({ "targets": [address.ok_or_else(unknown)?], "labels": { "component": kind, "server": name } }))
+    };
+    masters.chain(chunkservers).map(target).collect()
+}
+
+/// Returns the host of `address` with `port`, or else with its `default` HTTP port.
+fn http_address(address: &str, port: Option<NonZeroU16>, default: fn(&str) -> Option<(&str, u16)>) -> Option<String> {
+    let (host, port) = match port {
+        Some(port) => (address.rsplit_once(':')?.0, port.get()),
+        None => default(address)?,
+    };
+    Some(format!("{host}:{port}"))
+}
+
+fn configuration(job: &str, token_file: Option<&Path>) -> Result<String, Failure> {
+    let mut text = format!(
+        r#"# Written by `gabion admin monitoring`. Run Prometheus with this file, or copy both entries into your own.
+rule_files:
+  - "{job}-alerts.yml"
+scrape_configs:
+  - job_name: "{job}"
+    scrape_interval: 15s
+    file_sd_configs:
+      - files: ["{job}-targets.json"]
+"#
+    );
+    if let Some(file) = token_file {
+        // Prometheus would look for a relative one beside its configuration.
+        let file = std::path::absolute(file).map_err(|error| Failure::local("find", file.display(), &error))?;
+        text += &format!(
+            "    authorization:\n      credentials_file: {}\n",
+            json!(file.to_string_lossy())
+        );
+    }
+    Ok(text)
+}
