@@ -138,7 +138,14 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
     };
     match &edit.action {
         EditAction::Update => names::answer(tx, &edit.path, found()?),
-        EditAction::Mkdir { parents, mode } => names::mkdir(tx, path?, *parents, *mode, wall_ms),
+        EditAction::Mkdir { parents, mode } => {
+            let path = path?;
+            // A symlink to a directory would count as that directory, which would get the attributes.
+            if *parents && edit.options.no_symlinks {
+                symlinks::refuse_any(tx.rows(), path, FinalSymlink::Follow)?;
+            }
+            names::mkdir(tx, path, *parents, *mode, wall_ms)
+        }
         EditAction::Symlink { target } => {
             link_changes::make(tx, targets::Place::of(path?, false, false), target, None, wall_ms)
         }
