@@ -80,6 +80,27 @@ impl Client {
         )?)
     }
 
+    /// Copies the file `source` as [`Self::compose`] does, but only if it is still the version that `found` describes. This
+    /// takes three commands instead of one.
+    ///
+    /// # Errors
+    /// As [`Self::compose`]; [`ErrorCode::Conflict`] if `source` was changed or replaced.
+    pub async fn copy_version(
+        &self,
+        source: &FsPath,
+        found: &Metadata,
+        to: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let copy = CopyOptions::default().replace(true).parents(true);
+        let (sources, originals) = (std::slice::from_ref(source), std::slice::from_ref(&found.entry));
+        let copied = self.copy_in_steps(sources, originals, Some(found.version()), to, copy, Some(&options));
+        copied
+            .await
+            .and_then(edit::metadata)
+            .context(|| format!("cannot copy {source} to {to}"))
+    }
+
     async fn copy_with(
         &self,
         sources: &[FsPath],
@@ -132,15 +153,17 @@ impl Client {
         {
             return Err(refused).context(what);
         }
-        self.copy_in_steps(sources, &originals, to, options, change)
+        self.copy_in_steps(sources, &originals, None, to, options, change)
             .await
             .context(what)
     }
 
+    /// Copies through an upload. `version` is the one that a single source must have.
     async fn copy_in_steps(
         &self,
         sources: &[FsPath],
         originals: &[Entry],
+        version: Option<FileVersion>,
         to: &FsPath,
         options: CopyOptions,
         change: Option<&ChangeOptions>,
@@ -175,7 +198,7 @@ impl Client {
             length: 0,
             crc: Some(0),
         };
-        let built = self.build(&mut draft, sources, originals, to, change).await;
+        let built = self.build(&mut draft, sources, originals, version, to, change).await;
         if built.is_err() {
             // Best effort: the upload ends by itself when its lease does.
             let abort = Op::AbortUpload { upload, generation };
@@ -189,11 +212,12 @@ impl Client {
         draft: &mut Draft,
         sources: &[FsPath],
         originals: &[Entry],
+        version: Option<FileVersion>,
         to: &FsPath,
         change: Option<&ChangeOptions>,
     ) -> Result<Response, WireError> {
         for (source, original) in sources.iter().zip(originals) {
-            let copied = self.take_over(draft, source).await?;
+            let copied = self.take_over(draft, source, version).await?;
             // Only the file that was looked up is known to be reached without a symlink.
             if copied != original.ino && change.is_some_and(|change| change.no_symlinks) {
                 return Err(WireError::new(
@@ -216,8 +240,12 @@ impl Client {
     }
 
     /// Appends the file `source` to the draft, and returns its inode.
-    async fn take_over(&self, draft: &mut Draft, source: &FsPath) -> Result<Ino, WireError> {
-        let mut version: Option<FileVersion> = None;
+    async fn take_over(
+        &self,
+        draft: &mut Draft,
+        source: &FsPath,
+        mut version: Option<FileVersion>,
+    ) -> Result<Ino, WireError> {
         let mut offset = 0;
         loop {
             let part = Op::CopyExtents {

@@ -10,7 +10,7 @@ use crate::{
     AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QuotaLimits,
 };
 
-/// The attribute that holds the ETag with which a file was created, without quotes. Read it with [`etag`].
+/// The attribute that holds the ETag with which a file was created: see [`etag_attribute`] and [`etag`].
 pub const ETAG: &str = "s3.etag";
 /// The attribute that makes a directory an empty object whose key ends in a slash. Its value has no meaning.
 pub const DIRECTORY_MARKER: &str = "s3.directory";
@@ -27,12 +27,25 @@ pub const USER_PREFIX: &str = "s3.meta.";
 /// dash between them tells S3's clients that the ETag is not an MD5.
 #[must_use]
 pub fn etag(file: &Metadata) -> String {
-    // Anybody can set an attribute, and the ETag goes into headers.
-    let is_valid = |tag: &&[u8]| !tag.is_empty() && tag.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-');
-    match file.attribute(ETAG).filter(is_valid) {
-        Some(stored) if file.generation == 0 => String::from_utf8_lossy(stored).into_owned(),
-        _ => file.version().to_string(),
-    }
+    stored_etag(file).map_or_else(|| file.version().to_string(), str::to_owned)
+}
+
+/// Returns the ETag with which `file` was created, unless its bytes are others by now.
+#[must_use]
+pub fn stored_etag(file: &Metadata) -> Option<&str> {
+    let stored = str::from_utf8(file.attribute(ETAG)?).ok()?;
+    let (etag, _) = stored.split_once(' ')?;
+    // Any client can set an attribute, and the ETag goes into headers.
+    let is_valid = !etag.is_empty() && etag.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    let is_current = file.generation == 0 && stored == etag_attribute(etag, file.entry.length, file.entry.crc);
+    (is_valid && is_current).then_some(etag)
+}
+
+/// Returns the value of [`ETAG`] for a new file with `length` and `crc`. They are part of it because the copy of a changed
+/// file may get its attributes, and begins at generation 0 again.
+#[must_use]
+pub fn etag_attribute(etag: &str, length: u64, crc: u32) -> String {
+    format!("{etag} {length} {crc:08x}")
 }
 
 /// Returns the path of `key` in the bucket `root`. One slash at the end of the key is ignored.
