@@ -22,7 +22,7 @@ pub fn exit_code(code: ErrorCode) -> u8 {
 /// Starts logging to stderr, filtered by `RUST_LOG` (`info` if it is not set). Standard output is for data.
 pub fn init_logging() {
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error"));
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error,s3s=off"));
     // Fails only if logging is set up already, as in tests that start servers in one process.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -9,6 +9,7 @@
 //! | [`cluster`] | starts a whole cluster in a temporary directory, and stops it whatever happens |
 //! | [`process`], [`command`] | one server process; one run of a command-line tool |
 //! | [`mount`] | a mounted directory, and programs that work in it |
+//! | [`s3`] | an S3 gateway, and requests to it |
 //! | [`load`], [`ledger`] | work that goes on during a fault, and the account of it kept outside the cluster |
 //! | [`network`], [`disk`], [`damage`], [`proxy`] | faults: cut networks, full disks, flipped bits, lost replies, long ways |
 //! | [`syscalls`], [`clock`] | faults: system calls that fail, wall clocks that are wrong |
@@ -39,6 +40,7 @@ pub mod network;
 pub mod process;
 pub mod proxy;
 pub mod released;
+pub mod s3;
 pub mod sample;
 pub mod skip;
 pub mod syscalls;

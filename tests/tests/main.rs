@@ -50,6 +50,7 @@ mod renamed;
 mod repair;
 mod restart;
 mod resume;
+mod s3;
 mod scrub;
 mod serial;
 mod sizes;

@@ -1,1 +1,82 @@
 //! The program `gabion-s3`: serves a directory of a Gabion cluster as an S3 endpoint. `docs/s3.md` is its manual.
+//!
+//! A bucket is a directory and an object is a file. The gateway is an ordinary client and keeps nothing that the next
+//! request needs: access keys and unfinished uploads are in the cluster, so any number of gateways serve one directory.
+//!
+//! A request passes these modules in turn. The crate `s3s` verifies its signature, routes it and speaks XML.
+//!
+//! | module | task |
+//! |---|---|
+//! | [`server`] | connections and their limits |
+//! | [`screen`] | what is refused before the signature is verified |
+//! | [`request`], [`chunked`] | the body: its pace and its framing |
+//! | [`access`], [`keys`] | who may do what; a place among the running requests |
+//! | [`service`] | the table of operations |
+//! | [`buckets`], [`listing`], [`read`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
+//! | [`store`], [`uploads`], [`payload`] | where objects and parts are in the cluster, and how bytes get there |
+//! | [`attributes`], [`checksums`], [`conditions`], [`errors`] | S3's rules, without input or output |
+//!
+//! Invariants:
+//! * An object appears whole, with its attributes, after all its checksums were compared, or not at all.
+//! * The masters check the condition of a write in the step that makes it.
+//! * No symlink below the root is followed, so a key never leads out of its bucket.
+//! * Memory depends on [`memory::Budget`], not on the size or number of objects.
+
+mod access;
+mod args;
+mod attributes;
+mod buckets;
+mod checksums;
+mod chunked;
+mod conditions;
+mod copy;
+mod delete;
+mod errors;
+mod headers;
+mod keys;
+mod keys_command;
+mod listing;
+mod memory;
+mod multipart;
+mod payload;
+mod read;
+mod request;
+mod screen;
+mod serve_command;
+mod server;
+mod service;
+mod store;
+mod uploads;
+mod write;
+
+use std::process::ExitCode;
+
+use clap::Parser as _;
+use gabion_client::terminal::Failure;
+
+use args::{Arguments, Command};
+
+/// Returns the description of the command line, from which manual pages are made.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Arguments as clap::CommandFactory>::command()
+}
+
+/// Runs the command that the arguments of this process name, and returns the exit code of the process.
+pub fn main() -> ExitCode {
+    let Arguments { command, serve, common } = Arguments::parse();
+    // A thread for each core: unlike other clients, a gateway computes the MD5 of every byte that it stores.
+    let ended = tokio::runtime::Runtime::new()
+        .map_err(|error| Failure::local("start", "the runtime", &error))
+        .and_then(|runtime| match command {
+            Some(Command::Keys(keys)) => runtime.block_on(keys_command::run(&common, keys)),
+            None => runtime.block_on(serve_command::run(&common, serve)),
+        });
+    let Err(failure) = ended else {
+        return ExitCode::SUCCESS;
+    };
+    if let Some(report) = failure.report() {
+        eprintln!("{report}");
+    }
+    ExitCode::from(failure.exit_code())
+}

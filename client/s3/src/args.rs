@@ -1,0 +1,204 @@
+//! The command line.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use gabion_client::{Config, Error, FsPath, Settings};
+use gabion_protocol::config::{Size, Span};
+
+use crate::{keys, memory};
+
+/// The region that clients assume if they are told none.
+pub(crate) const DEFAULT_REGION: &str = "us-east-1";
+
+const EXAMPLES: &str = "Examples:
+  gabion serve s3                          serve /s3 to this machine, and print settings for clients
+  gabion serve s3 --listen 0.0.0.0:9000    serve other machines too
+  gabion serve s3 keys add reports --bucket sales --read-only
+  eval \"$(gabion serve s3 keys show --env)\"";
+
+/// Serve a directory of the cluster as an S3 endpoint
+///
+/// Each directory in it is a bucket, and each file below that an object. Any number of gateways may serve the same
+/// directory.
+#[derive(Debug, Parser)]
+#[command(name = "gabion-s3", bin_name = "gabion serve s3", version, after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+    #[command(flatten)]
+    pub(crate) serve: Serve,
+    #[command(flatten)]
+    pub(crate) common: Common,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Serve {
+    /// Address to listen on
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
+    pub(crate) listen: String,
+    /// Also serve each bucket as the host BUCKET.NAME
+    #[arg(long, value_name = "NAME", default_value = "localhost")]
+    pub(crate) domain: String,
+    /// Memory for all connections and transfers together
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory_size)]
+    pub(crate) memory: Size,
+    /// Delete objects for good instead of moving them to the trash
+    #[arg(long)]
+    pub(crate) now: bool,
+    /// How long a client may stall before it is disconnected
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = at_least_a_second)]
+    pub(crate) client_timeout: Span,
+    /// How long a multipart upload is kept after its last part
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = at_least_a_second)]
+    pub(crate) keep_uploads: Span,
+    /// Smallest part of a multipart upload, other than the last
+    #[arg(long, value_name = "SIZE", default_value = "5MiB")]
+    pub(crate) min_part_size: Size,
+    /// Print the endpoint only, and no secret: for services, whose output is logged
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Common options")]
+pub(crate) struct Common {
+    /// Directory of the cluster that holds the buckets
+    #[arg(long, global = true, value_name = "DIRECTORY", default_value = "/s3", value_parser = FsPath::parse)]
+    pub(crate) root: FsPath,
+    /// The only region for which requests may be signed [default: any]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) region: Option<s3s::region::Region>,
+    /// Client addresses of masters; one that is up will do [env: GABION_MASTERS]
+    #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    masters: Vec<String>,
+    /// File that holds the gateway's key for the cluster [env: GABION_KEY_FILE]
+    #[arg(long, global = true, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// How long to try while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
+    #[arg(long, global = true, value_name = "TIME")]
+    wait: Option<Span>,
+}
+
+impl Common {
+    /// Returns the configuration of the client. Fails if masters or key are not named anywhere.
+    pub(crate) fn config(&self) -> Result<Config, Error> {
+        Config::with_settings(Settings {
+            masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
+            key_file: self.key_file.clone(),
+            wait: self.wait.map(|wait| wait.0),
+        })
+    }
+
+    /// Returns the region that clients are told.
+    pub(crate) fn region_name(&self) -> &str {
+        self.region.as_ref().map_or(DEFAULT_REGION, |region| region.as_str())
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Make, list and take back the access keys of S3 clients
+    Keys(Keys),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Keys {
+    #[command(subcommand)]
+    pub(crate) verb: KeysVerb,
+    /// Print JSON
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeysVerb {
+    /// Make an access key, and print it with settings for clients
+    Add {
+        /// Name of the key, which is its access key ID
+        #[arg(value_parser = key_name)]
+        name: String,
+        /// Limit the key to this bucket
+        #[arg(long, value_parser = bucket_name)]
+        bucket: Option<String>,
+        /// Allow only reading and listing
+        #[arg(long)]
+        read_only: bool,
+        #[command(flatten)]
+        print: Print,
+    },
+    /// List the access keys, without their secrets
+    #[command(alias = "ls")]
+    List,
+    /// Print an access key with settings for clients
+    Show {
+        /// Name of the key
+        #[arg(default_value = keys::FIRST_KEY, value_parser = key_name)]
+        name: String,
+        #[command(flatten)]
+        print: Print,
+    },
+    /// Take an access key back, and with it all URLs that it has signed
+    #[command(alias = "rm")]
+    Remove {
+        /// Name of the key
+        #[arg(value_parser = key_name)]
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Print {
+    /// Endpoint to put into the settings
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9000", value_parser = endpoint)]
+    pub(crate) endpoint: String,
+    /// Print only the variables for a shell
+    #[arg(long)]
+    pub(crate) env: bool,
+}
+
+fn accept(text: &str, is_valid: bool, rule: &'static str) -> Result<String, &'static str> {
+    is_valid.then(|| text.to_owned()).ok_or(rule)
+}
+
+fn is_made_of(text: &str, punctuation: &str) -> bool {
+    text.chars()
+        .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}
+
+fn key_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = (1..=128).contains(&text.len()) && is_made_of(text, "-_");
+    accept(
+        text,
+        is_valid,
+        "a name has 1 to 128 letters, digits, hyphens and underscores",
+    )
+}
+
+fn bucket_name(text: &str) -> Result<String, &'static str> {
+    accept(
+        text,
+        s3s::path::check_bucket_name(text),
+        crate::errors::BUCKET_NAME_RULE,
+    )
+}
+
+/// Accepts only what needs no escaping in the settings that are printed.
+fn endpoint(text: &str) -> Result<String, &'static str> {
+    let is_valid = (text.starts_with("http://") || text.starts_with("https://")) && is_made_of(text, "-_.:/[]");
+    accept(text, is_valid, "an endpoint is http://HOST:PORT or https://HOST")
+}
+
+fn memory_size(text: &str) -> Result<Size, String> {
+    match text.parse::<Size>()? {
+        size if size.0 < memory::BYTES_MIN => Err(format!("a gateway needs at least {}", Size(memory::BYTES_MIN))),
+        size => Ok(size),
+    }
+}
+
+fn at_least_a_second(text: &str) -> Result<Span, String> {
+    match text.parse::<Span>()? {
+        span if span.millis() < 1000 => Err("it must be at least 1s".to_owned()),
+        span => Ok(span),
+    }
+}

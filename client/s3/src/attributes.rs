@@ -1,0 +1,268 @@
+//! What an object has besides its bytes, as extended attributes of its file. Those that other programs share are named
+//! in [`gabion_client::objects`].
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
+
+use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS, USER_PREFIX};
+use gabion_client::{AttributeChange, Metadata};
+use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::{HeaderMap, Uri};
+use s3s::dto::{self, ETag, Timestamp};
+use s3s::{S3Result, s3_error};
+
+use crate::checksums::{Algorithm, Checksum, Digests};
+use crate::headers::{header, parameter, parameters};
+
+/// The checksum with which a file was created: the algorithm, a space, and the value.
+pub(crate) const CHECKSUM: &str = "s3.checksum";
+/// The id of the multipart upload or conditional request that made an object, by which a repetition is recognised.
+pub(crate) const ORIGIN: &str = "s3.origin";
+/// The MD5 of no bytes.
+const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
+/// The headers that are stored with an object and returned with it.
+pub(crate) const STORED_HEADERS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+];
+
+// The limits of S3.
+const HEADERS_BYTES_MAX: usize = 8 << 10;
+const USER_BYTES_MAX: usize = 2 << 10;
+const TAGS_MAX: usize = 10;
+const TAG_NAME_CHARS_MAX: usize = 128;
+const TAG_VALUE_CHARS_MAX: usize = 256;
+/// The end of the year 9999, after which HTTP has no dates.
+const TIME_MS_MAX: i64 = 253_402_300_799_000;
+
+pub(crate) fn set(name: impl Into<String>, value: impl Into<Vec<u8>>) -> AttributeChange {
+    AttributeChange::Set {
+        name: name.into(),
+        value: value.into(),
+    }
+}
+
+/// Returns the attribute `name`, if `file` has it and it is UTF-8.
+pub(crate) fn text<'a>(file: &'a Metadata, name: &str) -> Option<&'a str> {
+    str::from_utf8(file.attribute(name)?).ok()
+}
+
+/// Whether the attribute `name` holds a header or user metadata.
+pub(crate) fn is_metadata(name: &str) -> bool {
+    name.starts_with(HEADER_PREFIX) || name.starts_with(USER_PREFIX)
+}
+
+/// Returns the changes that give another file those attributes of `file` whose names are `wanted`.
+pub(crate) fn copied(file: &Metadata, wanted: impl Fn(&str) -> bool) -> Vec<AttributeChange> {
+    let found = file.attributes.extended.iter().filter(|(name, _)| wanted(name));
+    found.map(|(name, value)| set(name, value.clone())).collect()
+}
+
+/// Returns the changes after which `file` has no other attributes of S3 than `new`.
+pub(crate) fn replacing(file: &Metadata, new: Vec<AttributeChange>) -> Vec<AttributeChange> {
+    let old = file
+        .attributes
+        .extended
+        .iter()
+        .filter(|(name, _)| name.starts_with("s3."));
+    old.map(|(name, _)| AttributeChange::Remove { name: name.clone() })
+        .chain(new)
+        .collect()
+}
+
+/// Returns the attributes for the headers and the `user` metadata of a request. Fails if they are too large.
+pub(crate) fn for_metadata(
+    headers: &HeaderMap,
+    uri: &Uri,
+    user: Option<&dto::Metadata>,
+) -> S3Result<Vec<AttributeChange>> {
+    let mut user = user.cloned().unwrap_or_default();
+    // Some SDKs move headers into the query of a URL that they sign.
+    user.extend(parameters(uri).filter_map(|(name, value)| {
+        Some((
+            name.to_ascii_lowercase().strip_prefix("x-amz-meta-")?.to_owned(),
+            value.into_owned(),
+        ))
+    }));
+    let stored = STORED_HEADERS.map(|name| match (name, header(headers, name).unwrap_or_default()) {
+        // This encoding is one of the request, not of the object.
+        ("content-encoding", value) => {
+            let others: Vec<_> = value
+                .split(',')
+                .filter(|coding| coding.trim() != "aws-chunked")
+                .collect();
+            (name, others.join(",").trim().to_owned())
+        }
+        (_, value) => (name, value.to_owned()),
+    });
+    if user.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > USER_BYTES_MAX
+        || stored.iter().map(|(_, value)| value.len()).sum::<usize>() > HEADERS_BYTES_MAX
+    {
+        return Err(s3_error!(
+            MetadataTooLarge,
+            "An object may have {USER_BYTES_MAX} bytes of user metadata, and {HEADERS_BYTES_MAX} of other headers."
+        ));
+    }
+    let stored = stored.into_iter().filter(|(_, value)| !value.is_empty());
+    let stored = stored.map(|(name, value)| set(format!("{HEADER_PREFIX}{name}"), value));
+    Ok(stored
+        .chain(
+            user.into_iter()
+                .map(|(name, value)| set(format!("{USER_PREFIX}{name}"), value)),
+        )
+        .collect())
+}
+
+/// Returns the attribute for the tags in `x-amz-tagging`, if there are any. Fails as [`for_tags`].
+pub(crate) fn for_tagging_header(headers: &HeaderMap, uri: &Uri) -> S3Result<Option<AttributeChange>> {
+    let encoded = header(headers, "x-amz-tagging")
+        .map(Into::into)
+        .or_else(|| parameter(uri, "x-amz-tagging"));
+    encoded
+        .map(|encoded| for_tags(&decode_tags(encoded.as_bytes())))
+        .transpose()
+}
+
+/// Returns the attribute for `tags`. Fails with `InvalidTag` beyond S3's limits.
+pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
+    let mut names = BTreeSet::new();
+    let mut encoded = form_urlencoded::Serializer::new(String::new());
+    for tag in tags {
+        let [name, value] = [&tag.key, &tag.value].map(|text| text.as_deref().unwrap_or_default());
+        let fits =
+            (1..=TAG_NAME_CHARS_MAX).contains(&name.chars().count()) && value.chars().count() <= TAG_VALUE_CHARS_MAX;
+        if !fits || !names.insert(name) || names.len() > TAGS_MAX || [name, value].concat().contains(char::is_control) {
+            return Err(s3_error!(
+                InvalidTag,
+                "An object may have {TAGS_MAX} tags, with different keys of 1 to {TAG_NAME_CHARS_MAX} printable \
+                 characters and values of up to {TAG_VALUE_CHARS_MAX}."
+            ));
+        }
+        encoded.append_pair(name, value);
+    }
+    Ok(set(TAGS, encoded.finish()))
+}
+
+pub(crate) fn tags(file: &Metadata) -> Vec<dto::Tag> {
+    decode_tags(file.attribute(TAGS).unwrap_or_default())
+}
+
+fn decode_tags(encoded: &[u8]) -> Vec<dto::Tag> {
+    let pairs = form_urlencoded::parse(encoded).into_owned();
+    pairs
+        .map(|(key, value)| dto::Tag {
+            key: Some(key),
+            value: Some(value),
+        })
+        .collect()
+}
+
+/// Returns the attributes for the digests of bytes that have `length` and `crc`.
+pub(crate) fn for_digests(digests: &Digests, length: u64, crc: u32) -> Vec<AttributeChange> {
+    let checksum = digests
+        .checksum
+        .iter()
+        .map(|sum| set(CHECKSUM, format!("{} {}", sum.algorithm.name(), sum.value)));
+    checksum
+        .chain([set(ETAG, objects::etag_attribute(&digests.etag, length, crc))])
+        .collect()
+}
+
+/// Returns the digests of `file`. Those that were stored do not count once its bytes were changed.
+pub(crate) fn digests(file: &Metadata) -> Digests {
+    let etag = etag(file).into_value();
+    let stored = text(file, CHECKSUM).filter(|_| objects::stored_etag(file).is_some());
+    let checksum = stored.and_then(|text| {
+        let (name, value) = text.split_once(' ')?;
+        Some(Checksum {
+            algorithm: Algorithm::parse(name).ok()?,
+            value: value.to_owned(),
+        })
+    });
+    Digests { etag, checksum }
+}
+
+pub(crate) fn etag(object: &Metadata) -> ETag {
+    ETag::Strong(if object.entry.is_file() {
+        objects::etag(object)
+    } else {
+        EMPTY_ETAG.to_owned()
+    })
+}
+
+/// Returns the length of an object. A directory is an empty one, whatever it holds.
+pub(crate) fn length(object: &Metadata) -> u64 {
+    if object.entry.is_file() { object.entry.length } else { 0 }
+}
+
+/// Returns a time in whole seconds, so that listings, headers and conditions agree.
+pub(crate) fn timestamp(ms_since_1970: i64) -> Timestamp {
+    (SystemTime::UNIX_EPOCH + Duration::from_secs(ms_since_1970.clamp(0, TIME_MS_MAX) as u64 / 1000)).into()
+}
+
+/// Returns the stored headers of `file`. Any client can set attributes, so what is no valid header is left out.
+pub(crate) fn headers(file: &Metadata) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    for name in STORED_HEADERS {
+        if let Some(Ok(value)) = file
+            .attribute(&format!("{HEADER_PREFIX}{name}"))
+            .map(HeaderValue::from_bytes)
+        {
+            headers.insert(name, value);
+        }
+    }
+    headers
+}
+
+/// Returns the user metadata of `file` whose names are fit for headers. `s3s` encodes the values.
+pub(crate) fn user_metadata(file: &Metadata) -> dto::Metadata {
+    let pairs = file.attributes.extended.iter().filter_map(|(name, value)| {
+        let name = HeaderName::try_from(name.strip_prefix(USER_PREFIX)?).ok()?;
+        Some((name.to_string(), String::from_utf8_lossy(value).into_owned()))
+    });
+    pairs.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use s3s::dto::TimestampFormat;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_of_the_request_is_not_stored() {
+        let stored = |value| {
+            for_metadata(
+                &crate::headers::of(&[("content-encoding", value)]),
+                &Uri::default(),
+                None,
+            )
+            .unwrap()
+        };
+        assert_eq!(stored("aws-chunked"), []);
+        assert_eq!(stored("aws-chunked, gzip"), [set("s3.header.content-encoding", "gzip")]);
+    }
+
+    #[test]
+    fn tags_keep_to_the_limits() {
+        let is_valid = |text: &str| for_tags(&decode_tags(text.as_bytes())).is_ok();
+        assert!(is_valid("a&b&c&d&e&f&g&h&i&j") && is_valid(&"é".repeat(128)));
+        for text in ["a&b&c&d&e&f&g&h&i&j&k", "a=1&a=2", "=1", "a=%00", &"é".repeat(129)] {
+            assert!(!is_valid(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn any_time_of_a_file_has_a_date() {
+        for ms in [i64::MIN, -1, i64::MAX] {
+            timestamp(ms)
+                .format(TimestampFormat::HttpDate, &mut Vec::new())
+                .unwrap();
+        }
+    }
+}

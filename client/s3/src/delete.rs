@@ -1,0 +1,117 @@
+//! DeleteObject and DeleteObjects.
+
+use futures_util::{StreamExt as _, stream};
+use gabion_client::{Precondition, objects};
+use s3s::dto::{self, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ObjectIdentifier};
+use s3s::{S3Result, s3_error};
+
+use crate::errors::from_cluster;
+use crate::store::{self, Object, Store};
+use crate::{attributes, write};
+
+/// The most keys in one request, as in S3.
+const KEYS_MAX: usize = 1000;
+/// Keys of one request that are deleted at the same time, so that they share entries of the masters' log.
+const IN_FLIGHT: usize = 32;
+
+/// Where deleted objects go.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Removal {
+    ToTrash,
+    ForGood,
+}
+
+/// Deletes `object`, and the directories that become empty by that. With `etags` it must exist and match them;
+/// otherwise a missing key is no error.
+pub(crate) async fn delete(object: &Object, etags: Option<&str>, removal: Removal) -> S3Result {
+    let Object { bucket, path, .. } = object;
+    let found = match etags {
+        Some(_) => object.require().await?,
+        None => match object.find().await? {
+            Some(found) => found,
+            None => return bucket.require().await.map(drop),
+        },
+    };
+    let condition = etags
+        .filter(|etags| *etags != "*")
+        .map(|etags| write::if_match(&found, etags))
+        .transpose()?;
+    let mut change = store::change(condition.or(Some(Precondition::Inode(found.entry.ino))), Vec::new());
+    let deleted = match removal {
+        _ if object.is_directory() => {
+            change.attributes.changes = attributes::replacing(&found, Vec::new());
+            bucket.names().update(path, change).await.map(drop)
+        }
+        Removal::ToTrash => bucket.names().move_to_trash(path, change).await,
+        Removal::ForGood => bucket.names().delete(path, change).await,
+    };
+    match condition {
+        Some(_) => deleted.map_err(from_cluster)?,
+        None => store::unless_superseded(deleted)?,
+    }
+    // A directory that has lost its marker is like one that has lost a file.
+    let removed = if object.is_directory() {
+        &store::child(path, "marker")?
+    } else {
+        path
+    };
+    if let Err(error) = objects::remove_empty_parents(&bucket.client, &bucket.path, removed).await {
+        tracing::warn!(%error, "cannot remove the empty directories of a deleted object");
+    }
+    Ok(())
+}
+
+/// Deletes the objects that `input` names, and returns the outcome for each.
+pub(crate) async fn delete_many(
+    store: &Store,
+    input: DeleteObjectsInput,
+    removal: Removal,
+) -> S3Result<DeleteObjectsOutput> {
+    if !(1..=KEYS_MAX).contains(&input.delete.objects.len()) {
+        return Err(s3_error!(MalformedXML, "A request deletes 1 to {KEYS_MAX} keys."));
+    }
+    let bucket = &input.bucket;
+    store.bucket(bucket)?.require().await?;
+    let mut outcomes = stream::iter(input.delete.objects)
+        .map(|named| async move { (delete_named(store, bucket, &named, removal).await, named) })
+        .buffered(IN_FLIGHT);
+    let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+    while let Some((outcome, ObjectIdentifier { key, version_id, .. })) = outcomes.next().await {
+        match outcome {
+            Ok(()) => deleted.push(DeletedObject {
+                key: Some(key),
+                version_id,
+                ..Default::default()
+            }),
+            Err(error) => errors.push(dto::Error {
+                key: Some(key),
+                version_id,
+                code: Some(error.code().as_str().to_owned()),
+                message: error.message().map(str::to_owned),
+            }),
+        }
+    }
+    Ok(DeleteObjectsOutput {
+        deleted: (input.delete.quiet != Some(true)).then_some(deleted),
+        errors: Some(errors),
+        ..Default::default()
+    })
+}
+
+async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, removal: Removal) -> S3Result {
+    if !matches!(named.version_id.as_deref(), None | Some("" | "null"))
+        || named.size.is_some()
+        || named.last_modified_time.is_some()
+    {
+        return Err(s3_error!(
+            NotImplemented,
+            "Versions, and conditions on size or time, are not supported."
+        ));
+    }
+    delete(
+        &store.object(bucket, &named.key)?,
+        named.e_tag.as_ref().map(ETag::value),
+        removal,
+    )
+    .await
+}

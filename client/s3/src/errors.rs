@@ -1,0 +1,143 @@
+//! S3's errors for those of the cluster, and what every error document says.
+
+use gabion_client::terminal::text::printable;
+use gabion_client::{Error, ErrorCode};
+use hyper::header::CONTENT_TYPE;
+use hyper::{Method, StatusCode};
+use s3s::{HttpResponse, S3Error, S3ErrorCode, StdError, s3_error};
+
+pub(crate) const BUCKET_NAME_RULE: &str =
+    "A bucket's name has 3 to 63 lower-case letters, digits, dots and hyphens, and a letter or digit at both ends.";
+
+/// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only what may pass
+/// has one.
+pub(crate) fn from_cluster(error: Error) -> S3Error {
+    let mut message = printable(&error.to_string()).into_owned();
+    let code = match error.code() {
+        ErrorCode::NotFound => S3ErrorCode::NoSuchKey,
+        ErrorCode::InvalidArgument | ErrorCode::InvalidPath | ErrorCode::LimitExceeded => S3ErrorCode::InvalidArgument,
+        ErrorCode::Exists | ErrorCode::IsDirectory | ErrorCode::NotDirectory => {
+            message += ". Objects are files: the keys a and a/b cannot both exist, and no key leads over a symlink.";
+            S3ErrorCode::InvalidRequest
+        }
+        ErrorCode::NotEmpty => S3ErrorCode::BucketNotEmpty,
+        ErrorCode::PreconditionFailed => return precondition_failed(),
+        ErrorCode::Conflict => S3ErrorCode::OperationAborted,
+        ErrorCode::ReadOnly => S3ErrorCode::AccessDenied,
+        // S3 has neither; these are the codes of Ceph.
+        ErrorCode::QuotaExceeded => return quota_exceeded(message),
+        ErrorCode::NoSpace => return custom("InsufficientCapacity", StatusCode::INSUFFICIENT_STORAGE, message),
+        ErrorCode::Busy => S3ErrorCode::SlowDown,
+        ErrorCode::TooFewServers => S3ErrorCode::ServiceUnavailable,
+        _ if error.is_retryable() => S3ErrorCode::ServiceUnavailable,
+        _ => S3ErrorCode::InternalError,
+    };
+    S3Error::with_message(code, message)
+}
+
+/// Returns S3's error for a body that `s3s` has refused. The types of its errors are private, so their texts must do.
+pub(crate) fn from_body(error: &StdError) -> S3Error {
+    let text = error.to_string();
+    if text.ends_with("Sha256Mismatch") {
+        custom(
+            "XAmzContentSHA256Mismatch",
+            StatusCode::BAD_REQUEST,
+            "The body does not match x-amz-content-sha256.",
+        )
+    } else if text.ends_with("SignatureMismatch") {
+        s3_error!(
+            SignatureDoesNotMatch,
+            "A chunk of the body does not match its signature."
+        )
+    } else {
+        s3_error!(IncompleteBody, "The body cannot be read: {text}.")
+    }
+}
+
+/// Returns an error with a code that `s3s` does not have.
+pub(crate) fn custom(code: &'static str, status: StatusCode, message: impl Into<String>) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message.into());
+    error.set_status_code(status);
+    error
+}
+
+pub(crate) fn quota_exceeded(message: String) -> S3Error {
+    custom("QuotaExceeded", StatusCode::FORBIDDEN, message)
+}
+
+pub(crate) fn precondition_failed() -> S3Error {
+    s3_error!(PreconditionFailed, "A condition of the request does not hold.")
+}
+
+/// Returns the response that reports `error`.
+pub(crate) fn response(error: S3Error) -> HttpResponse {
+    error.to_http_response().expect("XML is written to memory")
+}
+
+/// If `answer` is an error, adds the id of the request, the region, and a message where `s3s` gives none.
+pub(crate) fn complete(answer: &mut HttpResponse, method: &Method, id: &str, region: &str) {
+    if answer.status() < StatusCode::BAD_REQUEST {
+        return;
+    }
+    let body = answer.body().bytes().unwrap_or_default();
+    let Some(document) = str::from_utf8(&body)
+        .ok()
+        .and_then(|text| text.strip_suffix("</Error>"))
+    else {
+        return;
+    };
+    let bare_code = document
+        .strip_suffix("</Code>")
+        .and_then(|text| text.rsplit('>').next());
+    // This is how s3s reports XML that does not match its signed hash. It is not the gateway's failure.
+    if bare_code == Some("InternalError") && !method.is_safe() {
+        *answer = response(s3_error!(BadDigest, "The body does not match x-amz-content-sha256."));
+        return complete(answer, method, id, region);
+    }
+    let message = bare_code
+        .map(|code| format!("<Message>{}</Message>", explain(code)))
+        .unwrap_or_default();
+    let document = document.replace("is not implemented yet", "is not supported by Gabion.");
+    *answer.body_mut() =
+        format!("{document}{message}<Region>{region}</Region><RequestId>{id}</RequestId></Error>").into();
+    answer
+        .headers_mut()
+        .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static("application/xml"));
+}
+
+fn explain(code: &str) -> &'static str {
+    match code {
+        "SignatureDoesNotMatch" => {
+            "The signature is wrong. Check the secret key, and that no proxy changes host or path."
+        }
+        "InvalidBucketName" => BUCKET_NAME_RULE,
+        "KeyTooLongError" => "A key may have at most 1024 bytes.",
+        "InvalidURI" => "Path and query must be percent-encoded UTF-8.",
+        "MalformedXML" | "MissingRequestBodyError" => "The body is not the XML that this operation takes.",
+        _ => "The request cannot be carried out.",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_repeat_only_what_may_pass() {
+        let status = |code| response(from_cluster(Error::new(code, "why"))).status().as_u16();
+        for code in [
+            ErrorCode::NoLeader,
+            ErrorCode::NoQuorum,
+            ErrorCode::Timeout,
+            ErrorCode::Unreachable,
+            ErrorCode::Busy,
+        ] {
+            assert_eq!(status(code), 503, "{code:?}");
+        }
+        // Lost bytes must never look like a key that does not exist.
+        assert!(status(ErrorCode::Missing) >= 500 && status(ErrorCode::Corrupt) >= 500);
+        assert_eq!(status(ErrorCode::OutcomeUnknown), 500);
+        assert_eq!(status(ErrorCode::QuotaExceeded), 403);
+        assert_eq!(status(ErrorCode::NotDirectory), 400);
+    }
+}

@@ -1,0 +1,305 @@
+//! The operations of a multipart upload. Completing one joins its parts by reference, so no byte is moved.
+
+use std::pin::pin;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use gabion_client::FileVersion;
+use gabion_client::objects::TAGS;
+use gabion_protocol::checksum::RunningCrc;
+use hyper::HeaderMap;
+use s3s::dto::{
+    ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart,
+    CopyPartResult, CreateMultipartUploadInput, CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput,
+    Part, Range, StorageClass, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
+};
+use s3s::{S3Error, S3Request, S3Result, s3_error};
+
+use crate::attributes::{self, ORIGIN};
+use crate::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
+use crate::copy::Source;
+use crate::headers::header;
+use crate::payload::Payload;
+use crate::store::{self, Object, Store};
+use crate::uploads::Upload;
+use crate::{listing, write};
+
+pub(crate) async fn create(
+    store: &Store,
+    request: S3Request<CreateMultipartUploadInput>,
+) -> S3Result<CreateMultipartUploadOutput> {
+    let S3Request {
+        input, headers, uri, ..
+    } = request;
+    let object = store.object(&input.bucket, &input.key)?;
+    if object.is_directory() {
+        return Err(write::directory_with_bytes());
+    }
+    let kind = input.checksum_type.as_ref().map(ChecksumType::as_str);
+    let scheme = input
+        .checksum_algorithm
+        .as_ref()
+        .map(|name| Scheme::parse(name.as_str(), kind))
+        .transpose()?;
+    let mut changes = attributes::for_metadata(&headers, &uri, input.metadata.as_ref())?;
+    changes.extend(attributes::for_tagging_header(&headers, &uri)?);
+    object.bucket.require().await?;
+    Ok(CreateMultipartUploadOutput {
+        upload_id: Some(Upload::create(&object, scheme, changes).await?),
+        bucket: Some(input.bucket),
+        key: Some(echo(&input.key)),
+        checksum_algorithm: input.checksum_algorithm,
+        checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
+        ..Default::default()
+    })
+}
+
+/// Returns `key` without what XML cannot hold, for answers that only repeat it and must stay readable.
+fn echo(key: &str) -> String {
+    key.replace(|c| c < ' ' && !"\t\n\r".contains(c), "\u{fffd}")
+}
+
+pub(crate) async fn upload_part(store: &Store, mut request: S3Request<UploadPartInput>) -> S3Result<UploadPartOutput> {
+    let object = store.object(&request.input.bucket, &request.input.key)?;
+    let upload = Upload::open(&object, &request.input.upload_id).await?;
+    let payload = Payload::of_request(
+        request.input.body.take(),
+        &request,
+        upload.scheme().map(|scheme| scheme.algorithm),
+    )?;
+    let (_, digests) = upload.store_part(request.input.part_number, payload).await?;
+    let output = UploadPartOutput {
+        e_tag: Some(ETag::Strong(digests.etag)),
+        ..Default::default()
+    };
+    Ok(with_checksum!(output, digests.checksum))
+}
+
+/// Makes a part of a range of an object. The bytes pass through the gateway, which needs them for the part's digests.
+pub(crate) async fn copy_part(
+    store: &Store,
+    request: S3Request<UploadPartCopyInput>,
+) -> S3Result<UploadPartCopyOutput> {
+    let input = &request.input;
+    let object = store.object(&input.bucket, &input.key)?;
+    let upload = Upload::open(&object, &input.upload_id).await?;
+    let source = Source::open(store, &input.copy_source, &request).await?;
+    let length = attributes::length(&source.found);
+    let range = match input.copy_source_range.as_deref().map(Range::parse) {
+        None => 0..length,
+        Some(Ok(Range::Int {
+            first,
+            last: Some(last),
+        })) if last < length => first..last + 1,
+        Some(_) => {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The range must be bytes=FIRST-LAST, within the {length} bytes of the source."
+            ));
+        }
+    };
+    let payload = Payload::of_object(source.reader, range, upload.scheme().map(|scheme| scheme.algorithm))?;
+    let (part, digests) = upload.store_part(input.part_number, payload).await?;
+    let result = CopyPartResult {
+        e_tag: Some(ETag::Strong(digests.etag)),
+        last_modified: Some(attributes::timestamp(part.entry.modified_ms)),
+        ..Default::default()
+    };
+    Ok(UploadPartCopyOutput {
+        copy_part_result: Some(with_checksum!(result, digests.checksum)),
+        ..Default::default()
+    })
+}
+
+pub(crate) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result<ListPartsOutput> {
+    let object = store.object(&input.bucket, &input.key)?;
+    let upload = Upload::open(&object, &input.upload_id).await?;
+    let (limit, after) = (
+        listing::page_limit(input.max_parts)?,
+        input.part_number_marker.unwrap_or(0),
+    );
+    let parts = upload.parts(after).take(limit + 1).map_ok(|(number, file)| {
+        let digests = attributes::digests(&file);
+        let part = Part {
+            part_number: Some(number),
+            e_tag: Some(ETag::Strong(digests.etag)),
+            size: Some(file.entry.length as i64),
+            last_modified: Some(attributes::timestamp(file.entry.modified_ms)),
+            ..Default::default()
+        };
+        with_checksum!(part, digests.checksum)
+    });
+    let mut parts: Vec<Part> = parts.try_collect().await?;
+    let is_truncated = parts.len() > limit && limit > 0;
+    parts.truncate(limit);
+    Ok(ListPartsOutput {
+        bucket: Some(input.bucket),
+        key: Some(echo(&input.key)),
+        upload_id: Some(input.upload_id),
+        max_parts: Some(limit as i32),
+        part_number_marker: Some(after),
+        next_part_number_marker: parts.last().and_then(|last| last.part_number),
+        is_truncated: Some(is_truncated),
+        parts: Some(parts),
+        checksum_algorithm: upload
+            .scheme()
+            .map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
+        checksum_type: upload.scheme().map(|scheme| ChecksumType::from_static(scheme.kind())),
+        owner: Some(listing::owner()),
+        storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+        ..Default::default()
+    })
+}
+
+/// Makes the object of an upload. A repeated request gets the same answer as long as that object exists.
+pub(crate) async fn complete(
+    store: &Store,
+    request: S3Request<CompleteMultipartUploadInput>,
+    part_bytes_min: u64,
+) -> S3Result<CompleteMultipartUploadOutput> {
+    let S3Request {
+        input, headers, uri, ..
+    } = request;
+    let object = store.object(&input.bucket, &input.key)?;
+    let listed = input
+        .multipart_upload
+        .and_then(|upload| upload.parts)
+        .unwrap_or_default();
+    let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
+    let (joined, upload) = match Upload::open(&object, &input.upload_id).await {
+        Ok(upload) => (
+            join(&object, &upload, listed, &headers, part_bytes_min).await,
+            Some(upload),
+        ),
+        Err(error) => (Err(error), None),
+    };
+    let digests = match joined {
+        Ok(digests) => digests,
+        Err(error) => {
+            let earlier = write::made_by(&object, Some(&input.upload_id)).await?;
+            let earlier = earlier.as_ref().map(attributes::digests);
+            earlier
+                .filter(|earlier| Some(&earlier.etag) == listed_etag.as_ref())
+                .ok_or(error)?
+        }
+    };
+    if let Some(upload) = upload {
+        upload.remove().await?;
+    }
+    let output = CompleteMultipartUploadOutput {
+        location: header(&headers, "host").map(|host| format!("http://{host}{}", uri.path())),
+        bucket: Some(input.bucket),
+        key: Some(echo(&input.key)),
+        e_tag: Some(ETag::Strong(digests.etag)),
+        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
+        ..Default::default()
+    };
+    Ok(with_checksum!(output, digests.checksum))
+}
+
+async fn join(
+    object: &Object,
+    upload: &Upload<'_>,
+    listed: Vec<CompletedPart>,
+    headers: &HeaderMap,
+    part_bytes_min: u64,
+) -> S3Result<Digests> {
+    let precondition = write::precondition(object, headers).await?;
+    let Parts {
+        sources,
+        contents,
+        whole,
+    } = find_parts(upload, listed).await?;
+    if contents
+        .iter()
+        .rev()
+        .skip(1)
+        .any(|(_, length)| *length < part_bytes_min)
+    {
+        return Err(s3_error!(
+            EntityTooSmall,
+            "Each part but the last must have at least {part_bytes_min} bytes."
+        ));
+    }
+    let length = whole.len();
+    if header(headers, "x-amz-mp-object-size").is_some_and(|sent| sent.parse() != Ok(length)) {
+        return Err(s3_error!(
+            InvalidRequest,
+            "The parts have {length} bytes, unlike x-amz-mp-object-size."
+        ));
+    }
+    let sent = Checksum::from_headers(headers)?;
+    let scheme = match (upload.scheme(), &sent) {
+        (None, Some(sent)) => Some(Scheme::parse(
+            sent.algorithm.name(),
+            header(headers, "x-amz-checksum-type"),
+        )?),
+        (scheme, _) => scheme,
+    };
+    // Combining thousands of CRCs would hold up other requests.
+    let digests = tokio::task::spawn_blocking(move || checksums::join(&contents, scheme)).await;
+    let digests = digests.map_err(S3Error::internal_error)?;
+    let digests =
+        digests.ok_or_else(|| s3_error!(InvalidPart, "A part lacks the checksum that the object is to have."))?;
+    if let (Some(checksum), Some(sent)) = (&digests.checksum, &sent) {
+        checksum.verify(sent)?;
+    }
+    let mut changes = attributes::copied(&upload.directory, |name| attributes::is_metadata(name) || name == TAGS);
+    changes.extend(attributes::for_digests(&digests, length, whole.crc()));
+    changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
+    upload
+        .publish(&sources, &object.path, store::change(precondition, changes))
+        .await?;
+    Ok(digests)
+}
+
+/// The parts of an object, in order.
+#[derive(Default)]
+struct Parts {
+    whole: RunningCrc,
+    /// Number and version of each.
+    sources: Vec<(i32, FileVersion)>,
+    /// Digests and length of each.
+    contents: Vec<(Digests, u64)>,
+}
+
+/// Returns the parts that a client has `listed`. Fails if they are out of order, or not the ones that are stored.
+async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result<Parts> {
+    if listed.is_empty() {
+        return Err(s3_error!(MalformedXML, "An upload needs at least one part."));
+    }
+    if !listed.is_sorted_by(|left, right| left.part_number < right.part_number) {
+        return Err(s3_error!(
+            InvalidPartOrder,
+            "Parts must be listed in ascending order, each once."
+        ));
+    }
+    let mut parts = Parts::default();
+    let mut stored = pin!(upload.parts(0));
+    for mut part in listed {
+        let number = part.part_number.unwrap_or(0);
+        let file = loop {
+            match stored.try_next().await? {
+                Some((found, _)) if found < number => {}
+                Some((found, file)) if found == number => break file,
+                _ => return Err(s3_error!(InvalidPart, "Part {number} was not uploaded.")),
+            }
+        };
+        let digests = attributes::digests(&file);
+        let has_checksums = Algorithm::ALL.into_iter().all(|algorithm| {
+            let sent = checksum_field!(part, algorithm)
+                .take()
+                .filter(|value| !value.is_empty());
+            sent.is_none_or(|value| digests.checksum == Some(Checksum { algorithm, value }))
+        });
+        if !has_checksums || part.e_tag.is_none_or(|etag| etag.value() != digests.etag) {
+            return Err(s3_error!(
+                InvalidPart,
+                "Part {number} has another ETag or checksum than the one listed."
+            ));
+        }
+        parts.whole.append(file.entry.crc, file.entry.length);
+        parts.sources.push((number, file.version()));
+        parts.contents.push((digests, file.entry.length));
+    }
+    Ok(parts)
+}

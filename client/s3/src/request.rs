@@ -1,0 +1,145 @@
+//! A request on its way through `s3s`: its body, which must arrive at some pace, and the state that the server shares
+//! with what `s3s` calls.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::Method;
+use hyper::body::{Body as _, Frame, Incoming};
+use hyper::http::request::Parts;
+use parking_lot::Mutex;
+use s3s::{Body, S3Error, S3Result, StdError, s3_error};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::checksums::Verifier;
+use crate::chunked::ChunkSplitter;
+use crate::headers::{header, parameter};
+
+/// What a client must send within each timeout. A byte now and then does not keep a request alive.
+const PROGRESS_BYTES_MIN: usize = 4096;
+
+/// What is known of a running request.
+#[derive(Debug, Default)]
+pub(crate) struct RequestState {
+    /// Its share of the gateway's memory.
+    pub(crate) permit: OnceLock<OwnedSemaphorePermit>,
+    /// Kept here because `s3s` wraps it in private types.
+    body_error: Mutex<Option<S3Error>>,
+    is_body_read: AtomicBool,
+}
+
+impl RequestState {
+    /// Returns why the body could not be read, if so.
+    pub(crate) fn take_body_error(&self) -> Option<S3Error> {
+        self.body_error.lock().take()
+    }
+
+    /// Whether there was a body, and it was read to its end.
+    pub(crate) fn is_body_read(&self) -> bool {
+        self.is_body_read.load(Ordering::Relaxed)
+    }
+}
+
+/// Returns `body` in a form that is safe to give to `s3s`. Fails if a checksum header that applies here is malformed.
+pub(crate) fn guard_body(head: &Parts, body: Incoming, timeout: Duration, state: Arc<RequestState>) -> S3Result<Body> {
+    if body.is_end_stream() {
+        return Ok(Body::empty());
+    }
+    let is_chunked = header(&head.headers, "x-amz-content-sha256").is_some_and(|kind| kind.starts_with("STREAMING-"));
+    // These operations get their XML parsed, and cannot compare its checksums themselves.
+    let is_xml = parameter(
+        &head.uri,
+        if head.method == Method::POST {
+            "delete"
+        } else {
+            "tagging"
+        },
+    )
+    .is_some();
+    let reader = BodyReader {
+        body,
+        timeout,
+        waited: Duration::ZERO,
+        progress_bytes: 0,
+        received: Bytes::new(),
+        splitter: is_chunked.then(ChunkSplitter::default),
+        verifier: (is_xml && !is_chunked)
+            .then(|| Verifier::new(&head.headers, None))
+            .transpose()?,
+    };
+    let frames = stream::try_unfold((Box::new(reader), state), |(mut reader, state)| async move {
+        match reader.next().await {
+            Ok(Some(bytes)) => Ok(Some((Frame::data(bytes), (reader, state)))),
+            Ok(None) => {
+                state.is_body_read.store(true, Ordering::Relaxed);
+                Ok(None)
+            }
+            Err(error) => {
+                *state.body_error.lock() = Some(error);
+                Err(StdError::from("the body was refused"))
+            }
+        }
+    });
+    Ok(Body::http_body_unsync(StreamBody::new(frames.fuse())))
+}
+
+struct BodyReader {
+    body: Incoming,
+    timeout: Duration,
+    /// The time spent waiting for `progress_bytes`. Time in which the cluster held the request up does not count.
+    waited: Duration,
+    progress_bytes: usize,
+    /// Bytes that the splitter has not taken yet.
+    received: Bytes,
+    splitter: Option<ChunkSplitter>,
+    verifier: Option<Verifier>,
+}
+
+impl BodyReader {
+    async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        loop {
+            let ready = match &mut self.splitter {
+                Some(splitter) => splitter.next(&mut self.received)?,
+                None => Some(std::mem::take(&mut self.received)).filter(|bytes| !bytes.is_empty()),
+            };
+            if ready.is_some() {
+                return Ok(ready);
+            }
+            let Some(bytes) = self.receive().await? else {
+                self.splitter.as_ref().map(ChunkSplitter::finish).transpose()?;
+                self.verifier.take().map(|verifier| verifier.finish(None)).transpose()?;
+                return Ok(None);
+            };
+            if let Some(verifier) = &mut self.verifier {
+                verifier.update(&bytes);
+            }
+            self.received = bytes;
+        }
+    }
+
+    async fn receive(&mut self) -> S3Result<Option<Bytes>> {
+        let began = Instant::now();
+        let bytes = match tokio::time::timeout(self.timeout.saturating_sub(self.waited), self.body.frame()).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
+            Ok(Some(Err(error))) => return Err(s3_error!(IncompleteBody, "The body was broken off: {error}.")),
+            Err(_) => {
+                return Err(s3_error!(
+                    RequestTimeout,
+                    "Less than {PROGRESS_BYTES_MIN} bytes arrived in {:?}.",
+                    self.timeout
+                ));
+            }
+        };
+        self.waited += began.elapsed();
+        self.progress_bytes += bytes.len();
+        if self.progress_bytes >= PROGRESS_BYTES_MIN {
+            (self.waited, self.progress_bytes) = (Duration::ZERO, 0);
+        }
+        Ok(Some(bytes))
+    }
+}

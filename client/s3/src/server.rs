@@ -1,0 +1,186 @@
+//! HTTP connections: how many there are, how long they may stall, and how they end.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{CONNECTION, CONTENT_RANGE, EXPECT, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use s3s::region::Region;
+use s3s::service::S3Service;
+use s3s::{Body, HttpResponse, S3Result, s3_error};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::args::DEFAULT_REGION;
+use crate::memory::CONNECTION_BYTES;
+use crate::request::{self, RequestState};
+use crate::{errors, screen, store};
+
+/// How long running requests may take after the gateway was told to stop.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long bytes are discarded that arrive after the last response.
+const LINGER_TIME: Duration = Duration::from_secs(5);
+/// The pause after a failed `accept`, which fails again at once while the process has no file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The path that load balancers ask for. It is no valid name of a bucket.
+const HEALTH_PATH: &str = "/_health";
+
+/// The HTTP server of a gateway.
+pub(crate) struct Server {
+    service: S3Service,
+    region: Option<Region>,
+    client_timeout: Duration,
+    connections: Arc<Semaphore>,
+    stopping: CancellationToken,
+}
+
+impl Server {
+    pub(crate) fn new(
+        service: S3Service,
+        region: Option<Region>,
+        client_timeout: Duration,
+        connections: usize,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            service,
+            region,
+            client_timeout,
+            connections: Arc::new(Semaphore::new(connections)),
+            stopping: CancellationToken::new(),
+        })
+    }
+
+    /// Serves until `stop` is ready, lets running requests finish, and returns the output of `stop`.
+    pub(crate) async fn run<T>(self: Arc<Self>, listener: TcpListener, stop: impl Future<Output = T>) -> T {
+        let tasks = TaskTracker::new();
+        let stopped = tokio::select! {
+            stopped = stop => stopped,
+            never = self.accept_all(listener, &tasks) => match never {},
+        };
+        self.stopping.cancel();
+        tasks.close();
+        if timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await.is_err() {
+            tracing::warn!(connections = tasks.len(), "stopping with unfinished requests");
+        }
+        stopped
+    }
+
+    async fn accept_all(self: &Arc<Self>, listener: TcpListener, tasks: &TaskTracker) -> Infallible {
+        loop {
+            match listener.accept().await {
+                Ok((socket, _)) => {
+                    let permit = Arc::clone(&self.connections).acquire_owned().await;
+                    let server = Arc::clone(self);
+                    tasks.spawn(async move {
+                        server.serve_connection(socket).await;
+                        drop(permit);
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    async fn serve_connection(&self, mut socket: TcpStream) {
+        // Both fail only for a connection that has ended. With the second, the kernel ends one whose client does not
+        // take its response.
+        let _ = socket.set_nodelay(true);
+        let timeout_ms = self.client_timeout.as_millis().min(i32::MAX as u128) as u32;
+        let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, timeout_ms);
+        if let Err(error) = self.serve_requests(&mut socket).await {
+            tracing::debug!(%error, "a connection has ended");
+        }
+        // Closing with unread bytes resets the connection, and a client that is still sending would never see why its
+        // request was refused.
+        let linger = timeout(LINGER_TIME, async {
+            socket.shutdown().await?;
+            tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
+        });
+        self.stopping.run_until_cancelled(linger).await;
+    }
+
+    async fn serve_requests(&self, socket: &mut TcpStream) -> hyper::Result<()> {
+        let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request).await) });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.client_timeout)
+            .max_buf_size(CONNECTION_BYTES)
+            .serve_connection(TokioIo::new(socket), service);
+        let mut connection = pin!(connection);
+        if let Some(ended) = self.stopping.run_until_cancelled(connection.as_mut()).await {
+            return ended;
+        }
+        connection.as_mut().graceful_shutdown();
+        connection.await
+    }
+
+    async fn respond(&self, request: Request<Incoming>) -> HttpResponse {
+        let id = store::random_hex::<8>().unwrap_or_default();
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let announces_body = !request.body().is_end_stream() || request.headers().contains_key(EXPECT);
+        let state = Arc::new(RequestState::default());
+        let answered = self.call(request, &state).await;
+        let mut response = state
+            .take_body_error()
+            .map_or(answered, Err)
+            .unwrap_or_else(errors::response);
+        errors::complete(
+            &mut response,
+            &method,
+            &id,
+            self.region.as_ref().map_or(DEFAULT_REGION, Region::as_str),
+        );
+        // s3s ignores the status that an operation returns.
+        if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
+            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        }
+        // The query is left out: it may hold a signature.
+        let (status, path) = (response.status(), uri.path());
+        if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED {
+            let error = response.body().bytes().unwrap_or_default();
+            tracing::warn!(id, %method, path, %status, error = ?String::from_utf8_lossy(&error), "a request has failed");
+        } else {
+            tracing::debug!(id, %method, path, %status, "request");
+        }
+        let headers = response.headers_mut();
+        headers.insert("x-amz-request-id", id.parse().expect("hexadecimal digits"));
+        // What follows an unread body is no request. At the limit of connections, clients have to take turns.
+        if (announces_body && !state.is_body_read()) || self.connections.available_permits() == 0 {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        // The body owns the state, so that the request counts as running until its response is sent.
+        response.map(|body| {
+            Body::http_body(body.map_err(move |error| {
+                let _running = &state;
+                tracing::warn!(id, %error, "a response was broken off");
+                error
+            }))
+        })
+    }
+
+    async fn call(&self, request: Request<Incoming>, state: &Arc<RequestState>) -> S3Result<HttpResponse> {
+        let (mut head, body) = request.into_parts();
+        if head.method.is_safe() && head.uri == HEALTH_PATH && !head.headers.contains_key("authorization") {
+            return Ok(HttpResponse::new("ok\n".to_owned().into()));
+        }
+        screen::check(&head, self.region.as_ref().map(Region::as_str))?;
+        let body = request::guard_body(&head, body, self.client_timeout, Arc::clone(state))?;
+        head.extensions.insert(Arc::clone(state));
+        let response = Box::pin(self.service.call(Request::from_parts(head, body))).await;
+        response.map_err(|error| s3_error!(InternalError, "Cannot write the response: {error:?}"))
+    }
+}

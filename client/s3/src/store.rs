@@ -1,0 +1,237 @@
+//! Where buckets and objects are in the cluster, and how they are reached without following a symlink.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::SystemTime;
+
+use futures_util::{Stream, TryStreamExt as _, stream};
+use gabion_client::objects::{self, DIRECTORY_MARKER};
+use gabion_client::{
+    At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath,
+    Ino, Metadata, Precondition,
+};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use s3s::{S3Error, S3Result, s3_error};
+
+use crate::errors::from_cluster;
+
+/// The directory that a gateway serves.
+pub(crate) struct Store {
+    clients: Vec<Client>,
+    next_client: AtomicUsize,
+    /// Its path, without symlinks.
+    pub(crate) root: FsPath,
+}
+
+/// A bucket, which need not exist.
+#[derive(Debug, Clone)]
+pub(crate) struct Bucket {
+    pub(crate) client: Client,
+    pub(crate) name: String,
+    pub(crate) path: FsPath,
+    /// The directory of its multipart uploads.
+    pub(crate) uploads: FsPath,
+}
+
+/// The place of an object, which need not exist.
+#[derive(Debug)]
+pub(crate) struct Object {
+    pub(crate) bucket: Bucket,
+    pub(crate) key: String,
+    pub(crate) path: FsPath,
+}
+
+impl Store {
+    /// Creates `root` if it is missing. Fails if it is no directory, or the cluster's feature level is too low.
+    pub(crate) async fn open(clients: Vec<Client>, root: &FsPath) -> Result<Self, Error> {
+        let client = &clients[0];
+        client.require_change_options().await?;
+        client.create_dir_all(root).await?;
+        let (root, _) = client.resolve(root).await?;
+        Ok(Self {
+            clients,
+            next_client: AtomicUsize::new(0),
+            root,
+        })
+    }
+
+    /// Returns each of the clients in turn.
+    pub(crate) fn client(&self) -> &Client {
+        &self.clients[self.next_client.fetch_add(1, Ordering::Relaxed) % self.clients.len()]
+    }
+
+    /// Returns the directory of all multipart uploads. No bucket can have its name.
+    pub(crate) fn uploads(&self) -> S3Result<FsPath> {
+        child(&self.root, ".uploads")
+    }
+
+    /// Returns the bucket `name`, which `s3s` has found to be a valid name.
+    pub(crate) fn bucket(&self, name: &str) -> S3Result<Bucket> {
+        Ok(Bucket {
+            client: self.client().clone(),
+            name: name.to_owned(),
+            path: child(&self.root, name)?,
+            uploads: child(&self.uploads()?, name)?,
+        })
+    }
+
+    /// Returns the place of `key` in `bucket`. Fails with `InvalidArgument` if no file can have that key.
+    pub(crate) fn object(&self, bucket: &str, key: &str) -> S3Result<Object> {
+        let bucket = self.bucket(bucket)?;
+        let path = objects::path_of(&bucket.path, key).map_err(from_cluster)?;
+        Ok(Object {
+            bucket,
+            key: key.to_owned(),
+            path,
+        })
+    }
+}
+
+impl Bucket {
+    /// Returns the calls on names that follow no symlink.
+    pub(crate) fn names(&self) -> At {
+        self.client.at(Ino::ROOT).no_symlinks()
+    }
+
+    /// Returns what is at `path` with all its attributes, or `None`.
+    pub(crate) async fn lookup(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
+        optional(self.names().stat(path, AttributeFilter::All).await).map_err(from_cluster)
+    }
+
+    /// Returns the bucket's directory. Fails with `NoSuchBucket` if there is none.
+    pub(crate) async fn require(&self) -> S3Result<Metadata> {
+        let found = self
+            .lookup(&self.path)
+            .await?
+            .filter(|found| found.entry.is_directory());
+        found.ok_or_else(|| s3_error!(NoSuchBucket, "There is no bucket {}.", self.name))
+    }
+}
+
+impl Object {
+    /// Whether the key ends in a slash, and so stands for a directory with a marker.
+    pub(crate) fn is_directory(&self) -> bool {
+        self.key.ends_with('/')
+    }
+
+    /// Returns the object with all its attributes, or `None` if nothing or something else is at its path.
+    pub(crate) async fn find(&self) -> S3Result<Option<Metadata>> {
+        Ok(self
+            .bucket
+            .lookup(&self.path)
+            .await?
+            .filter(|found| match self.is_directory() {
+                true => found.entry.is_directory() && found.attribute(DIRECTORY_MARKER).is_some(),
+                false => found.entry.is_file(),
+            }))
+    }
+
+    /// Returns the object with all its attributes. Fails with `NoSuchKey` or `NoSuchBucket`.
+    pub(crate) async fn require(&self) -> S3Result<Metadata> {
+        match self.find().await? {
+            Some(found) => Ok(found),
+            None => Err(self.missing().await),
+        }
+    }
+
+    /// As [`Self::require`], and returns a reader of the same version too, unless the object is a directory.
+    pub(crate) async fn open(&self) -> S3Result<(Option<FileReader>, Metadata)> {
+        if self.is_directory() {
+            return Ok((None, self.require().await?));
+        }
+        match optional(self.bucket.names().open(&self.path, AttributeFilter::All).await) {
+            Ok(Some((reader, found))) => Ok((Some(reader), found)),
+            Err(error) if error.code() != ErrorCode::IsDirectory => Err(from_cluster(error)),
+            _ => Err(self.missing().await),
+        }
+    }
+
+    async fn missing(&self) -> S3Error {
+        let no_key = || s3_error!(NoSuchKey, "The bucket {} has no key {:?}.", self.bucket.name, self.key);
+        self.bucket.require().await.err().unwrap_or_else(no_key)
+    }
+}
+
+/// Returns the path of `name` in `directory`. Fails with `InvalidArgument` if that is too long.
+pub(crate) fn child(directory: &FsPath, name: &str) -> S3Result<FsPath> {
+    directory.join(name).map_err(|error| from_cluster(error.into()))
+}
+
+/// Returns the options of a change that follows no symlink.
+pub(crate) fn change(precondition: Option<Precondition>, changes: Vec<AttributeChange>) -> ChangeOptions {
+    ChangeOptions {
+        precondition,
+        attributes: AttributeUpdate {
+            changes,
+            ..Default::default()
+        },
+        no_symlinks: true,
+        ..Default::default()
+    }
+}
+
+/// Returns `None` in place of the errors that say that a path leads to nothing.
+pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns the entries of `directory` in the order of their names; none if it is missing.
+pub(crate) fn entries<'a>(
+    client: &Client,
+    directory: &'a FsPath,
+    filter: AttributeFilter,
+) -> impl Stream<Item = Result<Metadata, Error>> + use<'a> {
+    entries_after(client, directory, None, filter)
+}
+
+/// As [`entries`], but only those whose names follow `after`.
+pub(crate) fn entries_after<'a>(
+    client: &Client,
+    directory: &'a FsPath,
+    after: Option<String>,
+    filter: AttributeFilter,
+) -> impl Stream<Item = Result<Metadata, Error>> + use<'a> {
+    let names = client.at(Ino::ROOT).no_symlinks();
+    let pages = stream::try_unfold(Some((names, after, filter)), move |next| async move {
+        let Some((names, after, filter)) = next else {
+            return Ok(None);
+        };
+        let page = optional(
+            names
+                .list(directory, after.as_deref(), LIST_PAGE_MAX as u32, filter.clone())
+                .await,
+        )?;
+        Ok::<_, Error>(page.map(|page| {
+            let last = page.entries.last().filter(|_| page.more);
+            let next = last.map(|last| (names, Some(last.entry.name.clone()), filter));
+            (stream::iter(page.entries.into_iter().map(Ok)), next)
+        }))
+    });
+    pages.try_flatten()
+}
+
+/// Returns `BYTES` random bytes in hexadecimal. Fails if the system has none.
+pub(crate) fn random_hex<const BYTES: usize>() -> Result<String, Error> {
+    let mut bytes = [0; BYTES];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot get random numbers: {error}")))?;
+    Ok(crate::checksums::hex(&bytes))
+}
+
+/// Returns the wall clock in milliseconds since 1970.
+pub(crate) fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .map_or(0, |since| since.as_millis() as i64)
+}
+
+/// Takes a change for done if another client has replaced or removed its object since it was looked up. The outcome is
+/// the same as if the change had come just before.
+pub(crate) fn unless_superseded<T>(changed: Result<T, Error>) -> S3Result {
+    match optional(changed) {
+        Err(error) if error.code() != ErrorCode::PreconditionFailed => Err(from_cluster(error)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,329 @@
+//! Unfinished multipart uploads, as they are kept in the cluster.
+//!
+//! An upload is the directory `ROOT/.uploads/BUCKET/ID`, outside its bucket. Its attributes are those of the future
+//! object, and the ones below. A part is a file in it, named by its number in five digits.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, TryStreamExt as _, future};
+use gabion_client::{
+    AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, FileVersion, FsPath, Metadata,
+};
+use s3s::dto::{
+    CommonPrefix, Initiator, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload, StorageClass,
+};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+
+use crate::attributes;
+use crate::checksums::{Digests, Scheme};
+use crate::errors::{self, from_cluster};
+use crate::listing::{self, Selection};
+use crate::payload::Payload;
+use crate::store::{self, Bucket, Object, Store};
+
+const KEY: &str = "s3.upload.key";
+/// The number of replicas of all parts. Files are joined only if they agree in it, and the default may change.
+const REPLICAS: &str = "s3.upload.replicas";
+const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
+const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
+
+/// The highest number of a part, as in S3.
+const PARTS_MAX: i32 = 10_000;
+/// An id begins with its time in so many hexadecimal digits, so that the uploads of a key are listed oldest first.
+const TIME_DIGITS: usize = 12;
+/// Parts that are joined by one command.
+const GROUP_PARTS: usize = 250;
+const SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// An upload that existed a moment ago.
+pub(crate) struct Upload<'a> {
+    bucket: &'a Bucket,
+    path: FsPath,
+    pub(crate) directory: Metadata,
+}
+
+impl<'a> Upload<'a> {
+    /// Begins an upload after which `object` has the attributes `changes`, and returns its id.
+    pub(crate) async fn create(
+        object: &Object,
+        scheme: Option<Scheme>,
+        mut changes: Vec<AttributeChange>,
+    ) -> S3Result<String> {
+        let bucket = &object.bucket;
+        let replicas = bucket.client.defaults().await.map_err(from_cluster)?.replicas;
+        changes.extend([
+            attributes::set(KEY, object.key.as_str()),
+            attributes::set(REPLICAS, replicas.to_string()),
+        ]);
+        if let Some(scheme) = scheme {
+            changes.push(attributes::set(CHECKSUM_ALGORITHM, scheme.algorithm.name()));
+            changes.push(attributes::set(CHECKSUM_TYPE, scheme.kind()));
+        }
+        let id = format!(
+            "{:0TIME_DIGITS$x}{}",
+            store::now_ms(),
+            store::random_hex::<16>().map_err(from_cluster)?
+        );
+        let (path, options) = (
+            store::child(&bucket.uploads, &id)?,
+            DirOptions::default().parents(true).mode(0o700),
+        );
+        bucket
+            .names()
+            .create_dir(&path, options, store::change(None, changes))
+            .await
+            .map_err(from_cluster)?;
+        Ok(id)
+    }
+
+    /// Returns the upload `id` of `object`. Fails with `NoSuchUpload` if there is none.
+    pub(crate) async fn open(object: &'a Object, id: &str) -> S3Result<Self> {
+        let bucket = &object.bucket;
+        let path = began_ms(id)
+            .and_then(|_| bucket.uploads.join(id).ok())
+            .ok_or_else(no_such_upload)?;
+        let found = bucket
+            .lookup(&path)
+            .await?
+            .filter(|found| attributes::text(found, KEY) == Some(&object.key));
+        Ok(Self {
+            bucket,
+            path,
+            directory: found.ok_or_else(no_such_upload)?,
+        })
+    }
+
+    /// Returns the kind of checksum with which the upload was begun.
+    pub(crate) fn scheme(&self) -> Option<Scheme> {
+        let text = |name| attributes::text(&self.directory, name);
+        Scheme::parse(text(CHECKSUM_ALGORITHM)?, text(CHECKSUM_TYPE)).ok()
+    }
+
+    /// Returns the path of a part. Fails with `InvalidArgument` if `number` is out of range.
+    fn part_path(&self, number: i32) -> S3Result<FsPath> {
+        match number {
+            1..=PARTS_MAX => store::child(&self.path, &part_name(number)),
+            _ => Err(s3_error!(InvalidArgument, "Parts have the numbers 1 to {PARTS_MAX}.")),
+        }
+    }
+
+    /// Stores a part, in place of an earlier one with its `number`. Fails as [`Payload::store`], or if the upload has
+    /// ended meanwhile.
+    pub(crate) async fn store_part(&self, number: i32, payload: Payload) -> S3Result<(Metadata, Digests)> {
+        let path = self.part_path(number)?;
+        self.check_quota(payload.length).await?;
+        let replicas = attributes::text(&self.directory, REPLICAS).and_then(|text| text.parse().ok());
+        let options = CreateOptions {
+            replicas,
+            ..Default::default()
+        };
+        match payload
+            .store(&self.bucket.client, &path, options, store::change(None, Vec::new()))
+            .await
+        {
+            Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload()),
+            stored => stored,
+        }
+    }
+
+    /// Refuses a part for which the bucket has no room. The masters count parts only when they become an object.
+    async fn check_quota(&self, length: u64) -> S3Result {
+        let quota = self
+            .bucket
+            .client
+            .quota(&self.bucket.path)
+            .await
+            .map_err(from_cluster)?
+            .own;
+        match quota.limits.bytes {
+            Some(limit) if quota.bytes.saturating_add(length) > limit => Err(errors::quota_exceeded(format!(
+                "The bucket holds {} bytes, and may hold {limit}.",
+                quota.bytes
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the parts whose numbers are greater than `after`, in order.
+    pub(crate) fn parts(&self, after: i32) -> impl Stream<Item = S3Result<(i32, Metadata)>> {
+        let after = Some(part_name(after.clamp(0, PARTS_MAX)));
+        store::entries_after(&self.bucket.client, &self.path, after, AttributeFilter::All)
+            .map_err(from_cluster)
+            .try_filter_map(|part| future::ok(part.entry.name.parse().ok().map(|number| (number, part))))
+    }
+
+    /// Joins `parts`, each given by number and version, into the file `to`. Fails if one has another version by now.
+    pub(crate) async fn publish(&self, parts: &[(i32, FileVersion)], to: &FsPath, change: ChangeOptions) -> S3Result {
+        // A late repetition of a part causes this. The client's next attempt finds out whether its list still holds.
+        let changed = || s3_error!(SlowDown, "A part was replaced or removed meanwhile. Try again.");
+        let failed = |error: Error| {
+            if error.is_conflict() || error.is_not_found() {
+                changed()
+            } else {
+                from_cluster(error)
+            }
+        };
+        // The masters take sources by name. So the parts first go into files that no other request knows; if they have
+        // their versions afterwards, those files hold the bytes for which the object's digests were computed.
+        let client = &self.bucket.client;
+        let attempt = store::random_hex::<8>().map_err(from_cluster)?;
+        let mut groups = Vec::new();
+        for group in parts.chunks(GROUP_PARTS) {
+            let sources: S3Result<Vec<_>> = group.iter().map(|(number, _)| self.part_path(*number)).collect();
+            let path = store::child(&self.path, &format!("group-{attempt}-{}", groups.len()))?;
+            client
+                .compose(&sources?, &path, store::change(None, Vec::new()))
+                .await
+                .map_err(failed)?;
+            groups.push(path);
+        }
+        let versions: BTreeMap<_, _> = self
+            .parts(0)
+            .map_ok(|(number, part)| (number, part.version()))
+            .try_collect()
+            .await?;
+        if parts
+            .iter()
+            .any(|(number, version)| versions.get(number) != Some(version))
+        {
+            return Err(changed());
+        }
+        client.compose(&groups, to, change).await.map(drop).map_err(failed)
+    }
+
+    /// Deletes the upload and its parts for good.
+    pub(crate) async fn remove(&self) -> S3Result {
+        store::optional(self.bucket.client.delete_all(&self.path).await)
+            .map(drop)
+            .map_err(from_cluster)
+    }
+}
+
+fn part_name(number: i32) -> String {
+    format!("{number:05}")
+}
+
+/// Returns when the upload `id` began, or `None` if that is no id.
+fn began_ms(id: &str) -> Option<i64> {
+    i64::from_str_radix(id.get(..TIME_DIGITS)?, 16).ok()
+}
+
+fn no_such_upload() -> S3Error {
+    s3_error!(
+        NoSuchUpload,
+        "This key has no such upload. It may have been completed, aborted, or idle for too long."
+    )
+}
+
+/// Returns a page of the uploads in `bucket`, by key and age. All are read for it, but only a page is held.
+pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S3Result<ListMultipartUploadsOutput> {
+    let selection = Selection::new(
+        input.prefix,
+        input.delimiter,
+        input.max_uploads,
+        input.encoding_type.as_ref(),
+    )?;
+    bucket.require().await?;
+    let key_marker = input.key_marker.unwrap_or_default();
+    let id_marker = input.upload_id_marker.filter(|id| !id.is_empty());
+    // A common prefix has no id.
+    let mut page = BTreeMap::new();
+    let mut is_truncated = false;
+    let mut all = pin!(store::entries(
+        &bucket.client,
+        &bucket.uploads,
+        AttributeFilter::Named(vec![KEY.to_owned()])
+    ));
+    while let Some(found) = all.try_next().await.map_err(from_cluster)? {
+        let Some(key) = attributes::text(&found, KEY).filter(|key| key.starts_with(&selection.prefix)) else {
+            continue;
+        };
+        let (key, id) = match selection.group_of(key) {
+            Some(group) => (group.to_owned(), None),
+            None => (key.to_owned(), Some(found.entry.name.clone())),
+        };
+        if key > key_marker || (key == key_marker && id_marker.is_some() && id > id_marker) {
+            page.insert((key, id), began_ms(&found.entry.name));
+        }
+        if page.len() > selection.limit {
+            page.pop_last();
+            is_truncated = !page.is_empty();
+        }
+    }
+    let last = page.keys().next_back().cloned();
+    let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
+    for ((key, upload_id), began_ms) in page {
+        let (key, owner) = (Some(selection.encode(&key)), listing::owner());
+        match upload_id {
+            None => prefixes.push(CommonPrefix { prefix: key }),
+            Some(_) => uploads.push(MultipartUpload {
+                key,
+                upload_id,
+                initiated: began_ms.map(attributes::timestamp),
+                initiator: Some(Initiator {
+                    display_name: owner.display_name.clone(),
+                    id: owner.id.clone(),
+                }),
+                owner: Some(owner),
+                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+                ..Default::default()
+            }),
+        }
+    }
+    Ok(ListMultipartUploadsOutput {
+        bucket: Some(input.bucket),
+        prefix: Some(selection.encode(&selection.prefix)),
+        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
+        key_marker: Some(selection.encode(&key_marker)),
+        upload_id_marker: id_marker,
+        next_key_marker: last.as_ref().map(|(key, _)| selection.encode(key)),
+        next_upload_id_marker: last.and_then(|(_, id)| id),
+        max_uploads: Some(selection.limit as i32),
+        is_truncated: Some(is_truncated),
+        uploads: Some(uploads),
+        common_prefixes: Some(prefixes),
+        encoding_type: input.encoding_type,
+        ..Default::default()
+    })
+}
+
+/// Removes uploads that have got no part for the time `keep`, and never returns. Every gateway does this.
+pub(crate) async fn remove_idle_periodically(store: Arc<Store>, keep: Duration) {
+    loop {
+        if let Err(error) = remove_idle(&store, keep).await {
+            tracing::warn!(error = error.message(), "cannot remove idle multipart uploads");
+        }
+        tokio::time::sleep(SCAN_INTERVAL.min(keep)).await;
+    }
+}
+
+async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
+    let all = store.uploads()?;
+    let mut buckets = pin!(store::entries(store.client(), &all, AttributeFilter::None));
+    while let Some(found) = buckets.try_next().await.map_err(from_cluster)? {
+        let bucket = &store.bucket(&found.entry.name)?;
+        let mut uploads = pin!(store::entries(
+            &bucket.client,
+            &bucket.uploads,
+            AttributeFilter::Named(vec![KEY.to_owned()])
+        ));
+        while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
+            let idle = Duration::from_millis(store::now_ms().saturating_sub(directory.entry.modified_ms).max(0) as u64);
+            if let Some(key) = attributes::text(&directory, KEY).filter(|_| idle > keep) {
+                tracing::info!(bucket = bucket.name, key, "removing an idle multipart upload");
+                let path = store::child(&bucket.uploads, &directory.entry.name)?;
+                Upload {
+                    bucket,
+                    path,
+                    directory,
+                }
+                .remove()
+                .await?;
+            }
+        }
+    }
+    Ok(())
+}

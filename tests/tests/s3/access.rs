@@ -1,0 +1,142 @@
+//! A request reaches what its key allows, and nothing else.
+
+use gabion_tests::s3::Key;
+use gabion_tests::{KIB, content};
+
+use super::{admitted, begin_upload, complete, copy, delete_many, get, put, put_part, raw, start};
+
+#[test]
+fn wrong_missing_replayed_and_expired_signatures_are_refused() {
+    let (_cluster, s3) = start(&[]);
+    let write = s3.request("PUT", "/data/k").body("secret").presigned_head(600);
+    raw(&s3, &format!("{write}secret")).ok();
+    let read = || s3.request("GET", "/data/k");
+    assert_eq!(raw(&s3, &read().age(3000).presigned_head(3600)).ok().text(), "secret");
+    raw(&s3, &read().age(61).presigned_head(60)).fails(403, "AccessDenied");
+    raw(&s3, &read().presigned_head(604_801)).fails(400, "AuthorizationQueryParametersError");
+    for age in [1200, -1200] {
+        read().age(age).fails(403, "RequestTimeTooSkewed");
+    }
+    let key = |id: &str| Key {
+        id: id.to_owned(),
+        secret: "guessed".to_owned(),
+    };
+    read().key(&key("gabion")).fails(403, "SignatureDoesNotMatch");
+    read().key(&key("unknown")).fails(403, "InvalidAccessKeyId");
+    raw(&s3, "GET /data/k HTTP/1.1\r\n\r\n").fails(403, "AccessDenied");
+    raw(&s3, "GET /data/k HTTP/1.1\r\nauthorization: AWS gabion:AAAA\r\n\r\n").fails(400, "InvalidRequest");
+    raw(&s3, "GET /_health HTTP/1.1\r\n\r\n").ok();
+    for head in [read().head(), read().presigned_head(600)] {
+        for (signed, wanted) in [("GET", "DELETE"), ("/data/k", "/data/other")] {
+            raw(&s3, &head.replace(signed, wanted)).fails(403, "SignatureDoesNotMatch");
+        }
+    }
+    let drop_box = s3.request("PUT", "/data/public").presigned_head(600);
+    raw(
+        &s3,
+        &drop_box.replace("\r\n\r\n", "\r\nx-amz-copy-source: data/k\r\n\r\n"),
+    )
+    .fails(403, "AccessDenied");
+    assert_eq!(get(&s3, "/data").all("Key"), ["k"]);
+}
+
+#[test]
+fn keys_are_limited_and_taken_back() {
+    let (_cluster, mut s3) = start(&[]);
+    s3.create_bucket("other");
+    put(&s3, "/other/k", "secret");
+    let limited = &s3.add_key(&["limited", "--bucket", "data"]);
+    s3.request("PUT", "/data/k").key(limited).ok();
+    assert_eq!(s3.request("GET", "/").key(limited).ok().all("Name"), ["data"]);
+    let part = begin_upload(&s3, "/data/k") + "&partNumber=1";
+    for request in [
+        s3.request("GET", "/other/k"),
+        s3.request("GET", "/k").header("host", "other.localhost"),
+        s3.request("GET", "/other"),
+        s3.request("PUT", "/new"),
+        s3.request("DELETE", "/data"),
+        copy(&s3, "other/k", "/data/k"),
+        copy(&s3, "other/k", &part),
+    ] {
+        request.key(limited).fails(403, "AccessDenied");
+    }
+    let foreign = begin_upload(&s3, "/other/k").replace("/other", "/data");
+    for upload in [foreign.replace('=', "=../other/"), foreign] {
+        s3.request("DELETE", &upload).key(limited).fails(404, "NoSuchUpload");
+    }
+
+    let reader = &s3.add_key(&["reader", "--read-only"]);
+    for (method, target) in [
+        ("PUT", "/data/k"),
+        ("DELETE", "/data/k"),
+        ("POST", "/data?delete"),
+        ("PUT", &part),
+    ] {
+        s3.request(method, target).key(reader).fails(403, "AccessDenied");
+    }
+    let listed = s3.keys().arg("list").run().ok().text();
+    assert!(listed.contains("limited") && listed.contains("read-only") && !listed.contains(&reader.secret));
+    assert_ne!(s3.keys().args(["add", "reader"]).run().code(), 0);
+
+    get(&s3, "/");
+    s3.keys().args(["remove", "gabion"]).run().ok();
+    s3.request("GET", "/").fails(403, "InvalidAccessKeyId");
+    s3.kill();
+    s3.restart();
+    s3.request("GET", "/").fails(403, "InvalidAccessKeyId");
+    s3.request("GET", "/other/k").key(reader).ok();
+}
+
+#[test]
+fn neither_symlinks_nor_dots_lead_out_of_a_bucket() {
+    let (cluster, s3) = start(&[]);
+    s3.create_bucket("other");
+    let etag = put(&s3, "/other/k", "secret");
+    put(&s3, "/data/own", "own");
+    let link = |target, path| cluster.gabion().args(["ln", "-s", target, path]).run().ok();
+    // The symlink appears while an upload is on its way.
+    let mut early = admitted(s3.request("PUT", "/data/directory/k").announce(200 * KIB));
+    link("../other", "/s3/data/directory");
+    early.write(content::bytes(1, 200 * KIB));
+    early.response().fails(400, "InvalidRequest");
+    link("/s3/other/k", "/s3/data/file");
+    link("/s3/other/new", "/s3/data/dangling");
+    for key in ["file", "dangling", "directory/k", "directory/new/k"] {
+        let path = &format!("/data/{key}");
+        s3.request("GET", path).fails(404, "NoSuchKey");
+        s3.request("DELETE", &format!("{path}?tagging")).fails(404, "NoSuchKey");
+        copy(&s3, path, "/data/stolen").fails(404, "NoSuchKey");
+        copy(&s3, "data/own", path).fails(400, "InvalidRequest");
+        for length in [0, 1, 200 * KIB] {
+            s3.request("PUT", path)
+                .body(content::bytes(1, length))
+                .fails(400, "InvalidRequest");
+        }
+        s3.request("PUT", &format!("{path}/")).fails(400, "InvalidRequest");
+        let upload = &begin_upload(&s3, path);
+        complete(&s3, upload, &[&put_part(&s3, upload, 1, "x")]).fails(400, "InvalidRequest");
+        delete_many(&s3, &[key]).ok();
+    }
+    s3.request("PUT", "/data/directory/").fails(400, "InvalidRequest");
+    assert!(get(&s3, "/data?prefix=directory/").all("Key").is_empty());
+    for key in [
+        "../other/k",
+        "a/../../other/k",
+        "./k",
+        "/k",
+        "a//k",
+        ".snapshot/s/k",
+        "%00",
+        &"n".repeat(256),
+    ] {
+        for method in ["GET", "PUT", "DELETE"] {
+            s3.request(method, &format!("/data/{key}"))
+                .fails(400, "InvalidArgument");
+        }
+        copy(&s3, &format!("data/{key}"), "/data/stolen").fails(400, "InvalidArgument");
+    }
+    s3.request("GET", "/.keys/gabion").fails(400, "InvalidBucketName");
+    assert_eq!(get(&s3, "/data").all("Key"), ["own"]);
+    assert_eq!(cluster.names("/s3/other"), ["k"]);
+    assert_eq!(get(&s3, "/other/k").header("etag"), etag);
+}

@@ -1,0 +1,119 @@
+//! What is unsupported, too large or too slow is refused, and costs neither objects nor memory.
+
+use std::io::{Read as _, Write as _};
+use std::net::Shutdown;
+use std::time::Duration;
+
+use gabion_tests::s3::Exchange;
+use gabion_tests::{GIB, MIB, seconds, until};
+
+use super::{admitted, delete_many, get, in_chunks, put, raw, start};
+
+#[test]
+fn what_is_not_supported_is_a_501_and_changes_nothing() {
+    let (_cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "kept");
+    let write = || s3.request("PUT", "/data/k");
+    for request in [
+        s3.request("PUT", "/data?versioning")
+            .body("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
+        s3.request("GET", "/data?lifecycle"),
+        s3.request("PUT", "/data?policy").body("{}"),
+        s3.request("POST", "/data")
+            .header("content-type", "multipart/form-data; boundary=x"),
+        s3.request("DELETE", "/data/k?versionId=1"),
+        s3.request("DELETE", "/data/k?acl"),
+        s3.request("PUT", "/data/k?renameObject"),
+        s3.request("PUT", "/data/k?partNumber=1"),
+        write().header("x-amz-server-side-encryption", "AES256"),
+        write().header("x-amz-object-lock-mode", "COMPLIANCE"),
+        write().header("x-amz-acl", "public-read"),
+        write().header("x-amz-write-offset-bytes", 4),
+    ] {
+        request.fails(501, "NotImplemented");
+    }
+    assert_eq!(get(&s3, "/data/k").text(), "kept");
+}
+
+#[test]
+fn what_is_too_large_is_refused_before_it_has_arrived() {
+    let (_cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "kept");
+    let before = s3.peak_memory();
+    let (write, delete) = (|| s3.request("PUT", "/data/k"), || s3.request("POST", "/data?delete"));
+    write().announce(1 << 50).fails(400, "EntityTooLarge");
+    delete().announce(GIB).fails(400, "MaxMessageLengthExceeded");
+    for request in [write(), delete()] {
+        let endless = request
+            .announce(0)
+            .head()
+            .replace("content-length: 0", "transfer-encoding: chunked");
+        raw(&s3, &endless).fails(411, "MissingContentLength");
+    }
+    for (beginning, code) in [
+        ("fffffff;chunk-signature=0\r\n".to_owned(), "InvalidRequest"),
+        ("0".repeat(1000), "InvalidRequest"),
+        (format!("0\r\n{}", "trailer".repeat(5000)), "IncompleteBody"),
+        ("fffffff\r\nmore than announced".to_owned(), "IncompleteBody"),
+    ] {
+        in_chunks(write().body(beginning).announce(GIB), 10).fails(400, code);
+    }
+    assert_eq!(write().header("x-long", "x".repeat(MIB as usize)).send().status, 431);
+    write()
+        .header("x-amz-meta-long", "x".repeat(3000))
+        .fails(400, "MetadataTooLarge");
+    s3.request("PUT", &format!("/data/{}", "k".repeat(1025)))
+        .fails(400, "KeyTooLongError");
+    delete_many(&s3, &["k"; 1001]).fails(400, "MalformedXML");
+    let entities: String = (1..30)
+        .map(|level| format!("<!ENTITY e{level} \"&e{0};&e{0};\">", level - 1))
+        .collect();
+    let expanding =
+        format!("<!DOCTYPE d [<!ENTITY e0 \"k\">{entities}]><Delete><Object><Key>&e29;</Key></Object></Delete>");
+    for xml in [expanding, "<Delete>".repeat(100_000)] {
+        delete().body(xml).fails(400, "MalformedXML");
+    }
+    // A client that sends all its body before it reads still gets the reason.
+    s3.request("PUT", "/none/k")
+        .body(vec![0; 8 * MIB as usize])
+        .fails(404, "NoSuchBucket");
+    let mut cut = admitted(write().announce(100));
+    cut.write("half");
+    cut.0.get_ref().shutdown(Shutdown::Write).unwrap();
+    cut.response().fails(400, "IncompleteBody");
+    assert_eq!(get(&s3, "/data/k").text(), "kept");
+    assert!(s3.peak_memory() < before + 32 * MIB);
+}
+
+#[test]
+fn clients_that_stall_are_disconnected() {
+    let (cluster, s3) = start(&["--client-timeout", "2s"]);
+    put(&s3, "/data/large", "");
+    cluster.gabion().args(["truncate", "1GiB", "/s3/data/large"]).run().ok();
+    let not_reading = s3.request("GET", "/data/large").begin();
+    let without_head = ["", "GET /data HTTP/1.1\r\nhost"].map(|text| Exchange::open(s3.address, text));
+    let mut dripping = admitted(s3.request("PUT", "/data/k").announce(GIB));
+    let mut socket = dripping.0.get_ref().try_clone().unwrap();
+    std::thread::scope(|scope| {
+        let answer = scope.spawn(|| dripping.response().fails(400, "RequestTimeout"));
+        while !answer.is_finished() && socket.write(b".").is_ok() {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    });
+    for mut exchange in without_head {
+        exchange.0.read_to_end(&mut Vec::new()).unwrap();
+    }
+    until("the gateway gives the response up", seconds(60), || {
+        not_reading.0.get_ref().write(b"\n").err()
+    });
+    s3.request("GET", "/data/k").fails(404, "NoSuchKey");
+}
+
+#[test]
+fn a_gateway_at_its_limit_asks_to_slow_down_and_recovers() {
+    let (_cluster, s3) = start(&["--memory", "64MiB", "--wait", "5s"]);
+    let running = Vec::from_iter((0..16).map(|_| admitted(s3.request("PUT", "/data/k").announce(1))));
+    s3.request("GET", "/data").fails(503, "SlowDown");
+    drop(running);
+    assert!(get(&s3, "/data").all("Key").is_empty());
+}

@@ -1,0 +1,93 @@
+//! The S3 gateway keeps S3's promises, refuses what is wrong, and outlives the servers behind it.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+mod access;
+mod bad_requests;
+mod faults;
+mod listing;
+mod multipart;
+mod objects;
+
+use gabion_tests::Cluster;
+use gabion_tests::cluster::Borrowed;
+use gabion_tests::s3::{Exchange, Gateway, Request, Response};
+
+/// Returns a cluster, and a gateway with the bucket `data`.
+fn start(arguments: &[&str]) -> (Borrowed, Gateway) {
+    let cluster = Cluster::borrowed();
+    let s3 = Gateway::start(&cluster, arguments);
+    s3.create_bucket("data");
+    (cluster, s3)
+}
+
+/// Stores an object and returns its ETag.
+#[track_caller]
+fn put(s3: &Gateway, path: &str, body: impl AsRef<[u8]>) -> String {
+    s3.request("PUT", path).body(body).ok().header("etag").to_owned()
+}
+
+#[track_caller]
+fn get(s3: &Gateway, path: &str) -> Response {
+    s3.request("GET", path).ok()
+}
+
+fn copy(s3: &Gateway, from: &str, to: &str) -> Request {
+    s3.request("PUT", to).header("x-amz-copy-source", from)
+}
+
+/// Sends `text` as it is.
+fn raw(s3: &Gateway, text: &str) -> Response {
+    Exchange::open(s3.address, text).response()
+}
+
+/// Sends the head of `request`, and returns when the gateway has checked it and asks for the body.
+#[track_caller]
+fn admitted(request: Request) -> Exchange {
+    let mut exchange = request.header("expect", "100-continue").begin();
+    assert_eq!(exchange.response_head().status, 100);
+    exchange
+}
+
+/// Declares the body of `request` to be unsigned chunks of `length` bytes in all, followed by their CRC32.
+fn in_chunks(request: Request, length: u64) -> Request {
+    request
+        .header("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")
+        .header("content-encoding", "aws-chunked")
+        .header("x-amz-trailer", "x-amz-checksum-crc32")
+        .header("x-amz-decoded-content-length", length)
+}
+
+/// Begins a multipart upload, and returns the target of further requests for it.
+fn begin_upload(s3: &Gateway, path: &str) -> String {
+    format!(
+        "{path}?uploadId={}",
+        s3.request("POST", &format!("{path}?uploads")).ok().one("UploadId")
+    )
+}
+
+/// Stores a part, and returns its element for the list of parts.
+#[track_caller]
+fn put_part(s3: &Gateway, upload: &str, number: u64, body: impl AsRef<[u8]>) -> String {
+    part(number, &put(s3, &format!("{upload}&partNumber={number}"), body))
+}
+
+fn part(number: u64, etag: &str) -> String {
+    format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
+}
+
+fn complete(s3: &Gateway, upload: &str, parts: &[&str]) -> Request {
+    s3.request("POST", upload).body(format!(
+        "<CompleteMultipartUpload>{}</CompleteMultipartUpload>",
+        parts.concat()
+    ))
+}
+
+fn delete_many(s3: &Gateway, keys: &[&str]) -> Request {
+    let objects: String = keys
+        .iter()
+        .map(|key| format!("<Object><Key>{key}</Key></Object>"))
+        .collect();
+    s3.request("POST", "/data?delete")
+        .body(format!("<Delete>{objects}</Delete>"))
+}

@@ -1,0 +1,122 @@
+//! Multipart uploads.
+
+use gabion_tests::s3::Gateway;
+use gabion_tests::{KIB, content, scaled, seconds, until};
+
+use super::{admitted, begin_upload, complete, copy, get, part, put, put_part, start};
+
+#[test]
+fn parts_come_in_any_order_through_any_gateway_and_complete_may_be_repeated() {
+    let (cluster, s3) = start(&["--min-part-size", "3"]);
+    let other = Gateway::start(&cluster, &[]);
+    put(&s3, "/data/source", "xx456xx");
+    let create = s3
+        .request("POST", "/data/d/k?uploads")
+        .header("x-amz-meta-color", "red");
+    let id = create
+        .header("x-amz-checksum-algorithm", "CRC64NVME")
+        .ok()
+        .one("UploadId");
+    let upload = &format!("/data/d/k?uploadId={id}");
+    let last = put_part(&other, upload, 10_000, "789");
+    let replaced = put_part(&s3, upload, 1, "old");
+    let first = put_part(&other, upload, 1, "123");
+    put_part(&s3, upload, 2, "left out");
+    let range =
+        |range| copy(&s3, "data/source", &format!("{upload}&partNumber=7")).header("x-amz-copy-source-range", range);
+    range("bytes=2-7").fails(400, "InvalidArgument");
+    let middle = part(7, &range("bytes=2-4").ok().one("ETag"));
+    s3.request("PUT", &format!("{upload}&partNumber=10001"))
+        .fails(400, "InvalidArgument");
+    let page = get(&s3, &format!("{upload}&part-number-marker=1&max-parts=2"));
+    assert_eq!(
+        [page.all("PartNumber"), page.all("IsTruncated")].concat(),
+        ["2", "7", "true"]
+    );
+
+    let parts: &[&str] = &[&first, &middle, &last];
+    complete(&s3, upload, &[&last, &first]).fails(400, "InvalidPartOrder");
+    complete(&s3, upload, &[&replaced]).fails(400, "InvalidPart");
+    complete(&s3, upload, &[]).fails(400, "MalformedXML");
+    complete(&other, upload, parts).fails(400, "EntityTooSmall");
+    complete(&s3, &upload.replace("d/k", "other"), parts).fails(404, "NoSuchUpload");
+    let request = complete(&s3, upload, parts).header("if-none-match", "*");
+    request
+        .clone()
+        .header("x-amz-checksum-crc64nvme", "AAAAAAAAAAA=")
+        .fails(400, "BadDigest");
+    assert_eq!(cluster.names("/s3/data"), ["source"]);
+
+    let done = request.ok();
+    assert_eq!(done.one("ChecksumCRC64NVME"), "rosUhgp5mIg=");
+    assert_eq!(request.ok().text(), done.text());
+    complete(&s3, upload, &[&first]).fails(404, "NoSuchUpload");
+    let found = get(&other, "/data/d/k");
+    assert_eq!(
+        [&found.text(), found.header("x-amz-meta-color"), found.header("etag")],
+        ["123456789", "red", &done.one("ETag")]
+    );
+    assert!(cluster.names("/s3/.uploads/data").is_empty());
+
+    let upload = &begin_upload(&s3, "/data/d/k");
+    let request = complete(&s3, upload, &[&put_part(&s3, upload, 1, "")]);
+    request
+        .clone()
+        .header("if-none-match", "*")
+        .fails(412, "PreconditionFailed");
+    request.header("if-match", found.header("etag")).ok();
+    assert_eq!(get(&s3, "/data/d/k").text(), "");
+}
+
+#[test]
+fn thousands_of_parts_make_one_object() {
+    let (_cluster, s3) = start(&["--min-part-size", "0"]);
+    let (s3, upload) = (&s3, &begin_upload(&s3, "/data/k"));
+    let numbers = Vec::from_iter(1..=scaled(1010, 10_000));
+    let parts: String = std::thread::scope(|scope| {
+        let send = move |number: &u64| put_part(s3, upload, *number, number.to_string());
+        let threads = numbers
+            .chunks(numbers.len() / 16)
+            .map(|some| scope.spawn(move || String::from_iter(some.iter().map(send))));
+        Vec::from_iter(threads)
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
+    });
+    complete(s3, upload, &[&parts]).ok();
+    let found = get(s3, "/data/k");
+    assert!(found.header("etag").ends_with(&format!("-{}\"", numbers.len())));
+    assert!(found.text() == numbers.iter().map(u64::to_string).collect::<String>());
+}
+
+#[test]
+fn unfinished_uploads_are_listed_until_they_are_aborted_or_idle() {
+    let (cluster, s3) = start(&[]);
+    let uploads = ["/data/z", "/data/d/1", "/data/a", "/data/a"].map(|path| begin_upload(&s3, path));
+    let page = get(&s3, "/data?uploads&max-uploads=1");
+    let rest = get(
+        &s3,
+        &format!(
+            "/data?uploads&delimiter=/&key-marker=a&upload-id-marker={}",
+            page.one("NextUploadIdMarker")
+        ),
+    );
+    assert_eq!(
+        [page.all("Key"), rest.all("Key"), rest.all("CommonPrefixes><Prefix")].concat(),
+        ["a", "a", "z", "d/"]
+    );
+
+    // A part that is on its way must not bring its upload back.
+    for (upload, length) in uploads.iter().zip([1, 200 * KIB]) {
+        let mut late = admitted(s3.request("PUT", &format!("{upload}&partNumber=1")).announce(length));
+        s3.request("DELETE", upload).ok();
+        late.write(content::bytes(1, length));
+        late.response().fails(404, "NoSuchUpload");
+        s3.request("DELETE", upload).fails(404, "NoSuchUpload");
+    }
+    assert_eq!(cluster.names("/s3/.uploads/data").len(), 2);
+    let _impatient = Gateway::start(&cluster, &["--keep-uploads", "1s"]);
+    until("idle uploads are removed", seconds(60), || {
+        cluster.names("/s3/.uploads/data").is_empty().then_some(())
+    });
+}
