@@ -39,6 +39,7 @@ mod merge;
 mod monitoring;
 mod mount;
 mod names;
+mod object_store;
 mod once;
 mod quiet;
 mod quotas;
