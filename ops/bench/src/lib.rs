@@ -12,6 +12,7 @@
 //! | [`meta`] | names: create, stat, list, rename, delete |
 //! | [`mount`] | a mounted directory, beside the client library |
 //! | [`random`] | range reads at random places |
+//! | [`s3`] | the S3 gateway beside the client library |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
 //! | [`heal`] | repair after the loss of a chunkserver, and what that costs clients |
 //! | [`reclaim`] | reclaim of a removed tree of small files, and what that costs clients |
@@ -39,6 +40,7 @@ mod rates;
 mod reclaim;
 mod report;
 mod roofline;
+mod s3;
 mod small;
 
 use std::path::PathBuf;
@@ -97,6 +99,8 @@ enum Benchmark {
     Meta(meta::Meta),
     /// Large files, small files and names through a mount, beside the client library.
     Mount(mount::Mount),
+    /// Large and small objects and listings through an S3 gateway, beside the same through the client library.
+    S3(s3::S3),
     /// Stalls of a writer and a reader of 4 KiB files while leading masters or chunkservers are killed, stopped
     /// or cut off.
     Failover(failover::Failover),
@@ -196,6 +200,7 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Append(append) => rates::show(arguments.format, &append::run(&connect().await?, append).await?),
         Benchmark::Meta(meta) => rates::show(arguments.format, &meta::run(&connect().await?, meta).await?),
         Benchmark::Mount(sizes) => mount::show(arguments.format, &mount::run(&connect().await?, sizes).await?),
+        Benchmark::S3(objects) => s3::show(arguments.format, &s3::run(&connect().await?, objects).await?),
         Benchmark::Random(random) => {
             report::throughput(arguments.format, &random::run(&connect().await?, random).await?)
         }

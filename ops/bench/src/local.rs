@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode, ExitStatus};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
 /// The numbers of masters and chunkservers in a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +95,14 @@ impl Measurement {
         let mut output = self.0.stdout.take().context("its output is not piped")?;
         output.read_to_string(&mut said).await?;
         Ok(said)
+    }
+
+    /// Returns the first line of its piped standard output, which stays open. What came together with the line is lost.
+    pub(crate) async fn first_line(&mut self) -> Result<String> {
+        let mut line = String::new();
+        let output = self.0.stdout.as_mut().context("its output is not piped")?;
+        BufReader::new(output).read_line(&mut line).await?;
+        Ok(line)
     }
 
     /// Waits until the process has ended, and returns its exit status.

@@ -64,9 +64,10 @@ pub(crate) async fn connect_many(clients: usize, sessions: usize) -> Result<Vec<
 ///
 /// # Errors
 /// The first operation that fails: a rate of operations that may fail says nothing.
-pub(crate) async fn drive<F, Fut>(what: &str, clients: &[Client], count: u64, operation: F) -> Result<Rates>
+pub(crate) async fn drive<C, F, Fut>(what: &str, clients: &[C], count: u64, operation: F) -> Result<Rates>
 where
-    F: Fn(Client, u64) -> Fut + Send + Sync + 'static,
+    C: Clone + Send + 'static,
+    F: Fn(C, u64) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<(), gabion_client::Error>> + Send,
 {
     let (next, operation) = (Arc::new(AtomicU64::new(0)), Arc::new(operation));

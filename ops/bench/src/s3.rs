@@ -1,0 +1,253 @@
+//! Measures the S3 gateway beside the client library, and beside another S3 server if one is named.
+//!
+//! All take each step in turn, in every round, and their medians are compared. Bytes come from memory and go nowhere.
+
+mod endpoint;
+mod target;
+
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use gabion_client::terminal::{Column, Format, Table};
+use gabion_client::{Client, Error, ErrorCode, FsPath};
+use gabion_protocol::config::Size;
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use hyper::Method;
+
+use self::endpoint::{AccessKey, Bucket, Payload};
+use self::target::{Operation, Target};
+use crate::local::Measurement;
+use crate::rates::{self, Rates};
+use crate::{data, report};
+
+/// Bytes of a small object.
+const SMALL_BYTES: u64 = 4 << 10;
+/// Listings in a round.
+const LISTINGS: u64 = 20;
+/// Sessions of the native clients: as many as a gateway has.
+const SESSIONS: usize = 4;
+
+/// What is measured.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct S3 {
+    /// Bytes of the large object, which is held in memory and sent in one request.
+    #[arg(long, default_value = "256MiB")]
+    size: Size,
+    /// Objects of 4 KiB.
+    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
+    count: u64,
+    /// Clients at once for those, each with one request in flight.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
+    clients: u16,
+    /// How often everything is measured.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+    /// Measure the S3 server at http://HOST:PORT too, in a new bucket, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    #[arg(long, value_name = "URL")]
+    compare: Option<String>,
+}
+
+/// The medians of one step on one way.
+#[derive(Debug, serde::Serialize)]
+pub(crate) struct Row {
+    what: String,
+    /// `native`, `gateway`, or the URL of the other server.
+    through: String,
+    /// Bytes that each operation moves.
+    bytes: u64,
+    per_second: f64,
+    p50_ms: f64,
+    p99_ms: f64,
+    /// `per_second` over that of the native client: 1 is equal, less is slower.
+    ratio: f64,
+}
+
+/// One operation on `count` keys, by up to as many clients.
+struct Step {
+    /// `None` for a step that only tidies up.
+    what: Option<String>,
+    operation: Operation,
+    payload: Payload,
+    count: u64,
+}
+
+/// A name for the report, and a target for each client.
+type Way = (String, Vec<Target>);
+
+/// Starts a gateway of its own on a new directory, measures, and removes both.
+pub(crate) async fn run(client: &Client, arguments: &S3) -> Result<Vec<Row>> {
+    ensure!(
+        (1..=5 << 30).contains(&arguments.size.0),
+        "--size must be from 1 byte to 5GiB, which one request can store"
+    );
+    let top = FsPath::parse(&format!("/gabion-bench/s3-{}", std::process::id()))?;
+    let directory = top.join("native")?;
+    client.create_dir_all(&directory).await?;
+    let rows = compare(&top, &directory, arguments).await;
+    client.delete_all(&top).await?;
+    rows
+}
+
+async fn compare(top: &FsPath, directory: &FsPath, arguments: &S3) -> Result<Vec<Row>> {
+    let (clients, name) = (
+        usize::from(arguments.clients),
+        format!("gabion-bench-{}", std::process::id()),
+    );
+    let (_gateway, url, key) = start_gateway(top).await?;
+    let mut buckets = vec![("gateway", Arc::new(Bucket::create(&url, &name, key).await?))];
+    if let Some(url) = &arguments.compare {
+        let variable = |name| std::env::var(name).with_context(|| format!("--compare needs {name}"));
+        let key = AccessKey {
+            access_key_id: variable("AWS_ACCESS_KEY_ID")?,
+            secret_access_key: variable("AWS_SECRET_ACCESS_KEY")?,
+        };
+        buckets.push((url, Arc::new(Bucket::create(url, &name, key).await?)));
+    }
+    let native = rates::connect_many(clients, SESSIONS).await?.into_iter();
+    let native = native.map(|client| Target::Native(client, directory.clone()));
+    let mut ways = vec![("native".to_owned(), native.collect())];
+    for (through, bucket) in &buckets {
+        ways.push(((*through).to_owned(), vec![Target::S3(Arc::clone(bucket)); clients]));
+    }
+    let rows = measure(&steps(arguments), &ways, arguments.rounds).await?;
+    for (_, bucket) in buckets {
+        bucket.call(Method::DELETE, "", Payload::default(), |_| ()).await?;
+    }
+    Ok(rows)
+}
+
+/// Starts the gateway that lies beside this program, and returns it with its URL and key.
+async fn start_gateway(root: &FsPath) -> Result<(Measurement, String, AccessKey)> {
+    let program = std::env::current_exe()?.with_file_name("gabion-s3");
+    let start = |words: &[&str]| {
+        let mut command = Command::new(&program);
+        command
+            .args(words)
+            .args(["--root", root.as_str()])
+            .stdout(Stdio::piped());
+        Measurement::start(command).with_context(|| format!("cannot run {}", program.display()))
+    };
+    let key = start(&["keys", "add", "bench", "--json"])?.said().await?;
+    let key = serde_json::from_str(&key).context("the gateway made no key")?;
+    let mut gateway = start(&["--listen", "127.0.0.1:0", "--quiet", "--now"])?;
+    let line = gateway.first_line().await?;
+    let url = line
+        .trim_end()
+        .strip_prefix("S3 endpoint: ")
+        .context("the gateway did not start")?;
+    Ok((gateway, url.to_owned(), key))
+}
+
+/// Returns the steps of a round, which leave no object behind.
+fn steps(arguments: &S3) -> Vec<Step> {
+    let (large, small, none) = (random_bytes(arguments.size.0), random_bytes(SMALL_BYTES), Bytes::new());
+    let (count, keys) = (arguments.count, arguments.count.min(LIST_PAGE_MAX as u64));
+    let [unsigned, signed] = [false, true].map(|is_signed| Operation::Put { is_signed });
+    let step = |what: Option<&str>, operation, bytes: &Bytes, count| Step {
+        what: what.map(str::to_owned),
+        operation,
+        payload: Payload::new(bytes.clone(), operation == signed),
+        count,
+    };
+    vec![
+        step(Some("put, unsigned payload"), unsigned, &large, 1),
+        step(None, Operation::Delete, &none, 1),
+        step(Some("put, signed payload"), signed, &large, 1),
+        step(Some("get"), Operation::Get, &large, 1),
+        step(None, Operation::Delete, &none, 1),
+        step(Some("put 4 KiB"), signed, &small, count),
+        step(Some("get 4 KiB"), Operation::Get, &small, count),
+        step(
+            Some(&format!("list {keys} keys")),
+            Operation::List { keys },
+            &none,
+            LISTINGS,
+        ),
+        step(Some("delete"), Operation::Delete, &none, count),
+    ]
+}
+
+fn random_bytes(length: u64) -> Bytes {
+    let words = std::iter::repeat_with(data::random(length));
+    words.flat_map(u64::to_le_bytes).take(length as usize).collect()
+}
+
+async fn measure(steps: &[Step], ways: &[Way], rounds: u16) -> Result<Vec<Row>> {
+    let mut figures = vec![vec![Vec::new(); ways.len()]; steps.len()];
+    for round in 0..usize::from(rounds) {
+        for (step, figures) in steps.iter().zip(&mut figures) {
+            // Whoever goes first meets the reclaim of what was just deleted, so each round begins with another.
+            for way in (0..ways.len()).map(|turn| (turn + round) % ways.len()) {
+                figures[way].push(take(step, &ways[way].1).await?);
+            }
+        }
+    }
+    let median = |rounds: &[Rates], of: fn(&Rates) -> f64| report::median(&rounds.iter().map(of).collect::<Vec<_>>());
+    let per_second = |rounds| median(rounds, |rates| rates.per_second);
+    let mut rows = Vec::new();
+    for (step, figures) in steps.iter().zip(&figures) {
+        let Some(what) = &step.what else { continue };
+        rows.extend(ways.iter().zip(figures).map(|((through, _), rounds)| Row {
+            what: what.clone(),
+            through: through.clone(),
+            bytes: step.payload.bytes.len() as u64,
+            per_second: per_second(rounds),
+            p50_ms: median(rounds, |rates| rates.p50_ms),
+            p99_ms: median(rounds, |rates| rates.p99_ms),
+            ratio: per_second(rounds) / per_second(&figures[0]),
+        }));
+    }
+    Ok(rows)
+}
+
+async fn take(step: &Step, targets: &[Target]) -> Result<Rates> {
+    let (operation, payload) = (step.operation, step.payload.clone());
+    // Of a listing it is the latency that counts: each page needs the one before it.
+    let targets = match operation {
+        Operation::List { .. } => &targets[..1],
+        _ => targets,
+    };
+    let once = move |target: Target, number| {
+        let (key, payload) = (format!("object-{number:08}"), payload.clone());
+        async move {
+            let done = target.run(operation, &key, payload).await;
+            done.map_err(|error| {
+                error
+                    .downcast()
+                    .unwrap_or_else(|other| Error::new(ErrorCode::Internal, format!("{other:#}")))
+            })
+        }
+    };
+    rates::drive("", targets, step.count, once).await
+}
+
+/// Returns the rows as text in `format`.
+pub(crate) fn show(format: Format, rows: &[Row]) -> String {
+    if format != Format::Table {
+        return report::json(&rows);
+    }
+    let mut table = Table::new(&[
+        Column::Words("what"),
+        Column::Words("through"),
+        Column::Numbers("MiB/s"),
+        Column::Numbers("per second"),
+        Column::Numbers("p50 ms"),
+        Column::Numbers("p99 ms"),
+        Column::Numbers("ratio"),
+    ]);
+    for row in rows {
+        let mib = (row.bytes > 0).then(|| row.per_second * row.bytes as f64 / f64::from(1 << 20));
+        table.row([
+            row.what.clone(),
+            row.through.clone(),
+            mib.map_or_else(String::new, |mib| format!("{mib:.1}")),
+            format!("{:.1}", row.per_second),
+            format!("{:.2}", row.p50_ms),
+            format!("{:.2}", row.p99_ms),
+            format!("{:.2}", row.ratio),
+        ]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,139 @@
+//! As much of an S3 client as a measurement needs: signed requests on connections that stay open. An SDK would measure
+//! itself too, with its checksums, parts and retries.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use gabion_protocol::keys::hex;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{Method, Request};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
+use tokio::net::TcpStream;
+
+/// The region that servers outside AWS accept unless they are told another.
+const REGION: &str = "us-east-1";
+
+/// An access key, with the fields that `gabion-s3 keys` prints.
+#[derive(serde::Deserialize)]
+pub(super) struct AccessKey {
+    pub(super) access_key_id: String,
+    pub(super) secret_access_key: String,
+}
+
+/// The body of a request.
+#[derive(Clone, Default)]
+pub(super) struct Payload {
+    pub(super) bytes: Bytes,
+    /// The SHA-256 of the bytes, if the signature covers them.
+    hash: Option<Arc<str>>,
+}
+
+impl Payload {
+    /// Returns `bytes` as a body. The hash is computed here and once, so that only the server's is measured.
+    pub(super) fn new(bytes: Bytes, is_signed: bool) -> Self {
+        let hash = is_signed.then(|| hex(&Sha256::digest(&bytes)).into());
+        Self { bytes, hash }
+    }
+}
+
+/// A bucket of an S3 server.
+pub(super) struct Bucket {
+    address: String,
+    name: String,
+    key: AccessKey,
+    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
+}
+
+impl Bucket {
+    /// Creates the bucket `name` at the endpoint `url`.
+    pub(super) async fn create(url: &str, name: &str, key: AccessKey) -> Result<Self> {
+        let address = url.trim_end_matches('/').strip_prefix("http://");
+        let address = address.with_context(|| format!("{url} is not of the form http://HOST:PORT"))?;
+        let bucket = Self {
+            address: address.to_owned(),
+            name: name.to_owned(),
+            key,
+            idle: Mutex::default(),
+        };
+        bucket.call(Method::PUT, "", Payload::default(), |_| ()).await?;
+        Ok(bucket)
+    }
+
+    /// Sends a request and passes the pieces of the answer to `receive`. `resource` is what follows the bucket's name in
+    /// the URL: encoded, and with the parameters sorted. Any status but success is an error.
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        resource: &str,
+        payload: Payload,
+        mut receive: impl FnMut(&[u8]),
+    ) -> Result<()> {
+        let uri = format!("/{}{resource}", self.name);
+        let request = self.signed(&method, &uri, payload)?;
+        let exchange = async {
+            let mut connection = self.connection().await?;
+            let (head, mut body): (_, Incoming) = connection.send_request(request).await?.into_parts();
+            if !head.status.is_success() {
+                let text = body.collect().await?.to_bytes();
+                bail!("{}: {}", head.status, text.escape_ascii());
+            }
+            while let Some(frame) = body.frame().await {
+                receive(&frame?.into_data().unwrap_or_default());
+            }
+            self.idle.lock().push(connection);
+            Ok(())
+        };
+        exchange
+            .await
+            .with_context(|| format!("{method} http://{}{uri}", self.address))
+    }
+
+    async fn connection(&self) -> Result<SendRequest<Full<Bytes>>> {
+        let idle = self.idle.lock().pop();
+        if let Some(mut connection) = idle
+            && connection.ready().await.is_ok()
+        {
+            return Ok(connection);
+        }
+        let stream = TcpStream::connect(&self.address).await?;
+        stream.set_nodelay(true)?;
+        let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(driver);
+        Ok(connection)
+    }
+
+    /// Returns the request with a signature of version 4.
+    fn signed(&self, method: &Method, uri: &str, payload: Payload) -> Result<Request<Full<Bytes>>> {
+        const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
+        let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+        let (host, hash) = (&self.address, payload.hash.as_deref().unwrap_or("UNSIGNED-PAYLOAD"));
+        let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
+        let headers = format!("host:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
+        let canonical = format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{hash}");
+        let scope = format!("{}/{REGION}/s3/aws4_request", &time[..8]);
+        let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex(&Sha256::digest(canonical)));
+        let mut signature = format!("AWS4{}", self.key.secret_access_key).into_bytes();
+        for part in scope.split('/').chain([text.as_str()]) {
+            let mac = Hmac::<Sha256>::new_from_slice(&signature)?.chain_update(part);
+            signature = mac.finalize().into_bytes().to_vec();
+        }
+        let (id, signature) = (&self.key.access_key_id, hex(&signature));
+        let authorization =
+            format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={SIGNED}, Signature={signature}");
+        let request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .header("host", host)
+            .header("content-length", payload.bytes.len())
+            .header("x-amz-content-sha256", hash)
+            .header("x-amz-date", time)
+            .header("authorization", authorization);
+        Ok(request.body(Full::new(payload.bytes))?)
+    }
+}
