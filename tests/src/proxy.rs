@@ -3,7 +3,7 @@
 //! [`Proxies`] stand before masters and lose answers on purpose: the request arrives and is carried out, its answer is
 //! not received. They read the frames they forward, so they know which command an answer is for. So do [`LateOrders`],
 //! which say again what masters once ordered. The others know nothing of frames: a [`Wire`] breaks when it is told to,
-//! [`flip_bits`] damages what passes, [`far_away`] lets it take its time.
+//! a [`Valve`] holds bytes up, [`flip_bits`] damages what passes, [`far_away`] lets it take its time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -534,5 +534,62 @@ mod tests {
         let op = Op::Remove { path, recursive: false };
         assert_eq!(kind_of(&op), "Remove");
         assert_eq!(kind_of(&Op::Renew { uploads: Vec::new() }), "Renew");
+    }
+}
+
+/// The way to a server, on which a transfer can be held up in its middle.
+#[derive(Debug)]
+pub struct Valve {
+    /// Bytes that may still pass, in both directions together.
+    left: watch::Sender<u64>,
+}
+
+impl Valve {
+    /// Forwards what comes to `listen` to `target`, from now until `runtime` ends. The valve is open.
+    ///
+    /// # Panics
+    /// If it cannot listen there.
+    #[must_use]
+    pub fn new(runtime: &Runtime, listen: &str, target: &str) -> Arc<Self> {
+        let left = watch::Sender::new(u64::MAX);
+        let valve = Arc::new(Self { left });
+        let of = Arc::clone(&valve);
+        stand_before(runtime, listen, target, move |client, server| {
+            let (valve, client, server) = (Arc::clone(&of), client.into_split(), server.into_split());
+            async move {
+                drop(tokio::try_join!(
+                    valve.carry(client.0, server.1),
+                    valve.carry(server.0, client.1)
+                ))
+            }
+        });
+        valve
+    }
+
+    async fn carry(&self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Result<()> {
+        to.as_ref().set_nodelay(true)?;
+        let (mut buffer, mut left) = (vec![0; 64 << 10], self.left.subscribe());
+        while let read @ 1.. = from.read(&mut buffer).await? {
+            left.wait_for(|left| *left > 0).await.expect("the valve has the sender");
+            self.left.send_modify(|left| *left = left.saturating_sub(read as u64));
+            to.write_all(&buffer[..read]).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets about `bytes` more pass, and holds up the rest.
+    pub fn close_after(&self, bytes: u64) {
+        self.left.send_replace(bytes);
+    }
+
+    /// Returns whether nothing passes any more.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        *self.left.borrow() == 0
+    }
+
+    /// Lets everything pass.
+    pub fn open(&self) {
+        self.close_after(u64::MAX);
     }
 }

@@ -52,6 +52,7 @@ mod repair;
 mod restart;
 mod resume;
 mod s3;
+mod s3_clients;
 mod scrub;
 mod serial;
 mod sizes;

@@ -1,0 +1,49 @@
+# shellcheck shell=bash
+# Installs the programs that the suite s3_clients drives against the S3 gateway. Sourced, after common.sh and setup.sh.
+# need_s3_clients: the releases that the system's package manager has.
+# recent_s3_clients: recent releases, in a directory of their own, which it prints.
+# A test whose client is missing says that it is skipped.
+
+need_s3_clients() {
+  local program
+  # Not by PATH, where other releases may come first.
+  for program in aws s3cmd rclone restic; do
+    [ -x "/usr/bin/$program" ] && continue
+    install_packages 'the S3 gateway is tested with them' 'awscli s3cmd rclone restic' 'awscli2 s3cmd rclone restic' \
+      'aws-cli s3cmd rclone restic' 'aws-cli s3cmd rclone restic' 'aws-cli s3cmd rclone restic' \
+      || say "note: aws, s3cmd, rclone or restic is missing; the tests that need them will be skipped"
+    return
+  done
+}
+
+# Exact releases, so that a test fails only for a change of Gabion. DuckDB loads only extensions of its own release, and only
+# if they carry its makers' signature.
+s3_conda_packages=(awscli=2.36.47 rclone=1.73.3 restic=0.18.1 s5cmd=2.3.0)
+s3_python_packages=('boto3[crt]==1.45.8' 'deltalake==1.7.0' 'duckdb==1.5.5' 'duckdb-extension-httpfs==1.5.5' 'polars==2.2.0')
+s3_node_packages=(@aws-sdk/client-s3@3.1194.0 @aws-sdk/lib-storage@3.1193.0 @aws-sdk/s3-request-presigner@3.1184.0)
+
+# install_once DIRECTORY conda|python|node PACKAGE…: installs them in DIRECTORY/conda and so on, unless that holds just these.
+install_once() {
+  local dir=$1/$2 kind=$2
+  shift 2
+  [ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || return 0
+  say "installing $* in $dir"
+  rm -rf "$dir"
+  if case "$kind" in
+    conda) micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" ;;
+    python) python3 -m venv "$dir" && "$dir/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: "$@" ;;
+    node) npm install --prefix "$dir" --loglevel error --no-audit --no-fund --no-update-notifier --ignore-scripts "$@" ;;
+  esac >&2
+  then printf '%s\n' "$*" >"$dir/installed"
+  else rm -rf "$dir"; say "note: they cannot be installed; the tests that need them will be skipped"
+  fi
+}
+
+recent_s3_clients() {
+  local dir=$target_dir-s3-clients
+  mkdir -p "$dir"
+  install_once "$dir" conda "${s3_conda_packages[@]}"
+  install_once "$dir" python "${s3_python_packages[@]}"
+  install_once "$dir" node "${s3_node_packages[@]}"
+  printf '%s\n' "$dir"
+}
