@@ -64,14 +64,16 @@ await_rocksdb() {
   rocksdb_job=''
 }
 
-# build_workspace ARGS…: a release build of what ARGS choose, and of all that it needs.
+# build_workspace [--features LIST] ARGS…: a release build of what ARGS choose, and of all that it needs. With LIST, the libraries
+# behind the other features of the package gabion are not compiled; what is compiled is the same either way.
 build_workspace() {
   local cargo=(cargo build --release --locked --workspace)
+  if [ "$1" = --features ]; then cargo+=(--no-default-features "$1" "$2"); shift 2; fi
   cd "$top"
   export CARGO_TARGET_DIR=$target_dir
   begin_rocksdb "$top"
-  # What needs RocksDB only to be linked, and what does not need it, compiles while RocksDB does, and no core idles.
-  if [ -n "$rocksdb_job" ]; then "${cargo[@]}" --exclude gabion-tests --exclude gabion-released-api --lib --bin gabion || { await_rocksdb; return 1; }; fi
+  # This program is linked without RocksDB, after the libraries of all programs: they compile while RocksDB does, and no core idles.
+  if [ -n "$rocksdb_job" ]; then "${cargo[@]}" --bin gabion || { await_rocksdb; return 1; }; fi
   await_rocksdb
   "${cargo[@]}" "$@"
 }

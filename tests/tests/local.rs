@@ -208,6 +208,25 @@ fn nothing_but_the_cluster_is_killed_or_removed() {
 }
 
 #[test]
+fn a_gateway_serves_when_up_returns() {
+    let local = Local::new();
+    let _ = local.run("env --s3").fails(3, &["up --s3"]);
+    let _ = local.run("create --s3").ok();
+    let address = format!("{}:7500", local.host);
+    std::fs::write(local.dir.join("s3/config.toml"), format!("listen = {address:?}")).unwrap();
+    let _ = local.run("up").ok();
+    std::net::TcpStream::connect(&address).unwrap();
+    assert!(!local.run("env").ok().text().contains("AWS_"));
+    let settings = local.run("env --s3").ok().text();
+    assert!(
+        settings.contains("AWS_SECRET_ACCESS_KEY") && settings.contains(&address),
+        "{settings}"
+    );
+    let _ = local.run("down").ok();
+    local.await_no_processes();
+}
+
+#[test]
 fn a_server_alone_reports_ready_and_feeds_the_watchdog() {
     let local = Local::new();
     for (program, node) in [("gabion-chunkserver", "c1"), ("gabion-master", "m1")] {

@@ -19,6 +19,9 @@ fn main() -> io::Result<()> {
     let made = |below: &str| create_dir_all(share.join(below)).map(|()| share.join(below));
     for mut command in [
         gabion_cli::command(),
+        // Its page replaces the short one of `gabion mount`, which has the same name.
+        gabion_mount::command(),
+        gabion_s3::command(),
         gabion_master::program::command(),
         gabion_chunkserver::program::command(),
         gabion_ops::program::command(),
