@@ -27,11 +27,6 @@ impl Kernel {
         self.notify(|kernel| kernel.inval_inode(INodeNo(node.0), -1, 0));
     }
 
-    /// Raises the length of `node` to `length`, if it is less. Waits for no request.
-    pub(crate) fn extend(&self, node: Node, length: u64) {
-        self.notify(|kernel| kernel.store(INodeNo(node.0), length, &[]));
-    }
-
     fn notify(&self, send: impl FnOnce(&Notifier) -> io::Result<()>) {
         // It fails if the kernel has forgotten the node or the mount, and then nothing is cached.
         if let Some(Err(error)) = self.0.get().map(send) {

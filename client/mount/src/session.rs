@@ -227,8 +227,10 @@ impl AsyncFilesystem for Requests {
         }
     }
 
-    async fn getattr(&self, request: &Request, node: INodeNo, _: Option<FileHandle>) -> Result<AttrResponse> {
-        let stat = self.serve(request, self.fs.stat(Node(node.0))).await?;
+    async fn getattr(&self, request: &Request, node: INodeNo, handle: Option<FileHandle>) -> Result<AttrResponse> {
+        let stat = self
+            .serve(request, self.fs.stat_for_kernel(Node(node.0), handle.is_some()))
+            .await?;
         Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
     }
 

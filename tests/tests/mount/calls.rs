@@ -31,6 +31,16 @@ fn open_files_outlive_their_names() {
 }
 
 #[test]
+fn a_read_sees_an_append_behind_a_truncation_that_is_not_stored_yet() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    program.run("Path('f').write_bytes(bytes(50_000)); log = open('f', O_WRONLY | O_APPEND)");
+    program.run("f = open('f', O_RDWR | O_TRUNC); write(f, b'a'); write(log, b'b'); assert pread(f, 9, 0) == b'ab'");
+}
+
+#[test]
 fn attributes_that_are_set_before_the_flush_hold() {
     needs!();
     let cluster = Cluster::borrowed();

@@ -27,14 +27,16 @@ fn open_sees_what_was_closed_whatever_is_cached() {
 }
 
 #[test]
-fn a_reader_gets_no_zeros_for_what_was_cut_off() {
+fn a_reader_follows_the_length_of_its_open_file() {
     needs!();
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &["--cache", "0s"]);
     let mut reader = mount.program();
     reader.run("Path('f').write_bytes(3_000_000 * b'x'); f = open('f', O_RDONLY); pread(f, 1, 0)");
-    mount.run("gabion truncate -s 5000 /f");
+    mount.run("gabion truncate 5000 /f");
     assert_eq!(reader.run("len(pread(f, 2_000_000, 0))"), "5000");
+    mount.run("echo more | gabion append - /f");
+    assert_eq!(reader.run("pread(f, 5, 4999)"), "b'xmore'");
 }
 
 #[test]

@@ -55,12 +55,23 @@ impl Handle {
 
     /// Returns the bytes of `range`, or fewer at the end of the file.
     pub(crate) async fn read(&self, range: Range<u64>) -> Result<Bytes> {
-        let overlay = self.file.overlay(&range).await?;
+        let bytes = self.read_once(&range).await?;
+        // The kernel fills a short read with zeros, and may have learnt meanwhile that the file is longer.
+        let is_outdated = range.start + (bytes.len() as u64) < range.end.min(self.file.length());
+        if is_outdated {
+            self.read_once(&range).await
+        } else {
+            Ok(bytes)
+        }
+    }
+
+    async fn read_once(&self, range: &Range<u64>) -> Result<Bytes> {
+        let overlay = self.file.overlay(range).await?;
         if self.may_write {
             // The program must not take the old bytes for those that it wrote.
             self.file.check(self.losses_before)?;
         }
-        let mut bytes = self.read_stored(&range).await?;
+        let mut bytes = self.read_stored(range).await?;
         if let Some(overlay) = overlay {
             bytes = overlay.over(bytes);
         }

@@ -164,14 +164,24 @@ impl OpenFile {
         }
     }
 
-    /// Returns the same for the kernel if that takes the file for longer than it is. No notice can shorten a file, and any
-    /// would make the kernel ignore this answer; it drops its pages itself when it sees another length.
-    pub(crate) fn stat_if_shrunk(&self) -> Option<Stat> {
-        let has_shrunk = std::mem::take(&mut self.state.lock().view.has_shrunk);
-        has_shrunk.then(|| Stat {
-            lifetime: Duration::ZERO,
-            ..self.stat()
-        })
+    /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
+    /// [`Self::drop_stale_pages`] does.
+    pub(crate) async fn stat_for_kernel(self: &Arc<Self>, is_for_read: bool) -> Stat {
+        let turn = self.dropping.lock().await;
+        let mut stat = self.stat();
+        let has_several_readers = self.readers.load(Ordering::SeqCst) > 1;
+        let length = self
+            .state
+            .lock()
+            .view
+            .length_without_notice(has_several_readers, is_for_read);
+        drop(turn);
+        match length {
+            // The next read asks again, and the notice follows then.
+            Some(length) => (stat.metadata.entry.length, stat.lifetime) = (length, Duration::ZERO),
+            None => self.drop_stale_pages().await,
+        }
+        stat
     }
 
     /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.
@@ -190,8 +200,7 @@ impl OpenFile {
         self.state.lock().view.expire();
     }
 
-    /// Makes the kernel drop the pages that are stale. That must be done before it learns a greater length, or it
-    /// would show the zeros at the end of what was the last page.
+    /// Makes the kernel drop the pages that are stale.
     ///
     /// Requests during which the kernel has locked pages, or holds back their writing, must not wait for this: reads,
     /// cached writes, `setattr`, `fsync` and `flush`.
@@ -202,30 +211,16 @@ impl OpenFile {
             drop(turn);
             return std::future::pending().await;
         }
-        let Some(offset) = self.state.lock().view.stale_from.take() else {
+        let Some(offset) = self.state.lock().view.take_stale() else {
             return;
         };
         let file = Arc::clone(self);
         let dropped = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             file.context.kernel.drop_pages(file.node, offset);
-            // The kernel ignores attributes that it asked for before that notice, so it would never learn the length of
-            // a file that keeps growing. The lock keeps a truncation from coming in between.
-            let view = &file.state.lock().view;
-            if view.stale_from.is_none() {
-                file.context.kernel.extend(file.node, view.length());
-            }
         });
         // It fails only while the process ends.
         let _ = dropped.await;
-    }
-
-    /// Does the same in the background.
-    fn drop_stale_pages_soon(self: &Arc<Self>, state: &State) {
-        if state.view.stale_from.is_some() && self.has_readers() {
-            let file = Arc::clone(self);
-            tokio::spawn(async move { file.drop_stale_pages().await });
-        }
     }
 
     /// Waits until the kernel has dropped the pages that it was told to drop.
@@ -285,7 +280,6 @@ impl OpenFile {
         let state = &mut *self.state.lock();
         state.view.answered(answer.map_err(by_inode)?, sent);
         state.reader = None;
-        self.drop_stale_pages_soon(state);
         Ok(())
     }
 }
@@ -296,7 +290,7 @@ impl OpenFile {
     pub(super) async fn overlay(self: &Arc<Self>, range: &Range<u64>) -> Result<Option<Overlay>> {
         let (awaited, overlay) = {
             let state = &mut *self.state.lock();
-            let is_past_end = range.end > state.view.known.entry.length;
+            let is_past_end = range.end > state.view.least_end();
             if is_past_end && state.batch.as_ref().is_some_and(Batch::is_append) {
                 // Only the masters know where it lands.
                 self.send(state);
@@ -307,6 +301,10 @@ impl OpenFile {
             (awaited, state.batch.as_ref().map(|batch| batch.ranges.overlay(range)))
         };
         outcome(awaited).await.map(|()| overlay)
+    }
+
+    pub(super) fn length(&self) -> u64 {
+        self.state.lock().view.length()
     }
 
     /// Fails with `ESTALE` if the kernel expects more bytes than the file has: it may fill a short read with zeros.
@@ -333,7 +331,9 @@ impl OpenFile {
         let (reader, found) = opened.map_err(by_inode)?;
         self.place.check(&found)?;
         let reader = self.learn(&found, asked, Some(reader));
-        self.drop_stale_pages_soon(&self.state.lock());
+        if self.state.lock().view.stale_from.is_some() {
+            self.context.kernel.drop_attributes(self.node);
+        }
         Ok(reader.expect("a reader was given"))
     }
 
@@ -436,7 +436,6 @@ impl OpenFile {
             (state.batch, state.losses, state.loss) = (None, state.losses + 1, errno);
         }
         self.context.kernel.drop_attributes(self.node);
-        self.drop_stale_pages_soon(state);
         recorded
     }
 }

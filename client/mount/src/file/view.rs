@@ -25,6 +25,10 @@ pub(super) struct View {
     pub(super) stale_from: Option<u64>,
     /// Whether the file has become shorter than the kernel knows.
     pub(super) has_shrunk: bool,
+    /// Whether it has become longer than the kernel knows, whose last page of it ends in zeros.
+    has_grown: bool,
+    /// The length at the time when pages were last dropped, until the kernel asks for attributes.
+    untold: Option<u64>,
     /// Batches that the masters may have committed without this mount knowing.
     in_flight: u32,
 }
@@ -48,6 +52,8 @@ impl View {
             stale_from: (pages != Some(known.generation)).then_some(0),
             in_flight: 0,
             has_shrunk: false,
+            has_grown: false,
+            untold: None,
             known,
         }
     }
@@ -58,6 +64,36 @@ impl View {
             Some(unstored) => unstored.length.max(self.known.entry.length),
             None => self.known.entry.length,
         }
+    }
+
+    /// Returns an offset before which no edit that is not stored moves the end of the file.
+    pub(super) fn least_end(&self) -> u64 {
+        match self.unstored {
+            Some(unstored) if unstored.is_truncated => 0,
+            _ => self.known.entry.length,
+        }
+    }
+
+    /// Returns the offset from which the caller must make the kernel drop its pages, if any are stale.
+    pub(super) fn take_stale(&mut self) -> Option<u64> {
+        let offset = self.stale_from.take()?;
+        (self.has_grown, self.untold) = (false, Some(self.length()));
+        Some(offset)
+    }
+
+    /// Returns the length with which the kernel's question for attributes is to be answered before stale pages are dropped,
+    /// or `None` if they go first.
+    ///
+    /// After a notice the kernel ignores the answer, and the read that has asked ends at the old length. Without one it takes
+    /// the new length and then drops its pages itself; in between, another reader could see the zeros in the old last page.
+    /// So a file that grows under several readers gets a notice, and the next read gets the length of that moment.
+    pub(super) fn length_without_notice(&mut self, has_several_readers: bool, is_for_read: bool) -> Option<u64> {
+        let untold = self.untold.take();
+        if self.has_shrunk || (self.has_grown && !has_several_readers) {
+            (self.has_shrunk, self.has_grown) = (false, false);
+            return Some(self.length());
+        }
+        untold.filter(|_| is_for_read && self.stale_from.is_some())
     }
 
     /// Returns the metadata that programs see.
@@ -106,6 +142,7 @@ impl View {
     /// Records an edit that was made at `now_ms`.
     pub(super) fn edit(&mut self, edit: &Edit, now_ms: i64) {
         let before = self.length();
+        self.untold = None;
         let length = match edit {
             Edit::Write { offset, bytes } => before.max(offset + bytes.len() as u64),
             Edit::Zero(range) => before.max(range.end),
@@ -170,6 +207,7 @@ impl View {
         let length = self.length();
         change(self);
         self.has_shrunk |= self.length() < length;
+        self.has_grown |= self.length() > length;
         let without_own = self.known.generation.saturating_sub(self.in_flight);
         if without_own > self.pages || self.length() != length {
             self.pages = self.pages.max(without_own);
@@ -223,6 +261,21 @@ mod tests {
             assert!(view.learn(&file(6, 20), Instant::now()));
             view.stored(Stored::Ranges(file(generation, 20)), Instant::now(), true);
             assert_eq!(view.pages(), pages);
+        }
+    }
+
+    #[test]
+    fn the_kernel_learns_the_length_of_a_file_that_never_stops_growing() {
+        for (has_several_readers, expected) in [(false, [1, 2, 3, 4].map(Some)), (true, [None, Some(1), None, Some(3)])]
+        {
+            let mut view = View::new(file(0, 0), Instant::now(), Some(0));
+            let told = [1, 2, 3, 4].map(|step| {
+                view.learn(&file(step, step.into()), Instant::now());
+                let told = view.length_without_notice(has_several_readers, true);
+                assert!(told.is_some() || view.take_stale() == Some(0));
+                told
+            });
+            assert_eq!(told, expected);
         }
     }
 

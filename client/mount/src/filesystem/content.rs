@@ -107,7 +107,7 @@ impl Filesystem {
         }
         // With an outdated length, zeros would replace what another client has added.
         handle.file.expire();
-        let length = self.stat_unchecked(handle.file.node).await?.metadata.entry.length;
+        let length = self.stat(handle.file.node).await?.metadata.entry.length;
         let start = if zeroes { range.start } else { length };
         let end = if keeps_length { range.end.min(length) } else { range.end };
         if start >= end {

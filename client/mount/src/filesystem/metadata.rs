@@ -1,6 +1,6 @@
 //! Attributes, extended attributes and free space.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Health, Metadata};
 use nix::fcntl::OFlag;
@@ -51,24 +51,17 @@ impl Room {
 }
 
 impl Filesystem {
-    /// Returns the attributes of `node`, when the kernel's pages agree with them.
-    pub(crate) async fn stat(&self, node: Node) -> Result<Stat> {
-        let stat = self.stat_unchecked(node).await?;
-        if let Some(shrunk) = self.files.get(node).and_then(|file| file.stat_if_shrunk()) {
-            return Ok(shrunk);
-        }
-        self.drop_stale_pages(node).await;
-        Ok(stat)
-    }
-
-    pub(super) async fn drop_stale_pages(&self, node: Node) {
-        if let Some(file) = self.files.get(node) {
-            file.drop_stale_pages().await;
+    /// Returns the attributes of `node` for the kernel, which asks for them before a read or on behalf of a program.
+    pub(crate) async fn stat_for_kernel(&self, node: Node, is_for_read: bool) -> Result<Stat> {
+        let stat = self.stat(node).await?;
+        match self.files.get(node) {
+            Some(file) => Ok(file.stat_for_kernel(is_for_read).await),
+            None => Ok(stat),
         }
     }
 
     /// Returns the attributes of `node`. The masters are asked unless an earlier answer still counts.
-    pub(super) async fn stat_unchecked(&self, node: Node) -> Result<Stat> {
+    pub(crate) async fn stat(&self, node: Node) -> Result<Stat> {
         // Held over the query, whose answer may lack edits that are flushed meanwhile.
         let file = self.files.get(node);
         let known = match &file {
@@ -137,17 +130,21 @@ impl Filesystem {
             changes: Vec::new(),
         };
         if new.drops_privileges && new.mode.is_none() {
-            update.mode = without_privileges(self.stat_unchecked(node).await?.metadata.entry.mode);
+            update.mode = without_privileges(self.stat(node).await?.metadata.entry.mode);
         }
         if new.uid.is_some() || new.gid.is_some() {
             update.changes.push(self.context.owners.change(new.uid, new.gid));
         }
         if update == AttributeUpdate::default() {
-            return self.stat_unchecked(node).await;
+            return self.stat(node).await;
         }
         self.context.nodes.place(node)?.writable()?;
         if let Some(file) = self.files.get(node) {
-            return file.update(update).await.map(|()| file.stat());
+            // The answer may have revealed stale pages, which cannot be dropped now: the next read shall ask again.
+            return file.update(update).await.map(|()| Stat {
+                lifetime: Duration::ZERO,
+                ..file.stat()
+            });
         }
         let sent = Instant::now();
         let metadata = self.update(node, update).await?;

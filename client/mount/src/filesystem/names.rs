@@ -54,7 +54,9 @@ impl Filesystem {
             self.context.cache.keep_name(directory, name, &metadata.entry);
         }
         let stat = self.learn(node, metadata, asked);
-        self.drop_stale_pages(node).await;
+        if let Some(file) = self.files.get(node) {
+            file.drop_stale_pages().await;
+        }
         Found {
             stat,
             lifetime: self.context.cache.left(asked),
