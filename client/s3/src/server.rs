@@ -144,6 +144,7 @@ impl Server {
             &id,
             self.region.as_ref().map_or(DEFAULT_REGION, Region::as_str),
         );
+        escape_carriage_returns(&mut response);
         // s3s ignores the status that an operation returns.
         if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -182,5 +183,13 @@ impl Server {
         head.extensions.insert(Arc::clone(state));
         let response = Box::pin(self.service.call(Request::from_parts(head, body))).await;
         response.map_err(|error| s3_error!(InternalError, "Cannot write the response: {error:?}"))
+    }
+}
+
+/// Escapes what `s3s` leaves bare in an XML document: parsers would read a line feed, and so another key. The bytes of
+/// an object are never touched, because they are a stream.
+fn escape_carriage_returns(response: &mut HttpResponse) {
+    if let Some(document) = response.body().bytes().filter(|bytes| bytes.contains(&b'\r')) {
+        *response.body_mut() = String::from_utf8_lossy(&document).replace('\r', "&#13;").into();
     }
 }

@@ -73,6 +73,9 @@ fn every_page_size_prefix_and_delimiter_gives_the_keys_in_order() {
             }
         }
     }
+    put(&s3, "/data/z%0D", "\r");
+    assert_eq!(get(&s3, "/data?prefix=z").one("Key"), "z&#13;");
+    assert_eq!(get(&s3, "/data/z%0D").text(), "\r");
     let etag = put(&s3, "/data/a0", "four");
     let next = get(&s3, "/data?list-type=2&start-after=a/z&max-keys=1");
     assert_eq!(["Key", "Size", "ETag"].map(|name| next.one(name)), ["a0", "4", &etag]);
