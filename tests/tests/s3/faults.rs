@@ -6,12 +6,12 @@ use std::net::TcpStream;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, GIB, MIB, content, scaled, seconds, until};
+use gabion_tests::{Cluster, GIB, MIB, content, damage, scaled, seconds, until};
 use rustix::process::Signal;
 
 use super::{admitted, begin_upload, complete, get, in_chunks, put, put_part, start};
 
-/// The object is sent as a single chunk of `aws-chunked`, as some SDKs do.
+/// The object is sent as a single chunk of `aws-chunked`, as some SDKs do. Then many uploads run at once.
 #[test]
 fn memory_does_not_grow_with_the_object() {
     let (memory, length) = scaled((64 * MIB, 128 * MIB), (256 * MIB, 10 * GIB));
@@ -40,6 +40,17 @@ fn memory_does_not_grow_with_the_object() {
     let mut download = s3.request("GET", "/data/k").begin();
     download.response_head().ok();
     assert_eq!(content::measure_reader(download.0.take(length)), (length, crc));
+
+    let bytes = content::bytes(2, memory / 8);
+    std::thread::scope(|scope| {
+        for _ in 0..16 {
+            scope.spawn(|| {
+                let mut upload = s3.request("PUT", "/data/k").announce(memory / 8).begin();
+                upload.write(&bytes);
+                upload.response().ok();
+            });
+        }
+    });
     let peak = s3.peak_memory();
     eprintln!(
         "the gateway had {} MiB when idle, {} MiB at most",
@@ -58,12 +69,26 @@ fn transfers_do_not_notice_a_killed_leader_or_chunkserver() {
     let bytes = content::bytes(1, 40 * MIB);
     let (first, second) = bytes.split_at(bytes.len() / 2);
     put(&s3, "/data/old", &bytes);
-    for victim in [cluster.wait_leader(), "c1".to_owned(), "c2".to_owned()] {
-        let path = format!("/data/{victim}");
+    for role in ["chunkserver", "leader"] {
+        let path = format!("/data/{role}");
+        let files = |name: &str| damage::chunk_files(&cluster.node(name).dir).len();
+        let holders = cluster.chunkservers().into_iter().map(|name| (files(&name), name));
+        let holders = Vec::from_iter(holders.filter(|(count, _)| *count > 0));
         let mut download = s3.request("GET", "/data/old").begin();
         download.response_head().ok();
         let mut upload = s3.request("PUT", &path).announce(40 * MIB).begin();
         upload.write(first);
+        let victim = match role {
+            "leader" => cluster.wait_leader(),
+            _ => until(
+                "a holder of the old object takes part in the upload",
+                seconds(60),
+                || {
+                    let grown = holders.iter().find(|(count, name)| files(name) > *count);
+                    grown.map(|(_, name)| name.clone())
+                },
+            ),
+        };
         cluster.kill(&victim);
         assert!(download.read(40 * MIB) == bytes);
         upload.write(second);
