@@ -54,13 +54,13 @@ async fn digests_of_all_replicas_go_by_in_ten_seconds_and_a_bucket_is_listed_whe
     let page = script.lock().pages[0].clone();
     assert_eq!(page.ask, ask);
     assert_eq!(
-        (page.copies, page.more),
+        (page.replicas, page.more),
         (vec![(chunk(2), new_chunk(2).replica)], false)
     );
     assert!(page.quiet_ms > 100, "nothing has changed since");
     let last = script.lock().inventories.last().cloned().unwrap();
     assert_eq!(
-        (last.copies, last.highest, last.complete),
+        (last.replicas, last.highest, last.complete),
         (4, Some(chunk(70_000)), true)
     );
 }

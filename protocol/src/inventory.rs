@@ -179,9 +179,9 @@ mod tests {
             .prop_map(|(volume, timeline, counter, number)| (chunk(volume, timeline, counter), ReplicaNumber(number)))
     }
 
-    fn digests<'a>(copies: impl IntoIterator<Item = &'a (ChunkId, ReplicaNumber)>) -> Digests {
+    fn digests<'a>(replicas: impl IntoIterator<Item = &'a (ChunkId, ReplicaNumber)>) -> Digests {
         let mut digests = Digests::default();
-        for (chunk, replica) in copies {
+        for (chunk, replica) in replicas {
             digests.add(*chunk, *replica);
         }
         digests
@@ -190,11 +190,11 @@ mod tests {
     proptest! {
         /// The order in which replicas come and go is of no matter; what is left is.
         #[test]
-        fn a_digest_is_of_a_set(copies in proptest::collection::btree_set(any_replica(), 0..60), seed: u64, gone in 0usize..30) {
-            let mut shuffled: Vec<_> = copies.iter().copied().collect();
+        fn a_digest_is_of_a_set(replicas in proptest::collection::btree_set(any_replica(), 0..60), seed: u64, gone in 0usize..30) {
+            let mut shuffled: Vec<_> = replicas.iter().copied().collect();
             shuffled.sort_by_key(|(chunk, replica)| fingerprint(*chunk, *replica) ^ seed);
             let mut other = digests(&shuffled);
-            prop_assert_eq!(&other, &digests(&copies));
+            prop_assert_eq!(&other, &digests(&replicas));
             for (chunk, replica) in shuffled.iter().take(gone) {
                 other.remove(*chunk, *replica);
             }
@@ -203,9 +203,9 @@ mod tests {
 
         /// One replica more, one less, or one with another number: its bucket tells, and no other does.
         #[test]
-        fn every_single_difference_is_seen(copies in proptest::collection::btree_set(any_replica(), 1..60), one in any_replica(), at: prop::sample::Index) {
-            let before = digests(&copies);
-            let mut changed = copies.clone();
+        fn every_single_difference_is_seen(replicas in proptest::collection::btree_set(any_replica(), 1..60), one in any_replica(), at: prop::sample::Index) {
+            let before = digests(&replicas);
+            let mut changed = replicas.clone();
             if !changed.insert(one) {
                 changed.remove(&one);
             }
@@ -213,7 +213,7 @@ mod tests {
             for bucket in Bucket::all() {
                 prop_assert_eq!(before.of(bucket) != after.of(bucket), bucket == Bucket::of(one.0));
             }
-            let (chunk, replica) = *copies.iter().nth(at.index(copies.len())).unwrap();
+            let (chunk, replica) = *replicas.iter().nth(at.index(replicas.len())).unwrap();
             let mut renumbered = before.clone();
             renumbered.remove(chunk, replica);
             renumbered.add(chunk, ReplicaNumber(replica.0 + 1000));
@@ -222,9 +222,9 @@ mod tests {
 
         /// Going from one `next` to the next meets exactly the ids of a bucket.
         #[test]
-        fn looking_for_a_bucket_skips_nothing(copies in proptest::collection::btree_set(any_replica(), 0..60), number in 0..BUCKETS) {
+        fn looking_for_a_bucket_skips_nothing(replicas in proptest::collection::btree_set(any_replica(), 0..60), number in 0..BUCKETS) {
             let bucket = Bucket::new(number).unwrap();
-            let ids: BTreeSet<ChunkId> = copies.iter().map(|(chunk, _)| *chunk).collect();
+            let ids: BTreeSet<ChunkId> = replicas.iter().map(|(chunk, _)| *chunk).collect();
             let expected: Vec<_> = ids.iter().copied().filter(|id| Bucket::of(*id) == bucket).collect();
             let (mut found, mut from) = (Vec::new(), bucket.next(chunk(0, 0, 0)));
             while let Some(at) = from {

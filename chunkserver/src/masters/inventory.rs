@@ -102,7 +102,7 @@ impl Masters {
         Ok(InventoryReport {
             server,
             incarnation: self.0.store.identity()?.incarnation,
-            copies: stock.replicas,
+            replicas: stock.replicas,
             highest: stock.highest,
             highest_number: stock.highest_number,
             refused: self.0.refused.load(Ordering::Relaxed),
@@ -128,7 +128,7 @@ impl Masters {
         Ok(Some(BucketPage {
             ask: *ask,
             quiet_ms: u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX),
-            copies: replicas,
+            replicas,
             more,
         }))
     }

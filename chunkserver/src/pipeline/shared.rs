@@ -105,7 +105,7 @@ impl Pipeline {
                 let id = chunk.seal.chunk;
                 (id, self.masters.append(AppendBatch { chunk, records }).await)
             }
-            Err(error) => return tell_failed(group, &error),
+            Err(error) => return fail_records(group, &error),
         };
         let mut places = appended.map(Vec::into_iter);
         for record in group {
@@ -148,7 +148,7 @@ impl Pipeline {
 
 /// Replies to a batch whose chunk could not be written. The error may concern that chunk only: the other writers still have
 /// theirs and can try again.
-fn tell_failed(group: Vec<Record>, error: &WireError) {
+fn fail_records(group: Vec<Record>, error: &WireError) {
     for (position, record) in group.into_iter().enumerate() {
         let answer = match position {
             0 => error.clone(),

@@ -71,7 +71,7 @@ pub(crate) struct Pass {
     must_save: bool,
     dirty: bool,
     /// When to look for new chunks, after the end was reached.
-    look_at: Option<StateTime>,
+    next_check: Option<StateTime>,
 }
 
 impl Pass {
@@ -86,7 +86,7 @@ impl Pass {
             saved: None,
             must_save: false,
             dirty: false,
-            look_at: None,
+            next_check: None,
         }
     }
 
@@ -141,7 +141,7 @@ impl Pass {
             let most = self.ahead.div_ceil(rate).max(self.debt.div_ceil(self.limits.rate_max));
             return self.wait(most);
         }
-        if let Some(at) = self.look_at.filter(|at| *at > now) {
+        if let Some(at) = self.next_check.filter(|at| *at > now) {
             return self.wait(at.0 - now.0);
         }
         Step::Read {
@@ -160,7 +160,7 @@ impl Pass {
         self.ahead = self.ahead.saturating_add(thousandths);
         self.debt = self.debt.saturating_add(thousandths);
         self.dirty = true;
-        self.look_at = None;
+        self.next_check = None;
     }
 
     /// Records that there is no chunk after the cursor.
@@ -169,7 +169,7 @@ impl Pass {
             self.complete(now);
         }
         let pause = (self.limits.period_ms / 100).clamp(100, WAIT_MS_MAX);
-        self.look_at = Some(now.plus(pause));
+        self.next_check = Some(now.plus(pause));
     }
 
     /// Returns how many milliseconds the scrub waits for foreground work before the next [`STEP_BYTES`]. In a regular pass that
@@ -191,7 +191,7 @@ impl Pass {
             ..ScrubCursor::default()
         };
         self.ahead = 0;
-        self.look_at = None;
+        self.next_check = None;
         self.must_save = true;
     }
 

@@ -54,7 +54,7 @@ pub(super) struct CommitRequest {
 impl CommitRequest {
     /// Returns whether the changes depend on stored rows. Such a request is committed alone, because rows of the same entry are
     /// not visible to it.
-    pub(super) fn looks(&self) -> bool {
+    pub(super) fn reads_rows(&self) -> bool {
         self.changes.iter().any(|change| matches!(change, Change::Move { .. }))
     }
 

@@ -125,12 +125,12 @@ impl Store {
             tasks: TaskTracker::new(),
             patience: options.patience,
         }));
-        store.take_note(&recovered);
+        store.record_recovery(&recovered);
         Ok((store, recovered))
     }
 
     /// Logs and reports the damaged chunks that recovery has found.
-    fn take_note(&self, recovered: &[Recovered]) {
+    fn record_recovery(&self, recovered: &[Recovered]) {
         for (chunk, record, what) in recovered.iter().flat_map(|found| &found.damaged) {
             tracing::error!(%chunk, replica = %record.replica, what, "damaged chunk");
             self.report(*chunk, record.replica, what);

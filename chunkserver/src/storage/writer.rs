@@ -128,11 +128,11 @@ impl Writer {
     pub(super) fn run(mut self, mut waiting: mpsc::Receiver<CommitRequest>) {
         let mut next = waiting.blocking_recv();
         while let Some(first) = next.take() {
-            let (mut bytes, alone) = (first.blob_len(), first.looks());
+            let (mut bytes, alone) = (first.blob_len(), first.reads_rows());
             let mut together = vec![first];
             while !alone && bytes < ENTRY_BYTES_MAX && together.len() < QUEUE_MAX {
                 let Ok(queued) = waiting.try_recv() else { break };
-                if queued.looks() {
+                if queued.reads_rows() {
                     next = Some(queued);
                     break;
                 }
@@ -173,7 +173,7 @@ impl Writer {
             written => written,
         };
         match written {
-            Ok(()) if self.shared.room_wanted.swap(0, Ordering::Relaxed) != 0 => self.tell_of_room(),
+            Ok(()) if self.shared.room_wanted.swap(0, Ordering::Relaxed) != 0 => self.log_space_regained(),
             Ok(()) => {}
             // The log had no space, and is unchanged.
             Err(DiskError::Full { .. }) if self.failed.is_none() => return Err(self.no_room()),
@@ -265,7 +265,7 @@ impl Writer {
         }
     }
 
-    fn tell_of_room(&self) {
+    fn log_space_regained(&self) {
         tracing::info!(dir = %self.shared.dir.display(), "there is room again: the index takes writes");
     }
 
@@ -323,7 +323,7 @@ impl Writer {
                 *rows = Some(opened);
                 self.failed = None;
                 self.shared.room_wanted.store(0, Ordering::Relaxed);
-                self.tell_of_room();
+                self.log_space_regained();
             }
             Err(error) => {
                 tracing::error!(%error, "the index cannot be opened again for writing");

@@ -348,7 +348,7 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
             .advise(ErrorCode::IsDirectory, help)
     };
     let result = if remove.dry_run {
-        look_at(context, path, remove.recursive).await.map(for_good)
+        preview_removal(context, path, remove.recursive).await.map(for_good)
     } else if remove.now {
         let removed = match remove.recursive {
             true => context.client.delete_all(path).await,
@@ -372,7 +372,7 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
 }
 
 /// Returns what a removal would delete, and prints each path on standard output.
-async fn look_at(context: &Context, path: &FsPath, recursive: bool) -> Result<Removed, Failure> {
+async fn preview_removal(context: &Context, path: &FsPath, recursive: bool) -> Result<Removed, Failure> {
     let mut output = Output::stdout();
     let entry = context.client.stat(path).await?;
     let mut found = Removed::default();

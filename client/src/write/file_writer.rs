@@ -165,10 +165,10 @@ impl FileWriter {
 
     /// Has `progress` called with the number of bytes that are stored on whole chains so far.
     pub fn on_progress(&mut self, progress: impl Fn(u64) + Send + Sync + 'static) {
-        self.tell_progress(Box::new(progress));
+        self.set_progress(Box::new(progress));
     }
 
-    pub(super) fn tell_progress(&mut self, progress: Progress) {
+    pub(super) fn set_progress(&mut self, progress: Progress) {
         match &self.upload {
             Some(upload) => upload.on_progress(progress),
             None => self.progress = Some(progress),

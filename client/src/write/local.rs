@@ -37,7 +37,7 @@ pub(crate) async fn upload_file(
         ..options
     };
     let mut writer = FileWriter::create(inner, path, options).await?;
-    writer.tell_progress(progress);
+    writer.set_progress(progress);
     copy_file(writer, Arc::new(file), length).await
 }
 

@@ -34,16 +34,16 @@ pub(super) struct MergedHeartbeats {
 }
 
 impl MergedHeartbeats {
-    /// Merges the answers `hearings` of some of the `voters` at the time `now`. Returns `None` unless more than half of
+    /// Merges the answers `peer_views` of some of the `voters` at the time `now`. Returns `None` unless more than half of
     /// the voters have received heartbeats for at least `enough`.
-    pub(super) fn of(hearings: &[HeartbeatView], voters: usize, enough: Duration, now: Duration) -> Option<Self> {
-        let listened = hearings.iter().map(|one| Duration::from_millis(one.listened_ms));
+    pub(super) fn of(peer_views: &[HeartbeatView], voters: usize, enough: Duration, now: Duration) -> Option<Self> {
+        let listened = peer_views.iter().map(|one| Duration::from_millis(one.listened_ms));
         let able: Vec<Duration> = listened.filter(|listened| *listened >= enough).collect();
         if able.len() <= voters / 2 {
             return None;
         }
         let mut heard = BTreeMap::<ServerId, Duration>::new();
-        for (server, silent_ms) in hearings.iter().flat_map(|one| &one.silent_ms) {
+        for (server, silent_ms) in peer_views.iter().flat_map(|one| &one.silent_ms) {
             let at = now.saturating_sub(Duration::from_millis(*silent_ms));
             let newest = heard.entry(*server).or_insert(at);
             *newest = at.max(*newest);
@@ -79,39 +79,39 @@ mod tests {
 
     /// The view of a master that has received heartbeats for `listened` seconds, the last one of the server `silent`
     /// seconds ago.
-    fn hearing(listened: u64, silent: Option<u64>) -> HeartbeatView {
+    fn heartbeat_view(listened: u64, silent: Option<u64>) -> HeartbeatView {
         HeartbeatView {
             listened_ms: listened * 1000,
             silent_ms: silent.map(|silent| (SERVER, silent * 1000)).into_iter().collect(),
         }
     }
 
-    fn silence(hearings: &[HeartbeatView], voters: usize) -> Option<u64> {
-        let proof = MergedHeartbeats::of(hearings, voters, ENOUGH, at(1000))?;
+    fn silence(peer_views: &[HeartbeatView], voters: usize) -> Option<u64> {
+        let proof = MergedHeartbeats::of(peer_views, voters, ENOUGH, at(1000))?;
         Some((at(1000) - proof.silent_since(SERVER)).as_secs())
     }
 
     #[test]
     fn the_newest_beat_anybody_heard_counts() {
-        let long = |silent| hearing(500, Some(silent));
+        let long = |silent| heartbeat_view(500, Some(silent));
         assert_eq!(silence(&[long(60), long(1)], 3), Some(1), "one of them was cut off");
         assert_eq!(silence(&[long(60), long(61)], 3), Some(60));
-        assert_eq!(silence(&[long(60), hearing(2, Some(1)), long(70)], 3), Some(1));
+        assert_eq!(silence(&[long(60), heartbeat_view(2, Some(1)), long(70)], 3), Some(1));
     }
 
     #[test]
     fn who_has_not_listened_proves_no_silence() {
-        let (old, young) = (hearing(500, Some(60)), hearing(3, None));
+        let (old, young) = (heartbeat_view(500, Some(60)), heartbeat_view(3, None));
         assert_eq!(silence(std::slice::from_ref(&old), 3), None, "no majority");
         assert_eq!(silence(&[old.clone(), young.clone()], 3), None);
-        assert_eq!(silence(&[old.clone(), hearing(4, None)], 3), Some(60));
+        assert_eq!(silence(&[old.clone(), heartbeat_view(4, None)], 3), Some(60));
         assert_eq!(
             silence(&[old.clone(), old, young.clone(), young], 4),
             None,
             "half is no majority"
         );
         // All masters were started a while ago, one after the other.
-        assert_eq!(silence(&[hearing(4, None), hearing(9, None)], 3), Some(9));
+        assert_eq!(silence(&[heartbeat_view(4, None), heartbeat_view(9, None)], 3), Some(9));
     }
 
     proptest! {
@@ -122,14 +122,14 @@ mod tests {
             masters in proptest::collection::vec((0u64..100, any::<bool>(), 0u64..4, 4u64..200), 1..5),
             voters in 1usize..6,
         ) {
-            let hearings: Vec<_> = masters.iter().map(|(listened, cut_off, beat, before)| match (cut_off, beat) {
-                (true, _) => hearing(*listened, Some(*before)),
-                (false, beat) if beat <= listened => hearing(*listened, Some(*beat)),
-                (false, _) => hearing(*listened, None),
+            let peer_views: Vec<_> = masters.iter().map(|(listened, cut_off, beat, before)| match (cut_off, beat) {
+                (true, _) => heartbeat_view(*listened, Some(*before)),
+                (false, beat) if beat <= listened => heartbeat_view(*listened, Some(*beat)),
+                (false, _) => heartbeat_view(*listened, None),
             }).collect();
             let able = |(listened, cut_off, ..): &(u64, bool, u64, u64)| !cut_off && *listened >= 4;
-            if masters.iter().any(able) && let Some(silence) = silence(&hearings, voters) {
-                prop_assert!(silence < 4, "{:?}", hearings);
+            if masters.iter().any(able) && let Some(silence) = silence(&peer_views, voters) {
+                prop_assert!(silence < 4, "{:?}", peer_views);
             }
         }
     }

@@ -40,7 +40,7 @@ impl FleetMonitor {
     }
 
     /// Records a heartbeat of `server`, with its load, received at `now`.
-    pub fn beat(&self, server: ServerId, incarnation: Incarnation, load: Load, now: Duration) {
+    pub fn record_heartbeat(&self, server: ServerId, incarnation: Incarnation, load: Load, now: Duration) {
         if self.view.lock().record_heartbeat(server, incarnation, load, now) {
             self.announce();
         }
@@ -75,13 +75,13 @@ impl FleetMonitor {
 
     /// Returns when this master last received heartbeats, for another master.
     #[must_use]
-    pub fn hearing(&self, now: Duration) -> HeartbeatView {
+    pub fn heartbeat_view(&self, now: Duration) -> HeartbeatView {
         self.view.lock().heartbeat_view(now)
     }
 
     /// Merges the heartbeats that other masters have received; `voters` is the number of all voters. Returns whether
     /// they prove how long servers have been silent.
-    pub fn prove(&self, others: Vec<HeartbeatView>, voters: usize, now: Duration) -> bool {
+    pub fn merge_peer_views(&self, others: Vec<HeartbeatView>, voters: usize, now: Duration) -> bool {
         self.view.lock().merge_peer_views(others, voters, now)
     }
 

@@ -116,11 +116,11 @@ impl FleetView {
 
     /// Merges the heartbeats that other masters have received; `voters` is the number of all voters. Returns whether
     /// they prove how long servers have been silent.
-    pub fn merge_peer_views(&mut self, mut hearings: Vec<HeartbeatView>, voters: usize, now: Duration) -> bool {
-        hearings.push(self.heartbeat_view(now));
+    pub fn merge_peer_views(&mut self, mut peer_views: Vec<HeartbeatView>, voters: usize, now: Duration) -> bool {
+        peer_views.push(self.heartbeat_view(now));
         // Every living server reaches a master that was down or cut off within this time.
         let enough = 2 * self.periods.suspect;
-        self.proof = MergedHeartbeats::of(&hearings, voters, enough, now);
+        self.proof = MergedHeartbeats::of(&peer_views, voters, enough, now);
         self.proof.is_some()
     }
 

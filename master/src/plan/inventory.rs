@@ -60,8 +60,8 @@ pub fn is_sound(page: &BucketPage, asked: &BucketRequest) -> bool {
     let bucket = Bucket::new(asked.bucket);
     let belongs = |replica: &ReplicaId| Some(Bucket::of(replica.0)) == bucket && Some(replica.0) > asked.after;
     // A chunk may have several replicas on a server, one on each of several disks.
-    let sorted = page.copies.windows(2).all(|pair| pair[0] < pair[1]);
-    page.ask == *asked && sorted && page.copies.iter().all(belongs) && (!page.more || !page.copies.is_empty())
+    let sorted = page.replicas.windows(2).all(|pair| pair[0] < pair[1]);
+    page.ask == *asked && sorted && page.replicas.iter().all(belongs) && (!page.more || !page.replicas.is_empty())
 }
 
 /// Compares the replicas that `server` lists in `page` with the rows.
@@ -70,7 +70,7 @@ pub fn is_sound(page: &BucketPage, asked: &BucketRequest) -> bool {
 /// [`RowsError`] if the rows cannot be read.
 pub fn compare(rows: &dyn Rows, server: ServerId, page: &BucketPage) -> Result<Differences, RowsError> {
     let mut found = Differences::default();
-    for (chunk, number) in page.copies.iter().copied() {
+    for (chunk, number) in page.replicas.iter().copied() {
         match standing(rows, server, chunk, number)? {
             // A replica that is being made may be there before its row says so, and one that is dropped may still be
             // there.
@@ -84,9 +84,9 @@ pub fn compare(rows: &dyn Rows, server: ServerId, page: &BucketPage) -> Result<D
             ReplicaLookup::Forgotten => drop(found.forgotten.insert((chunk, number))),
         }
     }
-    let listed: BTreeSet<ReplicaId> = page.copies.iter().copied().collect();
+    let listed: BTreeSet<ReplicaId> = page.replicas.iter().copied().collect();
     // If more pages follow, the replicas after the last one listed here are not missing.
-    let until = page.copies.last().filter(|_| page.more).map(|(chunk, _)| *chunk);
+    let until = page.replicas.last().filter(|_| page.more).map(|(chunk, _)| *chunk);
     found.missing = held(rows, server, &page.ask, until)?
         .into_iter()
         .filter(|replica| !listed.contains(replica))

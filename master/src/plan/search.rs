@@ -135,7 +135,7 @@ impl Search {
 
     /// Continues the scans of the servers whose replicas do not count, or soon may not.
     fn walk(&mut self, rows: &dyn Rows, fleet: &ClusterView, now: Duration) -> Result<(), RowsError> {
-        self.take_note(fleet, now);
+        self.update_scans(fleet, now);
         let mut left = WALK_ROWS;
         let walking: Vec<ServerId> = self.walks.keys().copied().collect();
         for server in walking {
@@ -162,7 +162,7 @@ impl Search {
     }
 
     /// Begins and ends scans as servers come and go.
-    fn take_note(&mut self, fleet: &ClusterView, now: Duration) {
+    fn update_scans(&mut self, fleet: &ClusterView, now: Duration) {
         let unwell = |standing: ServerAvailability| {
             matches!(
                 standing,

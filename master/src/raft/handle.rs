@@ -425,7 +425,7 @@ impl RaftHandle {
     }
 
     /// Measures the free space on this master's disk, and releases its reserve or creates it again if that is due.
-    pub async fn look_at_disk(&self) {
+    pub async fn check_disk_space(&self) {
         let space = Arc::clone(&self.0.space);
         if let Err(error) = blocking(move || space.check_disk()).await {
             tracing::error!(%error, "cannot look at the room on this master's disk");
@@ -455,10 +455,10 @@ impl RaftHandle {
 
     /// Asks the other voters when they received heartbeats of the chunkservers. Returns the answers that came within
     /// `deadline`, and the number of all voters.
-    pub async fn hearings(&self, deadline: Duration) -> (Vec<HeartbeatView>, usize) {
-        let answers = self.ask_voters(&Request::Hearing, deadline).await.into_iter();
+    pub async fn peer_views(&self, deadline: Duration) -> (Vec<HeartbeatView>, usize) {
+        let answers = self.ask_voters(&Request::HeartbeatView, deadline).await.into_iter();
         let said = answers.filter_map(|(_, answer)| match answer {
-            Ok(Response::Hearing(hearing)) => Some(hearing),
+            Ok(Response::HeartbeatView(heartbeat_view)) => Some(heartbeat_view),
             Ok(_) | Err(_) => None,
         });
         (said.collect(), self.voters().len())

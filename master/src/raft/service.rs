@@ -233,7 +233,7 @@ impl Service {
                 Ok(self.links.acked_states.of(asker).into())
             }
             Request::Space => Ok(Response::Space(self.space.room())),
-            Request::Hearing => Ok(Response::Hearing(self.fleet.hearing(monotonic()))),
+            Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.heartbeat_view(monotonic()))),
             Request::Overview => self.overview().await,
             Request::Vote(ask) => {
                 self.note_vote(connection, &ask.vote());

@@ -116,7 +116,7 @@ pub(crate) enum Request {
     /// Asks for the free space on the master's disk.
     Space,
     /// Asks when the master received the chunkservers' heartbeats.
-    Hearing,
+    HeartbeatView,
     /// Asks the leader for its overview of the cluster.
     Overview,
 }
@@ -156,8 +156,8 @@ pub(crate) enum Response {
     },
     /// To `Space`.
     Space(DiskSpace),
-    /// To `Hearing`.
-    Hearing(HeartbeatView),
+    /// To `HeartbeatView`.
+    HeartbeatView(HeartbeatView),
     /// To `Overview`.
     Overview(Box<Overview>),
 }
@@ -432,7 +432,7 @@ mod tests {
             (Request::InstallSnapshot { vote, last: None }, vec![7, 5, 2, 0, 0]),
             (Request::Acked, vec![8]),
             (Request::Space, vec![9]),
-            (Request::Hearing, vec![10]),
+            (Request::HeartbeatView, vec![10]),
             (Request::Overview, vec![11]),
         ];
         for (request, golden) in requests {
@@ -482,7 +482,7 @@ mod tests {
                 vec![8, 1, 2, 3, 1, b'd'],
             ),
             (
-                Response::Hearing(HeartbeatView {
+                Response::HeartbeatView(HeartbeatView {
                     listened_ms: 200,
                     silent_ms: vec![(gabion_protocol::ServerId(3), 4)],
                 }),

@@ -259,12 +259,12 @@ fn a_million_copies() {
         after: None,
         number: 1,
     };
-    let mut copies: Vec<_> = (7 * 1024..8 * 1024).map(|n| (chunk(n), ReplicaNumber(n))).collect();
-    copies.retain(|(chunk, _)| chunk.counter % 100 != 0);
+    let mut replicas: Vec<_> = (7 * 1024..8 * 1024).map(|n| (chunk(n), ReplicaNumber(n))).collect();
+    replicas.retain(|(chunk, _)| chunk.counter % 100 != 0);
     let page = BucketPage {
         ask,
         quiet_ms: 0,
-        copies,
+        replicas,
         more: false,
     };
     let began = monotonic();

@@ -125,7 +125,7 @@ impl Master {
             }
         }
         self.fleet
-            .beat(server, heartbeat.incarnation, heartbeat.load, monotonic());
+            .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
         if epoch.is_none() {
             return Ok(self.heartbeat_reply(None, now, Vec::new()));
         }

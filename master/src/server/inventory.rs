@@ -138,12 +138,12 @@ impl Master {
             Ok((page, found))
         });
         let (page, found) = compared.await?;
-        let (proven, copies, complete, listed) = self.memory.inventories.with(server, term, |tracker| {
+        let (proven, replicas, complete, listed) = self.memory.inventories.with(server, term, |tracker| {
             let proven = tracker.compared(&page, found, monotonic());
-            (proven, tracker.copies, tracker.complete, tracker.listed.take())
+            (proven, tracker.replicas, tracker.complete, tracker.listed.take())
         });
         if !proven.is_empty() {
-            self.act_on(server, &proven, (copies, complete), term).await?;
+            self.act_on(server, &proven, (replicas, complete), term).await?;
         }
         // Not before the missing replicas are logged: the listing verifies the others.
         if let Some((bucket, asked)) = listed {
@@ -158,20 +158,20 @@ impl Master {
         &self,
         server: ServerId,
         proven: &Differences,
-        (copies, complete): (u64, bool),
+        (replicas, complete): (u64, bool),
         term: u64,
     ) -> Result<(), WireError> {
         log_differences(server, proven, complete);
         let stopped = async || self.read_stale(move |view| inventory::doubt(view, server)).await;
-        for command in commands(server, proven, copies, complete, self.config.inventory.keep_unknown.0) {
+        for command in commands(server, proven, replicas, complete, self.config.inventory.keep_unknown.0) {
             self.propose_in_term(term, &command).await?;
         }
         if !proven.unknown.is_empty()
             && let Some(doubt) = stopped().await?.filter(|doubt| doubt.stopped)
         {
-            let believed = inventory::unknown_limit(copies);
+            let believed = inventory::unknown_limit(replicas);
             tracing::error!(
-                %server, unknown = doubt.unknown, replicas = copies, believed,
+                %server, unknown = doubt.unknown, replicas, believed,
                 "too many of a server's replicas are unknown: none is removed until an operator accepts it"
             );
         }
@@ -200,7 +200,7 @@ impl Master {
                 server,
                 name,
                 age_ms: tracker.map(|tracker| Span(now.saturating_sub(tracker.heard)).millis()),
-                copies: tracker.map_or(0, |tracker| tracker.copies),
+                copies: tracker.map_or(0, |tracker| tracker.replicas),
                 complete: tracker.is_none_or(|tracker| tracker.complete),
                 refused: tracker.map_or(0, |tracker| tracker.refused),
                 heard: count(Tracker::reported_buckets),
@@ -245,7 +245,7 @@ impl Master {
 fn check(report: &InventoryReport) -> Result<(), WireError> {
     let digests = report.digests.len();
     let fits = usize::from(report.first) + digests <= usize::from(BUCKETS);
-    let listed = report.listed.as_ref().map_or(0, |page| page.copies.len());
+    let listed = report.listed.as_ref().map_or(0, |page| page.replicas.len());
     if fits && listed <= INVENTORY_PAGE {
         return Ok(());
     }
@@ -275,15 +275,15 @@ fn log_differences(server: ServerId, proven: &Differences, complete: bool) {
 
 /// Returns the commands that log the proven differences. A replica that was never given out gets none: it must not be touched.
 fn commands(server: ServerId, proven: &Differences, held: u64, complete: bool, keep: Duration) -> Vec<Command> {
-    let batches = |copies: &std::collections::BTreeSet<ReplicaId>| -> Vec<Vec<ReplicaId>> {
-        let copies: Vec<_> = copies.iter().copied().collect();
-        copies.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec).collect()
+    let batches = |replicas: &std::collections::BTreeSet<ReplicaId>| -> Vec<Vec<ReplicaId>> {
+        let replicas: Vec<_> = replicas.iter().copied().collect();
+        replicas.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec).collect()
     };
     let mut commands = Vec::new();
-    for copies in batches(&proven.doubted) {
-        commands.push(Command::DamageDoubted { server, copies });
+    for replicas in batches(&proven.doubted) {
+        commands.push(Command::DamageDoubted { server, replicas });
     }
-    for copies in batches(&proven.missing) {
+    for replicas in batches(&proven.missing) {
         let what = if complete {
             "its server does not list it"
         } else {
@@ -294,7 +294,7 @@ fn commands(server: ServerId, proven: &Differences, held: u64, complete: bool, k
             replica,
             what: what.to_owned(),
         };
-        let found = copies.into_iter().map(damage);
+        let found = replicas.into_iter().map(damage);
         commands.push(if complete {
             let found = found.map(|damage| (server, damage)).collect();
             Command::DamageSuspected { found }
@@ -303,12 +303,12 @@ fn commands(server: ServerId, proven: &Differences, held: u64, complete: bool, k
             Command::DamageFound { server, found }
         });
     }
-    for copies in batches(&proven.unknown) {
+    for replicas in batches(&proven.unknown) {
         commands.push(Command::UnknownFound {
             server,
             held,
             keep_ms: Span(keep).millis(),
-            copies,
+            replicas,
         });
     }
     commands

@@ -80,7 +80,9 @@ impl Master {
         }
         self.memory.health.record_replicas(made.len(), monotonic());
         let made = batches(&made, BATCH_ROWS_MAX, |made| Command::ReplicasCreated { server, made });
-        let failed = batches(&failed, BATCH_ROWS_MAX, |copies| Command::ReplicasAbandoned { copies });
+        let failed = batches(&failed, BATCH_ROWS_MAX, |replicas| Command::ReplicasAbandoned {
+            replicas,
+        });
         let suspected = batches(&suspected, BATCH_ROWS_MAX, |found| Command::DamageSuspected { found });
         for command in made.chain(failed).chain(suspected) {
             log_refused(&self.propose(&command).await?);

@@ -34,8 +34,8 @@ pub(super) async fn watch_for_pauses(master: Arc<Master>) {
 pub(super) async fn collect_peer_heartbeats(master: &Master) {
     loop {
         if master.fleet.read(|fleet| fleet.needs_peer_views(monotonic())) {
-            let (hearings, voters) = master.raft.hearings(ASK).await;
-            if master.fleet.prove(hearings, voters, monotonic()) {
+            let (peer_views, voters) = master.raft.peer_views(ASK).await;
+            if master.fleet.merge_peer_views(peer_views, voters, monotonic()) {
                 master.memory.repairs.wake();
             }
         }

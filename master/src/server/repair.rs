@@ -195,8 +195,8 @@ impl Master {
         if !adds.is_empty() {
             self.ensure_ids_unused().await?;
         }
-        let give_ups = batches(&give_ups, BATCH_ROWS_MAX, |copies| Command::ReplicasAbandoned {
-            copies,
+        let give_ups = batches(&give_ups, BATCH_ROWS_MAX, |replicas| Command::ReplicasAbandoned {
+            replicas,
         });
         let adds = batches(&adds, REPAIR_BATCH_MAX, |plans| Command::AddReplicas { plans });
         let drops = batches(&drops, REPAIR_BATCH_MAX, |drops| Command::DropReplicas { drops });

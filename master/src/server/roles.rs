@@ -164,7 +164,7 @@ mod tests {
                 Request::Inventory(Box::new(InventoryReport {
                     server: ServerId(1),
                     incarnation,
-                    copies: 0,
+                    replicas: 0,
                     highest: None,
                     highest_number: ReplicaNumber(0),
                     refused: 0,

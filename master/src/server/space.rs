@@ -33,7 +33,7 @@ pub(super) async fn watch(master: Arc<Master>) {
     let mut last_answers: Option<LastAnswers> = None;
     loop {
         timer.tick().await;
-        master.raft.look_at_disk().await;
+        master.raft.check_disk_space().await;
         if !master.raft.is_established_leader() {
             last_answers = None;
             *master.memory.space.0.lock() = (WritePolicy::Open, BTreeMap::new());

@@ -145,7 +145,7 @@ impl Space {
             #[cfg(test)]
             pretended: Mutex::default(),
         };
-        space.look_once(true)?;
+        space.check_space(true)?;
         Ok(Arc::new(space))
     }
 
@@ -174,7 +174,7 @@ impl Space {
 
     /// Measures the free space, and releases the reserve or creates it again if that is due. Waits for the disk.
     pub(crate) fn check_disk(&self) {
-        if let Err(error) = self.look_once(false) {
+        if let Err(error) = self.check_space(false) {
             tracing::error!(%error, "cannot look at the room on this master's disk");
         }
     }
@@ -183,7 +183,7 @@ impl Space {
     /// succeed.
     fn relieve(&self) -> bool {
         let held = self.reserve.is_held();
-        if let Err(error) = self.look_once(true) {
+        if let Err(error) = self.check_space(true) {
             tracing::error!(%error, "cannot look at the room on this master's disk");
         }
         if held && self.reserve.is_held() {
@@ -195,7 +195,7 @@ impl Space {
 
     /// Measures the free space, does what [`SpaceMonitor`] decides about the reserve, and stores the result. With
     /// `urgent`, a full disk gets the reserve at once.
-    fn look_once(&self, urgent: bool) -> Result<(), StoreError> {
+    fn check_space(&self, urgent: bool) -> Result<(), StoreError> {
         // Prevents two threads from creating the reserve at the same time, too.
         let mut looks = self.looks.lock();
         let seen = SpaceSample {

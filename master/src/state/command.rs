@@ -92,7 +92,7 @@ pub enum Command {
     /// Gives up background replicas that failed or are not needed any more, and orders them dropped. Answer: `Done`.
     ReplicasAbandoned {
         /// The replicas, at most [`gabion_protocol::limits::BATCH_ROWS_MAX`].
-        copies: Vec<(ChunkId, ServerId, ReplicaNumber)>,
+        replicas: Vec<(ChunkId, ServerId, ReplicaNumber)>,
     },
     /// Orders replicas dropped that are surplus or damaged, as long as enough good ones remain. Answer: `Repaired`.
     DropReplicas {
@@ -115,7 +115,7 @@ pub enum Command {
         /// How long the replicas are kept before they may be dropped, in milliseconds of state time.
         keep_ms: u64,
         /// The unknown replicas, at most [`gabion_protocol::limits::BATCH_ROWS_MAX`].
-        copies: Vec<(ChunkId, ReplicaNumber)>,
+        replicas: Vec<(ChunkId, ReplicaNumber)>,
     },
     /// An operator accepts that a chunkserver has more unknown replicas than the limit allows. Answer: `Done`.
     UnknownAccepted {
@@ -127,7 +127,7 @@ pub enum Command {
         /// The chunkserver.
         server: ServerId,
         /// The replicas, at most [`gabion_protocol::limits::BATCH_ROWS_MAX`].
-        copies: Vec<(ChunkId, ReplicaNumber)>,
+        replicas: Vec<(ChunkId, ReplicaNumber)>,
     },
     /// Moves the id counters past ids that chunkservers hold and these masters never issued: the masters have lost
     /// their latest state. Answer: `Done`.

@@ -40,13 +40,13 @@ impl Source {
     /// Refuses a source that wants another number of replicas than the copy. A file has one number for all its chunks:
     /// the smaller one would weaken what is appended later, and the larger one would be a promise that is not kept yet.
     fn fits(&self, to: &Content, path: &FsPath) -> Result<(), Refusal> {
-        let (copies, others) = (self.content.replicas, to.replicas);
-        if copies == others {
+        let (replicas, others) = (self.content.replicas, to.replicas);
+        if replicas == others {
             return Ok(());
         }
         Err(Refusal::ReplicaCountsDiffer {
             path: path.clone(),
-            copies,
+            replicas,
             others,
         })
     }
@@ -54,7 +54,7 @@ impl Source {
 
 /// Returns the file at `path`, as of the revision `now` if one is given.
 fn source(rows: &dyn Rows, path: &FsPath, now: Option<Revision>) -> Result<Source, ApplyError> {
-    let ResolvedEntry::Entry { ino, at } = snapshots::look_as_of(rows, path, FinalSymlink::Follow, now)? else {
+    let ResolvedEntry::Entry { ino, at } = snapshots::resolve_as_of(rows, path, FinalSymlink::Follow, now)? else {
         return Err(Refusal::IsDirectory { path: path.clone() }.into());
     };
     let inode = history::require(rows, &InodeKey(ino), at)?;

@@ -180,21 +180,21 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::BeginTrash { keep_ms } => run(batch, world, |tx| Ok(trash::begin(tx, *keep_ms)?)),
         Command::AddReplicas { plans } => run(batch, world, |tx| repair::add(tx, plans)),
         Command::ReplicasCreated { server, made } => run(batch, world, |tx| repair::made(tx, *server, made)),
-        Command::ReplicasAbandoned { copies } => run(batch, world, |tx| repair::give_up(tx, copies)),
+        Command::ReplicasAbandoned { replicas } => run(batch, world, |tx| repair::give_up(tx, replicas)),
         Command::DropReplicas { drops } => run(batch, world, |tx| repair::drop_surplus(tx, drops)),
         Command::DamageSuspected { found } => run(batch, world, |tx| servers::damage_suspected(tx, found)),
         Command::UnknownFound {
             server,
             held,
             keep_ms,
-            copies,
+            replicas,
         } => run(batch, world, |tx| {
-            inventory::quarantine_unknown(tx, *server, *held, *keep_ms, copies)
+            inventory::quarantine_unknown(tx, *server, *held, *keep_ms, replicas)
         }),
         Command::UnknownAccepted { server } => run(batch, world, |tx| Ok(inventory::accept(tx, *server)?)),
-        Command::DamageDoubted { server, copies } => {
-            run(batch, world, |tx| inventory::reopen_damage_reports(tx, *server, copies))
-        }
+        Command::DamageDoubted { server, replicas } => run(batch, world, |tx| {
+            inventory::reopen_damage_reports(tx, *server, replicas)
+        }),
         Command::AdvanceIdCounters { highest, number } => run(batch, world, |tx| {
             Ok(inventory::advance_id_counters(tx, *highest, *number)?)
         }),

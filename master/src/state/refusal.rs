@@ -331,12 +331,12 @@ pub enum Refusal {
     #[error("no file is named to copy from")]
     NoSource,
     /// One file cannot be made of files with different numbers of replicas.
-    #[error("{path} has {copies} replicas, the others have {others}")]
+    #[error("{path} has {replicas} replicas, the others have {others}")]
     ReplicaCountsDiffer {
         /// The source file that differs.
         path: FsPath,
         /// Replicas that it wants.
-        copies: u8,
+        replicas: u8,
         /// Replicas that the first source or the upload wants.
         others: u8,
     },

@@ -94,7 +94,7 @@ pub(super) fn dropped(
 pub(super) fn damage_found(tx: &mut Tx<'_>, server: ServerId, found: &[Found]) -> Result<Outcome, ApplyError> {
     at_most(found.len(), BATCH_ROWS_MAX)?;
     for damage in found {
-        note(tx, damage.chunk, server, damage.replica, &damage.what, true)?;
+        store_report(tx, damage.chunk, server, damage.replica, &damage.what, true)?;
     }
     Ok(Outcome::Done)
 }
@@ -120,7 +120,7 @@ pub(super) fn damage_cleared(
 pub(super) fn damage_suspected(tx: &mut Tx<'_>, found: &[(ServerId, Found)]) -> Result<Outcome, ApplyError> {
     at_most(found.len(), BATCH_ROWS_MAX)?;
     for (server, damage) in found {
-        note(tx, damage.chunk, *server, damage.replica, &damage.what, false)?;
+        store_report(tx, damage.chunk, *server, damage.replica, &damage.what, false)?;
     }
     Ok(Outcome::Done)
 }
@@ -133,13 +133,13 @@ pub(super) fn report_damage(
     number: ReplicaNumber,
     what: &str,
 ) -> Result<Outcome, RowsError> {
-    note(tx, chunk, server, number, what, false)?;
+    store_report(tx, chunk, server, number, what, false)?;
     Ok(Outcome::Done)
 }
 
 /// Stores a report about a replica, unless the chunk does not have that replica, or as good a report is there already.
 /// `confirmed` says whether the replica's own server found the damage.
-fn note(
+fn store_report(
     tx: &mut Tx<'_>,
     id: ChunkId,
     server: ServerId,

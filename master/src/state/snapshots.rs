@@ -54,11 +54,11 @@ pub(super) fn check_written(command: &ClientCommand) -> Result<(), Refusal> {
 
 /// Returns what a path that is to be read leads to. Refuses the command if nothing is there.
 pub(super) fn resolve(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<ResolvedEntry, ApplyError> {
-    look_as_of(rows, path, last, None)
+    resolve_as_of(rows, path, last, None)
 }
 
 /// Returns what a path led to at the revision `now`, or leads to in the live tree if that is `None`.
-pub(super) fn look_as_of(
+pub(super) fn resolve_as_of(
     rows: &dyn Rows,
     path: &FsPath,
     last: FinalSymlink,

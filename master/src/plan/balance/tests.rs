@@ -16,7 +16,7 @@ use crate::plan::search::{Hints, Search, chunk_view};
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::repair::CreatedReplica;
 use crate::state::tests::{Client, Machine, Upload, chain, options, path};
-use crate::state::{ClientCommand, Command, Outcome, read, repair as copies};
+use crate::state::{ClientCommand, Command, Outcome, read, repair as replicas};
 
 const MIB: u64 = 1 << 20;
 const BUDGET: u64 = 8 * MIB;
@@ -217,8 +217,8 @@ impl Sim {
     /// The racks that copies of each chunk are in.
     fn racks(&self) -> BTreeMap<ChunkId, usize> {
         let count = |view: ChunkView| {
-            let copies = view.chunk.replicas.iter().map(|copy| self.disks[&copy.server].rack);
-            (view.id, copies.collect::<BTreeSet<_>>().len())
+            let replicas = view.chunk.replicas.iter().map(|copy| self.disks[&copy.server].rack);
+            (view.id, replicas.collect::<BTreeSet<_>>().len())
         };
         self.views().into_iter().map(count).collect()
     }
@@ -254,7 +254,9 @@ impl Sim {
         let plan = mending::plan(fleet, &chunks, &progress, self.now.as_millis() as u64);
         let planned = !plan.is_empty();
         let commands = [
-            Command::ReplicasAbandoned { copies: plan.give_ups },
+            Command::ReplicasAbandoned {
+                replicas: plan.give_ups,
+            },
             Command::AddReplicas { plans: plan.adds },
             Command::DropReplicas { drops: plan.drops },
         ];
@@ -304,7 +306,7 @@ impl Sim {
             .map(|(id, _)| *id)
             .collect();
         for server in alive {
-            for key in copies::replications_on(&self.machine.rows, server, 1000).unwrap() {
+            for key in replicas::replications_on(&self.machine.rows, server, 1000).unwrap() {
                 let chunk = read::chunk(&self.machine.rows, key.chunk).unwrap().unwrap();
                 let made = vec![CreatedReplica {
                     chunk: key.chunk,
@@ -640,16 +642,16 @@ fn a_server_that_had_to_wait_is_looked_at_soon() {
 fn stopping_gives_up_what_is_under_way() {
     let mut sim = Sim::new(&[(100, "r"); 4], 3, &files(10, 6));
     sim.round();
-    let begun = copies::replications(&sim.machine.rows, 100).unwrap();
+    let begun = replicas::replications(&sim.machine.rows, 100).unwrap();
     assert_eq!((begun.len(), sim.moves), (4, 4), "as many as the budget allows");
     sim.round();
-    let still = copies::replications(&sim.machine.rows, 100).unwrap();
+    let still = replicas::replications(&sim.machine.rows, 100).unwrap();
     assert_eq!((still, sim.moves), (begun, 4), "repair does not take them for needless");
     sim.switch(false);
     let moves = sim.moves;
     sim.round();
     assert!(
-        copies::replications(&sim.machine.rows, 10).unwrap().is_empty(),
+        replicas::replications(&sim.machine.rows, 10).unwrap().is_empty(),
         "given up"
     );
     sim.settle();
@@ -661,11 +663,11 @@ fn stopping_gives_up_what_is_under_way() {
 }
 
 impl Sim {
-    fn assert_held(&self, copies: usize) {
+    fn assert_held(&self, replicas: usize) {
         for view in self.views() {
             assert_eq!(
                 (view.chunk.live(), view.chunk.replicas.len()),
-                (copies, copies),
+                (replicas, replicas),
                 "{view:?}"
             );
         }
@@ -701,7 +703,7 @@ fn repair_takes_a_copy_that_was_to_be_moved() {
     // Another replica is lost: the one that comes is as good as any, and nothing else is added.
     sim.set_alive(2, false);
     sim.round();
-    assert_eq!(copies::replications(&sim.machine.rows, 10).unwrap().len(), 1);
+    assert_eq!(replicas::replications(&sim.machine.rows, 10).unwrap().len(), 1);
     sim.work();
     sim.round();
     let view = &sim.views()[0];

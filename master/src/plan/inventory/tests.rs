@@ -38,7 +38,7 @@ fn put<K: key::Key>(rows: &mut MemoryRows, key: &K, value: &K::Value) {
     rows.0.insert(key.encode(), value.encode());
 }
 
-fn rows(copies: &[(u64, u64, Row)]) -> MemoryRows {
+fn rows(replicas: &[(u64, u64, Row)]) -> MemoryRows {
     let mut rows = MemoryRows::default();
     let cluster = Cluster {
         cluster: ClusterId([1; 16]),
@@ -54,7 +54,7 @@ fn rows(copies: &[(u64, u64, Row)]) -> MemoryRows {
     };
     put(&mut rows, &ClusterKey, &cluster);
     put(&mut rows, &CountersKey, &counters);
-    for (counter, number, row) in copies.iter().copied() {
+    for (counter, number, row) in replicas.iter().copied() {
         let (id, number, server) = (chunk(counter), ReplicaNumber(number), SERVER);
         let state = match row {
             Row::None => continue,
@@ -114,18 +114,18 @@ fn pages(held: &BTreeSet<ReplicaId>, bucket: Bucket, limit: usize) -> Vec<Bucket
     let mut after = None;
     loop {
         let left: Vec<_> = of_bucket.iter().copied().filter(|copy| Some(copy.0) > after).collect();
-        let copies: Vec<_> = left.iter().copied().take(limit).collect();
-        let more = left.len() > copies.len();
+        let replicas: Vec<_> = left.iter().copied().take(limit).collect();
+        let more = left.len() > replicas.len();
         let ask = BucketRequest {
             bucket: bucket.number(),
             after,
             number: 1,
         };
-        after = copies.last().map(|copy| copy.0);
+        after = replicas.last().map(|copy| copy.0);
         pages.push(BucketPage {
             ask,
             quiet_ms: 0,
-            copies,
+            replicas,
             more,
         });
         if !more {
@@ -154,7 +154,7 @@ fn what_is_done_about_each_sort_of_copy() {
         let copy = (chunk(counter), ReplicaNumber(number));
         let held = if is_held { [copy].into() } else { BTreeSet::new() };
         let found = compare_all(&rows, &held, 10);
-        [&found.missing, &found.unknown, &found.forgotten, &found.doubted].map(|copies| copies.contains(&copy))
+        [&found.missing, &found.unknown, &found.forgotten, &found.doubted].map(|replicas| replicas.contains(&copy))
     };
     let [missing, unknown, forgotten, doubted] = [0, 1, 2, 3].map(|at| [0, 1, 2, 3].map(|of| of == at));
     let nothing = [false; 4];
@@ -197,17 +197,17 @@ proptest! {
     /// that any row names is never unknown.
     #[test]
     fn pages_tell_what_sets_tell(
-        copies in proptest::collection::btree_map(0u64..3_100_000, (1u64..110, any_row(), any::<bool>()), 0..80),
+        replicas in proptest::collection::btree_map(0u64..3_100_000, (1u64..110, any_row(), any::<bool>()), 0..80),
         near in proptest::collection::btree_map(2048u64..2100, (1u64..110, any_row(), any::<bool>()), 0..40),
         limit in 1usize..8,
     ) {
-        let copies: BTreeMap<_, _> = copies.into_iter().chain(near).collect();
-        let told: Vec<_> = copies.iter().map(|(counter, (number, row, _))| (*counter, *number, *row)).collect();
-        let held: BTreeSet<ReplicaId> = copies.iter().filter(|(_, (.., held))| *held)
+        let replicas: BTreeMap<_, _> = replicas.into_iter().chain(near).collect();
+        let told: Vec<_> = replicas.iter().map(|(counter, (number, row, _))| (*counter, *number, *row)).collect();
+        let held: BTreeSet<ReplicaId> = replicas.iter().filter(|(_, (.., held))| *held)
             .map(|(counter, (number, ..))| (chunk(*counter), ReplicaNumber(*number))).collect();
         let found = compare_all(&rows(&told), &held, limit);
         let mut expected = Differences::default();
-        for (counter, (number, row, is_held)) in copies {
+        for (counter, (number, row, is_held)) in replicas {
             let copy = (chunk(counter), ReplicaNumber(number));
             let given_out = counter > 0 && counter < NEXT_CHUNK && number < NEXT_NUMBER;
             let into = match (row, is_held) {

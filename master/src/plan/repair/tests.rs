@@ -14,7 +14,7 @@ use crate::plan::search::{Hints, Search, chunk_view};
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::key::{Chunk, Replica};
 use crate::state::tests::{Client, Machine, chain, options, path};
-use crate::state::{ClientCommand, Command, Outcome, conditions, inventory, read, repair as copies};
+use crate::state::{ClientCommand, Command, Outcome, conditions, inventory, read, repair as replicas};
 
 const CHUNK: u64 = 10;
 const POLICY: Policy = Policy {
@@ -310,8 +310,8 @@ fn fewest_copies_first_and_budgets_hold_nobody_else_up() {
     }
     let plan = plan(&fleet, &chunks, &Progress::default(), 3);
     assert_eq!(plan.adds[0].chunk.counter, 3);
-    let copies: usize = plan.adds.iter().map(|add| add.targets.len()).sum();
-    assert_eq!(copies, 5, "as many as fit the cluster's budget");
+    let replicas: usize = plan.adds.iter().map(|add| add.targets.len()).sum();
+    assert_eq!(replicas, 5, "as many as fit the cluster's budget");
     let huge = ChunkView {
         chunk: Chunk {
             length: 1 << 30,
@@ -531,7 +531,7 @@ impl Sim {
         let lengths = progress.take_stock(&self.fleet(), &self.chunks(), &mut self.assigned);
         assert_eq!(
             lengths.len(),
-            copies::replications(&self.machine.rows, 1000).unwrap().len()
+            replicas::replications(&self.machine.rows, 1000).unwrap().len()
         );
         progress
     }
@@ -566,7 +566,7 @@ impl Sim {
             assert_eq!(refused, [], "nothing has changed in between: {what}");
         }
         self.machine
-            .apply(&Command::ReplicasAbandoned { copies: give_ups })
+            .apply(&Command::ReplicasAbandoned { replicas: give_ups })
             .0
             .unwrap();
         self.machine.check();
@@ -615,17 +615,17 @@ impl Sim {
             }
             let server = ServerId(number);
             worked |= self.compare(number);
-            for key in copies::replications_on(&self.machine.rows, server, 100).unwrap() {
+            for key in replicas::replications_on(&self.machine.rows, server, 100).unwrap() {
                 let view = chunk_view(&self.machine.rows, key.chunk).unwrap().unwrap();
                 let has = |copy: &Replica| !self.lost.contains(&(copy.server.0, copy.number));
                 if !self.fleet().sources(&view).iter().any(has) {
                     // The target says so; else it would hold room that other chunks need.
-                    let copies = vec![(key.chunk, server, key.number)];
-                    self.machine.apply(&Command::ReplicasAbandoned { copies }).0.unwrap();
+                    let replicas = vec![(key.chunk, server, key.number)];
+                    self.machine.apply(&Command::ReplicasAbandoned { replicas }).0.unwrap();
                     worked = true;
                     continue;
                 }
-                let made = vec![copies::CreatedReplica {
+                let made = vec![replicas::CreatedReplica {
                     chunk: key.chunk,
                     number: key.number,
                     length: view.chunk.length,
@@ -717,10 +717,10 @@ impl Sim {
             }
             Event::Damage(chunk, copy) => self.damage(*chunk, *copy),
             Event::Fail(at) => {
-                let copying = copies::replications(&self.machine.rows, 100).unwrap();
+                let copying = replicas::replications(&self.machine.rows, 100).unwrap();
                 if let Some(key) = copying.get(*at) {
-                    let copies = vec![(key.chunk, key.server, key.number)];
-                    self.machine.apply(&Command::ReplicasAbandoned { copies }).0.unwrap();
+                    let replicas = vec![(key.chunk, key.server, key.number)];
+                    self.machine.apply(&Command::ReplicasAbandoned { replicas }).0.unwrap();
                 }
             }
             Event::Condition(server, change) => self.condition(*server, *change),

@@ -294,9 +294,9 @@ impl FakeServer {
     }
 
     /// Says that it holds these replicas, and no others.
-    pub(super) async fn holds(&mut self, copies: &[(ChunkId, ReplicaNumber)]) {
+    pub(super) async fn holds(&mut self, replicas: &[(ChunkId, ReplicaNumber)]) {
         let mut digests = Digests::default();
-        for (chunk, number) in copies {
+        for (chunk, number) in replicas {
             digests.add(*chunk, *number);
         }
         let digests = Bucket::all().map(|bucket| digests.of(bucket).to_be_bytes());
@@ -307,7 +307,7 @@ impl FakeServer {
         let report = InventoryReport {
             server: self.beat.server,
             incarnation: self.beat.incarnation,
-            copies: 0,
+            replicas: 0,
             highest: None,
             highest_number: ReplicaNumber(0),
             refused: 0,

@@ -148,8 +148,8 @@ fn only_a_chunk_at_rest_moves_and_only_to_who_has_none() {
 fn a_move_ends_with_its_copy_whatever_ends_that() {
     // Given up.
     let (mut machine, _, id, under_way) = moving();
-    let copies = vec![(id, ServerId(4), under_way.target_replica)];
-    machine.apply(&Command::ReplicasAbandoned { copies }).0.unwrap();
+    let replicas = vec![(id, ServerId(4), under_way.target_replica)];
+    machine.apply(&Command::ReplicasAbandoned { replicas }).0.unwrap();
     assert!(is_over(&machine, id));
     assert_eq!(states(&machine, id)[0], (1, Live));
     // Made of something else.

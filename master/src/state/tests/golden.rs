@@ -584,8 +584,8 @@ fn repairs(golden: &mut Golden) {
         crc: 5,
     }];
     golden.command("copies_made", &Command::ReplicasCreated { server: SERVER, made });
-    let copies = vec![(CHUNK, SERVER, NUMBER)];
-    golden.command("copies_given_up", &Command::ReplicasAbandoned { copies });
+    let replicas = vec![(CHUNK, SERVER, NUMBER)];
+    golden.command("copies_given_up", &Command::ReplicasAbandoned { replicas });
     let drops = vec![ReplicaDrop {
         chunk: CHUNK,
         planned,
@@ -882,7 +882,7 @@ fn refusals() -> Vec<Refusal> {
         NoSource,
         ReplicaCountsDiffer {
             path: path(),
-            copies: 1,
+            replicas: 1,
             others: 3,
         },
         OwnerName,

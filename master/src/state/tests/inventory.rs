@@ -35,15 +35,15 @@ fn stored(gone: usize) -> (Machine, Client) {
     (machine, client)
 }
 
-fn found(machine: &mut Machine, server: ServerId, held: u64, copies: &[(u64, u64)]) {
-    let copies = copies
+fn found(machine: &mut Machine, server: ServerId, held: u64, replicas: &[(u64, u64)]) {
+    let replicas = replicas
         .iter()
         .map(|(counter, number)| (chunk(*counter), ReplicaNumber(*number)));
     let command = Command::UnknownFound {
         server,
         held,
         keep_ms: KEEP_MS,
-        copies: copies.collect(),
+        replicas: replicas.collect(),
     };
     assert_eq!(machine.apply(&command), Reply(Ok(Outcome::Done)));
     machine.check();
@@ -139,7 +139,7 @@ fn what_was_never_given_out_is_never_set_aside() {
             server: SERVER,
             held: 1_000_000,
             keep_ms: 0,
-            copies: vec![(other, ReplicaNumber(1))],
+            replicas: vec![(other, ReplicaNumber(1))],
         };
         machine.apply(&command).0.unwrap();
     }
@@ -221,10 +221,10 @@ fn a_lost_tail_stays_lost_and_its_numbers_are_not_given_out_again() {
 fn too_many_at_once_stop_everything_until_an_operator_accepts() {
     let many = UNKNOWN_ALWAYS as usize + 2;
     let (mut machine, _) = stored(many);
-    let copies: Vec<_> = (0..many as u64).map(|n| (n + 1, 3 * n + 1)).collect();
+    let replicas: Vec<_> = (0..many as u64).map(|n| (n + 1, 3 * n + 1)).collect();
     assert_eq!(unknown_limit(100), UNKNOWN_ALWAYS);
     assert_eq!(unknown_limit(100_000), 1000);
-    let (first, rest) = copies.split_at(many - 2);
+    let (first, rest) = replicas.split_at(many - 2);
     found(&mut machine, SERVER, 100, first);
     assert!(!doubt(&machine).unwrap().stopped, "so many are believed");
     machine.tick(KEEP_MS / 2);
@@ -245,7 +245,7 @@ fn too_many_at_once_stop_everything_until_an_operator_accepts() {
     assert_eq!(doubt(&machine), None);
     // What was accepted is over: the next flood is stopped again.
     machine.apply(&accept).0.unwrap();
-    found(&mut machine, SERVER, 100, &copies);
+    found(&mut machine, SERVER, 100, &replicas);
     assert!(doubt(&machine).unwrap().stopped);
 }
 
@@ -264,8 +264,8 @@ fn a_confirmed_damage_that_its_server_takes_back_is_looked_at_again() {
     let expected = |machine: &Machine| rules::expected(&machine.rows, server, chunk(1)).unwrap();
     assert_eq!(expected(&machine), None);
     for (number, counts) in [(ReplicaNumber(99), None), (live.number, Some(live.number))] {
-        let copies = vec![(chunk(1), number)];
-        machine.apply(&Command::DamageDoubted { server, copies }).0.unwrap();
+        let replicas = vec![(chunk(1), number)];
+        machine.apply(&Command::DamageDoubted { server, replicas }).0.unwrap();
         assert_eq!(expected(&machine), counts);
     }
     let report = key::get(
@@ -286,31 +286,31 @@ pub(crate) enum Step {
     Found {
         server: u32,
         held: u64,
-        copies: Vec<(u64, u64)>,
+        replicas: Vec<(u64, u64)>,
     },
     Accept {
         server: u32,
     },
     Doubt {
         server: u32,
-        copies: Vec<(u64, u64)>,
+        replicas: Vec<(u64, u64)>,
     },
 }
 
 pub(crate) fn any_step() -> impl Strategy<Value = Step> {
-    let copies = || proptest::collection::vec((0u64..25, 0u64..60), 0..12);
+    let replicas = || proptest::collection::vec((0u64..25, 0u64..60), 0..12);
     prop_oneof![
-        6 => (1u32..5, prop_oneof![Just(10u64), Just(5000)], copies())
-            .prop_map(|(server, held, copies)| Step::Found { server, held, copies }),
+        6 => (1u32..5, prop_oneof![Just(10u64), Just(5000)], replicas())
+            .prop_map(|(server, held, replicas)| Step::Found { server, held, replicas }),
         1 => (1u32..5).prop_map(|server| Step::Accept { server }),
-        1 => (1u32..5, copies()).prop_map(|(server, copies)| Step::Doubt { server, copies }),
+        1 => (1u32..5, replicas()).prop_map(|(server, replicas)| Step::Doubt { server, replicas }),
     ]
 }
 
 pub(crate) fn run(machine: &mut Machine, step: &Step) {
-    let copies = |copies: &[(u64, u64)]| -> Vec<_> {
-        let copies = copies.iter();
-        copies
+    let replicas = |replicas: &[(u64, u64)]| -> Vec<_> {
+        let replicas = replicas.iter();
+        replicas
             .map(|(counter, number)| (chunk(*counter), ReplicaNumber(*number)))
             .collect()
     };
@@ -318,19 +318,19 @@ pub(crate) fn run(machine: &mut Machine, step: &Step) {
         Step::Found {
             server,
             held,
-            copies: found,
+            replicas: found,
         } => Command::UnknownFound {
             server: ServerId(*server),
             held: *held,
             keep_ms: KEEP_MS,
-            copies: copies(found),
+            replicas: replicas(found),
         },
         Step::Accept { server } => Command::UnknownAccepted {
             server: ServerId(*server),
         },
-        Step::Doubt { server, copies: of } => Command::DamageDoubted {
+        Step::Doubt { server, replicas: of } => Command::DamageDoubted {
             server: ServerId(*server),
-            copies: copies(of),
+            replicas: replicas(of),
         },
     };
     assert_eq!(machine.apply(&command), Reply(Ok(Outcome::Done)));
@@ -385,11 +385,11 @@ proptest! {
 #[test]
 fn a_removed_server_takes_its_unknown_copies_along() {
     let (mut machine, mut client) = stored(2);
-    let copies = [1, 2].map(|counter| (counter, counter));
-    found(&mut machine, SERVER, 100, &copies[..1]);
+    let replicas = [1, 2].map(|counter| (counter, counter));
+    found(&mut machine, SERVER, 100, &replicas[..1]);
     machine.tick(KEEP_MS);
     machine.settle();
-    found(&mut machine, SERVER, 100, &copies);
+    found(&mut machine, SERVER, 100, &replicas);
     assert_eq!((orders(&machine).len(), doubt(&machine).unwrap().unknown), (1, 2));
     client.run(&mut machine, remove("/f", false)).unwrap();
     machine.settle();

@@ -105,8 +105,8 @@ pub(crate) fn run(machine: &mut Machine, step: &Step) {
     let before = good(machine);
     let chunks = sealed(machine);
     let chunk = |at: usize| chunks.get(at % chunks.len().max(1)).cloned();
-    let copies = repair::replications(&machine.rows, 100).unwrap();
-    let copy = |at: usize| copies.get(at % copies.len().max(1)).cloned();
+    let replicas = repair::replications(&machine.rows, 100).unwrap();
+    let copy = |at: usize| replicas.get(at % replicas.len().max(1)).cloned();
     let planned = |chunk: &Chunk, stale: bool| {
         let mut planned = chunk.replicas.clone();
         if stale {
@@ -153,7 +153,7 @@ pub(crate) fn run(machine: &mut Machine, step: &Step) {
             }],
         }),
         Step::GiveUp { copy: at } => copy(*at).map(|key| Command::ReplicasAbandoned {
-            copies: vec![(key.chunk, key.server, key.number)],
+            replicas: vec![(key.chunk, key.server, key.number)],
         }),
         Step::Drop {
             chunk: at,
@@ -351,8 +351,8 @@ fn no_server_gets_two_copies_and_no_retired_one_any() {
     let command = plan(&machine, id, &[5]);
     assert_eq!(refused(&mut machine, &command), []);
     let number = repair::replications_on(&machine.rows, ServerId(5), 9).unwrap()[0].number;
-    let copies = vec![(id, ServerId(5), number)];
-    machine.apply(&Command::ReplicasAbandoned { copies }).0.unwrap();
+    let replicas = vec![(id, ServerId(5), number)];
+    machine.apply(&Command::ReplicasAbandoned { replicas }).0.unwrap();
     let command = plan(&machine, id, &[5]);
     let (chunk, server) = (id, ServerId(5));
     assert_eq!(
@@ -404,8 +404,8 @@ fn what_is_dropped_leaves_enough_good_copies() {
 fn a_damaged_copy_makes_room_for_a_good_one_but_the_last_ones_stay() {
     let (mut machine, _, id) = stored();
     let found = |machine: &mut Machine, server: u32| {
-        let copies = row(machine, id).replicas;
-        let copy = copies.iter().find(|copy| copy.server == ServerId(server)).unwrap();
+        let replicas = row(machine, id).replicas;
+        let copy = replicas.iter().find(|copy| copy.server == ServerId(server)).unwrap();
         let damage = Damage {
             chunk: id,
             replica: copy.number,

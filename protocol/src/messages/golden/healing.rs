@@ -162,7 +162,7 @@ fn page() -> master::BucketPage {
     master::BucketPage {
         ask: ask(),
         quiet_ms: 5000,
-        copies: vec![(chunk(), ReplicaNumber(2))],
+        replicas: vec![(chunk(), ReplicaNumber(2))],
         more: true,
     }
 }
@@ -179,7 +179,7 @@ fn inventory_report(digests: usize) -> master::InventoryReport {
     master::InventoryReport {
         server: ServerId(3),
         incarnation: Incarnation([2; 16]),
-        copies: 1_000_000,
+        replicas: 1_000_000,
         highest: Some(chunk()),
         highest_number: ReplicaNumber(5),
         refused: 1,
@@ -385,7 +385,7 @@ fn a_page_of_a_bucket_fits_a_message() {
         counter: u64::MAX,
     };
     let mut page = page();
-    page.copies = vec![(last, ReplicaNumber(u64::MAX)); crate::limits::INVENTORY_PAGE];
+    page.replicas = vec![(last, ReplicaNumber(u64::MAX)); crate::limits::INVENTORY_PAGE];
     report.listed = Some(page);
     assert!(encode(&master::Request::Inventory(Box::new(report))).len() <= crate::limits::MESSAGE_BYTES_MAX);
 }

@@ -14,7 +14,7 @@ pub struct InventoryReport {
     /// The incarnation of its directory.
     pub incarnation: Incarnation,
     /// Number of replicas that count.
-    pub copies: u64,
+    pub replicas: u64,
     /// The highest chunk id of which it has a record, sealed or not.
     pub highest: Option<ChunkId>,
     /// The highest replica number of which it has a record; 0 if it has none.
@@ -53,7 +53,7 @@ pub struct BucketPage {
     /// Milliseconds since the bucket last changed.
     pub quiet_ms: u64,
     /// The replicas that count, in the order of chunk ids; at most [`crate::limits::INVENTORY_PAGE`].
-    pub copies: Vec<(ChunkId, ReplicaNumber)>,
+    pub replicas: Vec<(ChunkId, ReplicaNumber)>,
     /// Whether the bucket has more replicas after the last of them.
     pub more: bool,
 }

@@ -38,7 +38,7 @@ pub(crate) struct Tracker {
     /// Monotonic time of the last report.
     pub(crate) heard: Duration,
     /// From the last report: the number of replicas that the server can serve.
-    pub(crate) copies: u64,
+    pub(crate) replicas: u64,
     /// From the last report: whether all disks of the server are in service.
     pub(crate) complete: bool,
     /// From the last report: the number of orders that the server refused because their leader was overruled.
@@ -149,7 +149,7 @@ impl Tracker {
         now: Duration,
     ) {
         self.heard = now;
-        (self.copies, self.complete, self.refused) = (report.copies, report.complete, report.refused);
+        (self.replicas, self.complete, self.refused) = (report.replicas, report.complete, report.refused);
         for (number, digest) in (report.first..).zip(&report.digests) {
             if let Some(bucket) = Bucket::new(number) {
                 self.theirs.insert(bucket, u64::from_be_bytes(*digest));
@@ -279,7 +279,7 @@ impl Tracker {
         if let Some(first_new) = asked.before.busy {
             let mut pages = asked.before;
             pages.clear &= found.missing.iter().all(|(_, number)| *number >= first_new);
-            match page.copies.last().filter(|_| page.more && pages.clear) {
+            match page.replicas.last().filter(|_| page.more && pages.clear) {
                 Some((last, _)) => drop(self.begin(bucket, Some(*last), pages, now)),
                 None => {
                     self.asked = None;
@@ -305,7 +305,7 @@ impl Tracker {
         pages.forgotten += proven.forgotten.len() as u64;
         pages.clear &= proven.missing == found.missing;
         self.missing += proven.missing.len() as u64;
-        match page.copies.last().filter(|_| page.more) {
+        match page.replicas.last().filter(|_| page.more) {
             Some((last, _)) => drop(self.begin(bucket, Some(*last), pages, now)),
             None => self.finish(bucket, pages, now),
         }

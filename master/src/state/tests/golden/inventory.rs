@@ -28,17 +28,17 @@ pub(super) fn all(golden: &mut Golden) {
         number_to: 302,
     };
     golden.row("meta.lost_tail", &ForgottenIdsKey, &tail);
-    let copies = vec![(CHUNK, NUMBER)];
+    let replicas = vec![(CHUNK, NUMBER)];
     let found = Command::UnknownFound {
         server: SERVER,
         held: 300,
         keep_ms: 5,
-        copies: copies.clone(),
+        replicas: replicas.clone(),
     };
     golden.command("unknown_found", &found);
     golden.command("unknown_accepted", &Command::UnknownAccepted { server: SERVER });
     let server = SERVER;
-    golden.command("damage_doubted", &Command::DamageDoubted { server, copies });
+    golden.command("damage_doubted", &Command::DamageDoubted { server, replicas });
     let (highest, number) = (CHUNK, NUMBER);
     golden.command("tail_lost", &Command::AdvanceIdCounters { highest, number });
 }

@@ -28,7 +28,7 @@ fn report(digest: u64) -> InventoryReport {
     InventoryReport {
         server: ServerId(1),
         incarnation: Incarnation([1; 16]),
-        copies: 5,
+        replicas: 5,
         highest: None,
         highest_number: ReplicaNumber(0),
         refused: 0,
@@ -47,18 +47,18 @@ fn ours(digest: u64, changed: Option<Duration>) -> impl Fn(Bucket) -> Option<Buc
     }
 }
 
-fn page(ask: BucketRequest, copies: &[u64], more: bool) -> BucketPage {
+fn page(ask: BucketRequest, replicas: &[u64], more: bool) -> BucketPage {
     BucketPage {
         ask,
         quiet_ms: 60_000,
-        copies: copies.iter().map(|number| copy(*number)).collect(),
+        replicas: replicas.iter().map(|number| copy(*number)).collect(),
         more,
     }
 }
 
-fn unknown(copies: &[u64]) -> Differences {
+fn unknown(replicas: &[u64]) -> Differences {
     Differences {
-        unknown: copies.iter().map(|number| copy(*number)).collect(),
+        unknown: replicas.iter().map(|number| copy(*number)).collect(),
         ..Differences::default()
     }
 }
@@ -120,22 +120,22 @@ fn a_difference_counts_when_it_was_listed_again_after_the_rows_were_read() {
 
 #[test]
 fn pages_follow_each_other_and_forgotten_copies_are_counted_together() {
-    let forgotten = |copies: &[u64]| Differences {
-        forgotten: copies.iter().map(|number| copy(*number)).collect(),
+    let forgotten = |replicas: &[u64]| Differences {
+        forgotten: replicas.iter().map(|number| copy(*number)).collect(),
         ..Differences::default()
     };
     let (mut tracker, mut ask) = asking();
-    for (copies, found, more) in [(&[1, 2][..], &[2][..], true), (&[3, 5], &[], true), (&[6], &[6], false)] {
+    for (replicas, found, more) in [(&[1, 2][..], &[2][..], true), (&[3, 5], &[], true), (&[6], &[6], false)] {
         let rounds = if found.is_empty() { 1 } else { 2 };
         for _ in 0..rounds {
             assert_eq!(tracker.ask(QUIET, at(6)), Some(ask));
-            let page = page(ask, copies, more);
+            let page = page(ask, replicas, more);
             assert!(tracker.takes(&page, QUIET, at(6)));
             tracker.compared(&page, forgotten(found), at(6));
             ask = tracker.ask(QUIET, at(6)).unwrap_or(ask);
         }
         if more {
-            assert_eq!(ask.after, Some(copy(*copies.last().unwrap()).0));
+            assert_eq!(ask.after, Some(copy(*replicas.last().unwrap()).0));
         }
     }
     assert_eq!((tracker.forgotten(), tracker.compared), (2, 1));
@@ -200,9 +200,9 @@ fn changing(seconds: u64) -> (Tracker, Option<BucketRequest>) {
     (tracker, ask)
 }
 
-fn missing(copies: &[u64]) -> Differences {
+fn missing(replicas: &[u64]) -> Differences {
     Differences {
-        missing: copies.iter().map(|number| copy(*number)).collect(),
+        missing: replicas.iter().map(|number| copy(*number)).collect(),
         ..Differences::default()
     }
 }
@@ -213,9 +213,9 @@ fn what_never_stands_still_is_listed_to_see_what_is_there() {
     let (mut tracker, ask) = changing(5);
     let ask = ask.unwrap();
     assert_eq!(tracker.ask(QUIET, at(6)), Some(ask), "the answer may have been lost");
-    let restless = |ask, copies, more| BucketPage {
+    let restless = |ask, replicas, more| BucketPage {
         quiet_ms: 0,
-        ..page(ask, copies, more)
+        ..page(ask, replicas, more)
     };
     let first = restless(ask, &[1, 2], true);
     assert!(tracker.takes(&first, QUIET, at(6)));
