@@ -210,7 +210,10 @@ fn no_leader(overview: &Overview) -> Option<Finding> {
     let voters = || overview.masters.iter().filter(|master| master.info.voter);
     let reached = voters().filter(|master| master.silent.is_none()).count();
     let summary = match voters().count() {
-        0 => format!("no leader: m{} does not belong to a cluster yet", overview.made_by),
+        0 => format!(
+            "no leader: m{} is in no cluster yet; a new one begins when all its masters run",
+            overview.made_by
+        ),
         all => format!("no leader: {reached} of {all} masters up, {} needed", all / 2 + 1),
     };
     let missing = u64::from(overview.leader.is_none());
@@ -398,10 +401,7 @@ fn too_few_servers(overview: &Overview) -> Option<Finding> {
 fn space(overview: &Overview, thresholds: &Thresholds) -> Option<Finding> {
     let (defaults, fleet) = (overview.defaults?, &overview.fleet);
     let (serving, with_space) = takers(overview);
-    let few = format!(
-        "{with_space} of {} with space for a chunk",
-        count(serving, "chunkserver")
-    );
+    let few = format!("{} of {} full", serving - with_space, count(serving, "chunkserver"));
     let percent = (u128::from(fleet.bytes_free) * 100).checked_div(fleet.bytes_total.into())?;
     let free = format!(
         "{} of {} free ({percent} %)",
