@@ -146,7 +146,7 @@ impl Config {
             name: self.name.clone(),
             http: self.http.as_deref(),
             token_file: self.http_token_file.as_deref(),
-            default: http_port::of_chunkserver(&self.listen),
+            default: http_port::of_server(&self.listen),
         }
     }
 

@@ -158,7 +158,7 @@ impl Config {
             name: format!("m{}", self.id),
             http: self.http.as_deref(),
             token_file: self.http_token_file.as_deref(),
-            default: http_port::of_master(&self.client_listen),
+            default: http_port::of_server(&self.client_listen),
         }
     }
 

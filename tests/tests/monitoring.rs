@@ -191,7 +191,7 @@ fn all_but_probes_need_the_token() {
     for name in ["m1", "c1"] {
         let open = cluster
             .server_tool(name)
-            .args(["--check-config", "--set", "http=0.0.0.0:7301"]);
+            .args(["--check-config", "--set", "http=0.0.0.0:7051"]);
         let _ = open.run().fails(2, &["http_token_file"]);
     }
     demand_token(&cluster);

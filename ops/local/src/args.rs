@@ -11,7 +11,7 @@ Without a command it runs the cluster until Ctrl-C, and makes it first if it is 
 A node that dies is started again. One that was ended by `stop` or `kill` stays down until `start`, and so does one whose
 settings, key or directory cannot be used: `status` says why.
 
-With base port P, master N listens on P+N, P+100+N and P+300+N (HTTP), chunkserver N on P+200+N and P+400+N (HTTP), and the S3
+With base port P, master N listens on P+N, P+100+N and P+50+N (HTTP), chunkserver N on P+200+N and P+250+N (HTTP), and the S3
 gateway on P+500. The servers' programs are taken from GABION_BIN, from beside this program, or from PATH.";
 
 /// Runs a whole Gabion cluster on this machine, for trying it and for tests.

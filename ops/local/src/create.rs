@@ -8,6 +8,7 @@ use std::path::Path;
 
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
+use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 
 use crate::args::Shape;
@@ -17,8 +18,8 @@ use crate::cluster::{Cluster, GATEWAY, Node, cannot};
 const CLIENT_PORTS: u16 = 0;
 const RAFT_PORTS: u16 = 100;
 const CHUNKSERVER_PORTS: u16 = 200;
-pub(crate) const MASTER_HTTP_PORTS: u16 = 300;
-const CHUNKSERVER_HTTP_PORTS: u16 = 400;
+pub(crate) const MASTER_HTTP_PORTS: u16 = CLIENT_PORTS + http_port::DISTANCE;
+const CHUNKSERVER_HTTP_PORTS: u16 = CHUNKSERVER_PORTS + http_port::DISTANCE;
 const GATEWAY_PORT: u16 = 500;
 
 /// Makes the cluster unless it exists, and adds a gateway if `shape` has one and the cluster has none.
@@ -217,6 +218,12 @@ chunk_size = "64MiB"
 
     fn chunkserver_settings(&self, node: &Node<'_>, number: u16) -> String {
         let masters = (1..=self.masters).map(|id| self.address('m', id, CLIENT_PORTS).to_string());
+        // The HTTP ports of the first ones would be those at which the last ones serve clients.
+        let http = if self.chunkservers < http_port::DISTANCE {
+            ""
+        } else {
+            "http = \"\"\n"
+        };
         format!(
             r#"# Chunkserver c{number} of a Gabion cluster. Every setting: gabion-chunkserver --print-config
 name = "c{number}"
@@ -225,7 +232,7 @@ key_file = {key}
 listen = "{address}"
 advertise = "{address}"
 masters = {masters}
-"#,
+{http}"#,
             dir = toml_path(&node.dir().join("data")),
             key = toml_path(&node.cluster.key(&node.name)),
             address = self.address('c', number, CHUNKSERVER_PORTS),

@@ -137,10 +137,10 @@ mod tests {
 
     #[test]
     fn without_a_token_other_names_are_refused() {
-        for host in ["localhost", "LOCALHOST:8080", "127.1.2.3:7301", "[::1]:7301"] {
+        for host in ["localhost", "LOCALHOST:8080", "127.1.2.3:7051", "[::1]:7051"] {
             assert!(admits(&Access::ThisMachine, HOST, host), "{host}");
         }
-        for host in ["example.net:7301", "127.0.0.1.example.net", "localhost.example.net", ""] {
+        for host in ["example.net:7051", "127.0.0.1.example.net", "localhost.example.net", ""] {
             assert!(!admits(&Access::ThisMachine, HOST, host), "{host}");
         }
     }

@@ -55,7 +55,7 @@ impl HttpSettings<'_> {
         });
         match self.token_file {
             _ if !is_valid => Err(wrong("is not host:port with a port from 1 to 65535")
-                .help("write it like \"127.0.0.1:7301\", or \"\" for no HTTP port")),
+                .help("write it like \"127.0.0.1:7051\", or \"\" for no HTTP port")),
             Some(file) => Access::by_token_in(file),
             None if is_loopback(&address) => Ok(Access::ThisMachine),
             None => Err(wrong("is not a loopback address, and http_token_file is missing").help(Access::TOKEN_HELP)),
@@ -72,29 +72,29 @@ mod tests {
             name: "m1".to_owned(),
             http,
             token_file: None,
-            default: gabion_protocol::http_port::of_master(listen),
+            default: gabion_protocol::http_port::of_server(listen),
         }
     }
 
     #[test]
     fn the_default_is_on_loopback() {
         for listen in ["0.0.0.0:7001", "[::]:7001", "192.0.2.1:7001", "m1.example.net:7001"] {
-            assert_eq!(settings(None, listen).address().unwrap(), "127.0.0.1:7301");
+            assert_eq!(settings(None, listen).address().unwrap(), "127.0.0.1:7051");
         }
-        assert_eq!(settings(None, "127.0.0.9:7002").address().unwrap(), "127.0.0.9:7302");
+        assert_eq!(settings(None, "127.0.0.9:7002").address().unwrap(), "127.0.0.9:7052");
         assert_eq!(settings(Some(""), "127.0.0.1:7001").address(), None);
     }
 
     #[test]
     fn other_machines_need_a_token() {
         let check = |http| settings(Some(http), "").check().map_err(|error| error.to_string());
-        for http in ["", "localhost:1", "[::1]:7301", "127.0.0.1:7301"] {
+        for http in ["", "localhost:1", "[::1]:7051", "127.0.0.1:7051"] {
             assert_eq!(check(http), Ok(()));
         }
-        for http in ["0.0.0.0:7301", "[::]:7301", "localhost.example.net:7301"] {
+        for http in ["0.0.0.0:7051", "[::]:7051", "localhost.example.net:7051"] {
             assert!(check(http).unwrap_err().contains("http_token_file"), "{http}");
         }
-        for http in ["7301", ":7301", "localhost:0", "http://localhost:7301"] {
+        for http in ["7051", ":7051", "localhost:0", "http://localhost:7051"] {
             assert!(check(http).unwrap_err().contains("host:port"), "{http}");
         }
     }

@@ -16,11 +16,7 @@ pub(super) struct Answer {
 
 /// Returns where the server `name` answers HTTP by default.
 pub(super) fn address(cluster: &Cluster, name: &str) -> String {
-    let node = cluster.node(name);
-    let default = match node.raft_address {
-        Some(_) => http_port::of_master(&node.address),
-        None => http_port::of_chunkserver(&node.address),
-    };
+    let default = http_port::of_server(&cluster.node(name).address);
     default.map(|(host, port)| format!("{host}:{port}")).unwrap()
 }
 

@@ -52,11 +52,11 @@ pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
 /// Returns all servers in the form of Prometheus' discovery by file.
 fn targets(status: &Status, args: &Monitoring) -> Result<Value, Failure> {
     let masters = status.masters.iter().map(|master| {
-        let address = http_address(&master.client_address, args.master_port, http_port::of_master);
+        let address = http_address(&master.client_address, args.master_port);
         ("master", format!("m{}", master.id), address)
     });
     let chunkservers = status.servers.iter().map(|server| {
-        let address = http_address(&server.address, args.chunkserver_port, http_port::of_chunkserver);
+        let address = http_address(&server.address, args.chunkserver_port);
         ("chunkserver", server.name.clone(), address)
     });
     let target = |(kind, name, address): (&str, String, Option<String>)| {
@@ -71,11 +71,11 @@ fn targets(status: &Status, args: &Monitoring) -> Result<Value, Failure> {
     masters.chain(chunkservers).map(target).collect()
 }
 
-/// Returns the host of `address` with `port`, or else with its `default` HTTP port.
-fn http_address(address: &str, port: Option<NonZeroU16>, default: fn(&str) -> Option<(&str, u16)>) -> Option<String> {
+/// Returns the host of `address` with `port`, or else with its default HTTP port.
+fn http_address(address: &str, port: Option<NonZeroU16>) -> Option<String> {
     let (host, port) = match port {
         Some(port) => (address.rsplit_once(':')?.0, port.get()),
-        None => default(address)?,
+        None => http_port::of_server(address)?,
     };
     Some(format!("{host}:{port}"))
 }

@@ -16,10 +16,10 @@ pub(crate) struct Monitoring {
     /// The file in which Prometheus finds the servers' HTTP token; it is not read here
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// The masters' HTTP port, if it is not 300 above their port for clients
+    /// The masters' HTTP port, if it is not 50 above their port for clients
     #[arg(long, value_name = "PORT")]
     pub(crate) master_port: Option<NonZeroU16>,
-    /// The chunkservers' HTTP port, if it is not 200 above their port for clients
+    /// The chunkservers' HTTP port, if it is not 50 above their port for clients
     #[arg(long, value_name = "PORT")]
     pub(crate) chunkserver_port: Option<NonZeroU16>,
 }
