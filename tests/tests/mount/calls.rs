@@ -41,6 +41,17 @@ fn a_read_sees_an_append_behind_a_truncation_that_is_not_stored_yet() {
 }
 
 #[test]
+fn a_truncation_removes_nothing_that_another_client_writes_after_it() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    program.run("Path('f').write_bytes(b'old'); f = open('f', O_RDWR); ftruncate(f, 1)");
+    cluster.gabion().args(["append", "-", "/f"]).run_with(b"ther").ok();
+    program.run("close(f); assert Path('f').read_bytes() == b'other'");
+}
+
+#[test]
 fn attributes_that_are_set_before_the_flush_hold() {
     needs!();
     let cluster = Cluster::borrowed();

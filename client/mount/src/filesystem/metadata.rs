@@ -109,20 +109,17 @@ impl Filesystem {
         }
     }
 
-    /// Sets attributes of `node`, and returns all. A length that is set through a `handle` is buffered like a write.
+    /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other
+    /// machines write, whose bytes a late truncation would remove.
     pub(crate) async fn set_attributes(&self, node: Node, new: NewAttributes, handle: Option<u64>) -> Result<Stat> {
         let mut truncating = None;
-        match (new.length, handle) {
-            (Some(length), Some(handle)) => {
-                self.edit(&*self.handles.get(handle)?, Edit::Truncate(length), false)
-                    .await?
-            }
-            (Some(length), None) => {
-                let handle = truncating.insert(self.handle(node, OFlag::O_WRONLY).await?);
-                self.edit(handle, Edit::Truncate(length), false).await?;
-                handle.sync().await?;
-            }
-            (None, _) => {}
+        if let Some(length) = new.length {
+            let handle = truncating.insert(match handle {
+                Some(number) => self.handles.get(number)?,
+                None => self.handle(node, OFlag::O_WRONLY).await?.into(),
+            });
+            self.edit(handle, Edit::Truncate(length), false).await?;
+            handle.sync().await?;
         }
         let mut update = AttributeUpdate {
             mode: new.mode,
