@@ -35,7 +35,7 @@ fn random_calls_do_not_notice_that_servers_fail() {
 #[test]
 fn fsx_while_leaders_are_killed() {
     if !long() {
-        return;
+        return gabion_tests::skip::skip("fsx in a mount", "part of ops/test --long");
     }
     needs!("fsx");
     let span = std::env::var("GABION_TEST_FSX_SECONDS").map_or(3600, |text| text.parse().unwrap());
@@ -65,7 +65,7 @@ fn fsx_while_leaders_are_killed() {
 #[test]
 fn pjdfstest_fails_only_where_the_manual_says_so() {
     if !long() {
-        return;
+        return gabion_tests::skip::skip("pjdfstest in a mount", "part of ops/test --long");
     }
     needs!("pjdfstest");
     let cluster = Cluster::borrowed();
