@@ -135,7 +135,12 @@ impl Local {
             .arg("--dir")
             .arg(&self.dir)
             .output()
-            .with_context(|| format!("running {} (--script says where it is)", self.script.display()))?;
+            .with_context(|| {
+                format!(
+                    "running {} (--script says where it is; without a checkout: --script gabion-local)",
+                    self.script.display()
+                )
+            })?;
         ensure!(
             output.status.success(),
             "{} {} failed:\n{}",

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use gabion_client::terminal::{Column, Format, Table};
-use gabion_client::{Client, CreateOptions, FsPath};
+use gabion_client::{Client, CreateOptions, DownloadOptions, FsPath};
 use gabion_protocol::config::Size;
 use serde::Serialize;
 
@@ -143,6 +143,7 @@ impl Bench<'_> {
 
     async fn large_file(&mut self, mount: &Mounted, source: PathBuf) -> Result<()> {
         let (path, bytes) = (self.path("round/uploaded")?, self.arguments.size.0);
+        let downloaded = source.with_file_name("downloaded");
         let units = bytes as f64 / MIB as f64;
         let upload = self
             .client
@@ -161,14 +162,13 @@ impl Bench<'_> {
             written.await?,
         );
 
-        let stream = async || {
-            let mut stream = self.client.open(&path).await?.stream();
-            while stream.next().await?.is_some() {}
-            anyhow::Ok(())
-        };
-        // Both find it in the memory of the chunkservers.
-        stream().await?;
-        let library = timed(stream()).await?;
+        // Both find it in the memory of the chunkservers, and both fill the page cache of this machine with it.
+        let file = self.client.open(&path).await?;
+        let mut stream = file.stream();
+        while stream.next().await?.is_some() {}
+        let download = file.download_file(&downloaded, DownloadOptions::default(), |_| ());
+        let library = timed(Box::pin(async { Ok(download.await?) })).await?;
+        std::fs::remove_file(downloaded)?;
         let read = mount.time(move |top| copy(File::open(top.join("round/uploaded"))?, io::sink(), bytes));
         self.record("MiB read", units, Goal::Ratio(0.7), library, read.await?);
         Ok(())
