@@ -206,25 +206,24 @@ fn many_unreachable_files_cost_one_wait() {
     for number in 0..24 {
         std::fs::write(dir.join(format!("f{number:02}")), content::bytes(number, 10_000)).unwrap();
     }
-    let upload = |name: &str| {
-        let tool = cluster.gabion().args(["upload", "-r", "--replicas", "1"]);
-        tool.arg(dir.join(".")).arg(name).run()
-    };
-    upload("/tree").ok();
     let on = |number: u64| {
         let located = cluster.locate(&format!("/tree/f{number:02}"));
         let holder = located.extents[0].replicas[0].server;
         let found = located.servers.into_iter().find(|server| server.server == holder);
         found.expect("the masters name every server of a replica").name
     };
-    let holders: Vec<_> = (0..24).map(on).collect();
-    let gone: Vec<_> = (0..24).filter(|number| holders[*number] != "c1").collect();
-    assert!(
-        (2..23).contains(&gone.len()),
-        "all is on few servers: void ({holders:?})"
-    );
-    cluster.kill("c2");
-    cluster.pause("c3");
+    // Small files that travel together lie together, and one server may get none: the roles follow from where they are.
+    let (gone, [dead, _, hung]) = until("the files lie on several servers", seconds(60), || {
+        let tool = cluster.gabion().args(["upload", "-rf", "--replicas", "1"]);
+        tool.arg(dir.join(".")).arg("/tree").run().ok();
+        let holders: Vec<_> = (0..24).map(on).collect();
+        let mut servers = ["c1", "c2", "c3"];
+        servers.sort_by_key(|server| holders.iter().filter(|holder| holder == server).count());
+        let gone: Vec<_> = (0..24).filter(|number| holders[*number] != servers[1]).collect();
+        (gone.len() < 23).then_some((gone, servers))
+    });
+    cluster.kill(dead);
+    cluster.pause(hung);
     let out = cluster.scratch("out");
     let tool = cluster
         .gabion()
@@ -247,7 +246,7 @@ fn many_unreachable_files_cost_one_wait() {
         }
     }
     // The masters have too few servers for any file, which the first one finds out.
-    cluster.wait_server("c3", false);
+    cluster.wait_server(hung, false);
     let outcome = cluster
         .gabion()
         .args(["--wait", "5s", "upload", "-r", "-j", "2", "--replicas", "2"])
@@ -256,8 +255,8 @@ fn many_unreachable_files_cost_one_wait() {
         .run();
     let outcome = outcome.fails(
         5,
-        &["24 of 24 files", "not tried after that", "TOO_FEW_SERVERS", "c2", "c3"],
+        &["24 of 24 files", "not tried after that", "TOO_FEW_SERVERS", dead, hung],
     );
     assert!(outcome.took < seconds(15), "{outcome}");
-    cluster.resume("c3");
+    cluster.resume(hung);
 }
