@@ -36,7 +36,7 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
-    /// The configuration file. Settings may also come from GABION_MASTER_<KEY>, and from --set.
+    /// The configuration file. Settings may also come from GABION_MASTER_KEY variables, and from --set.
     #[arg(long, env = config::FILE_VARIABLE)]
     config: Option<PathBuf>,
     /// Change a setting: KEY=VALUE, dots between tables, for example timing.lost=30s.
