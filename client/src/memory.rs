@@ -83,6 +83,17 @@ impl Memory {
         }
     }
 
+    /// Ends the oldest chunk that is growing, so that its stream closes. Chunkservers take only so many streams, and those
+    /// that are open may wait for the very memory that the refused chunks hold.
+    pub(crate) fn end_oldest_chunk(&self) {
+        let mut state = self.state.lock();
+        let oldest = state.chunks.iter().find(|(_, chunk)| chunk.length > 0);
+        let oldest = oldest.map(|(number, _)| *number);
+        if let Some(chunk) = oldest.and_then(|number| state.remove(number)) {
+            chunk.end.send_replace(Some(chunk.length));
+        }
+    }
+
     fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Held> {
         let mut state = self.state.lock();
         let limit = state.limit(self.bytes_max);

@@ -50,6 +50,7 @@ impl ChunkJob {
     pub(super) async fn run(mut self) -> Result<Seal, Error> {
         let mut attempts = Attempts::new(&self.upload.inner);
         let mut credited = 0;
+        self.feed.wait_for_bytes().await?;
         loop {
             let grant = self.upload.grant().await?;
             let chain = self.upload.chain(&grant);
@@ -98,6 +99,9 @@ impl Attempts {
         let is_gone = matches!(failure.error.code, ErrorCode::Timeout | ErrorCode::Unreachable);
         let (trouble, is_new) = self.trouble.since(stored, Instant::now());
         let is_busy = failure.error.code == ErrorCode::Busy && trouble < BUSY_MAX;
+        if failure.error.code == ErrorCode::Busy && !is_busy {
+            self.inner.memory.end_oldest_chunk();
+        }
         for server in &failure.blame {
             if is_gone {
                 servers.avoid(*server);

@@ -129,6 +129,16 @@ impl Feed {
         self
     }
 
+    /// Waits until a chunk that may be ended early has its first packet. An empty one cannot be ended, so it must not
+    /// hold a stream while its writer waits for memory.
+    pub(super) async fn wait_for_bytes(&mut self) -> Result<(), Error> {
+        if self.early_end.is_some() {
+            self.next().await?;
+            self.rewind();
+        }
+        Ok(())
+    }
+
     /// Begins again with the first packet.
     pub(super) fn rewind(&mut self) {
         self.given = 0;
