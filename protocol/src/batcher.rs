@@ -150,7 +150,16 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
     /// # Panics
     /// Outside of a tokio runtime.
     pub fn submit(self: &Arc<Self>, key: &K, thing: T, carry: &SendBatch<T>) {
-        self.0.lock().entry(key.clone()).or_default().push(thing);
+        self.submit_all(key, [thing], carry);
+    }
+
+    /// As [`Self::submit`] for several items, which are not parted unless a batch is full.
+    pub fn submit_all(self: &Arc<Self>, key: &K, things: impl IntoIterator<Item = T>, carry: &SendBatch<T>) {
+        let mut queues = self.0.lock();
+        for thing in things {
+            queues.entry(key.clone()).or_default().push(thing);
+        }
+        drop(queues);
         self.try_start_batch(key, carry);
     }
 

@@ -1,4 +1,4 @@
-//! The rest of the master's access to Raft: propose commands, read state, follow who leads, stop.
+//! The rest of the master's access to Raft: read state, follow who leads, stop.
 //!
 //! Invariants: a view from [`RaftHandle::linearizable_view`] or [`RaftHandle::read_index_view`] contains every command that
 //! any master had acknowledged before the call. After a pause of the process or a suspension of the machine, a lease is only
@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use gabion_protocol::batcher::Batcher;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::process::monotonic;
 use gabion_status::metrics::Durations;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
-use openraft::impls::ProgressResponder;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::connections::{PeerConnections, Purpose};
@@ -30,23 +30,18 @@ use super::log_store::{LogStore, Writer};
 use super::log_writer::WriterStats;
 use super::machine::Inner;
 use super::metrics::Metrics;
-use super::proposal_batcher::{ProposalBatcher, ProposalPermit};
+use super::proposal::Proposal;
 use super::service::Raft;
 use super::suspend::SuspendDetector;
 use super::timings::Timings;
-use super::types::{KnownLeader, LoggedCommand, ProposeError, TypeConfig, log_id};
+use super::types::{KnownLeader, ProposeError, TypeConfig};
 use super::wire::{Request, Response};
 use crate::blocking::blocking;
 use crate::fleet::HeartbeatView;
 use crate::space::Space;
 use crate::space::judge::Voter;
-use crate::state::Reply;
 use crate::store::state_db::View;
 
-/// Largest size of one command, in bytes.
-pub const COMMAND_BYTES_MAX: usize = 1 << 20;
-/// Most bytes of commands that are proposed and not yet applied: bounds memory while a disk or a majority hangs.
-const PROPOSED_BYTES_MAX: usize = 64 << 20;
 /// Longest wait for a majority to confirm leadership before a read, unless the lease is longer.
 const READ_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Number of heartbeat intervals without a message from the leader after which it counts as silent.
@@ -81,8 +76,7 @@ pub(crate) struct Node {
     pub(crate) timings: Timings,
     /// How long after a majority was asked reads are answered without asking again; never longer than [`Timings::TRUSTED`].
     pub(crate) trusted: Duration,
-    pub(crate) proposed: Arc<Semaphore>,
-    pub(crate) gathering: Arc<ProposalBatcher>,
+    pub(crate) proposals: Arc<Batcher<(), Proposal>>,
     /// The last term in which this master began to hand its leadership over, 0 for none. In that term its lease proves
     /// nothing.
     pub(crate) handing_over: AtomicU64,
@@ -113,11 +107,6 @@ impl std::fmt::Debug for RaftHandle {
             .field("id", &self.id())
             .finish_non_exhaustive()
     }
-}
-
-/// Creates the semaphore that limits the bytes of commands in flight.
-pub(crate) fn proposal_budget() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(PROPOSED_BYTES_MAX))
 }
 
 type Watched = RaftMetrics<TypeConfig>;
@@ -166,85 +155,7 @@ impl RaftHandle {
         self.0.raft.metrics().borrow_watched().clone()
     }
 
-    /// Logs `command`, waits until it is applied, and returns its log index and reply. With `term`, it is refused unless this
-    /// master is the leader of that term: for decisions that are based on what the leader of that term knew.
-    ///
-    /// # Errors
-    /// The variant of [`ProposeError`] says whether the command may still be carried out.
-    pub async fn propose(
-        &self,
-        command: Bytes,
-        term: Option<u64>,
-        deadline: Duration,
-    ) -> Result<(u64, Reply), ProposeError> {
-        let until = tokio::time::Instant::now() + deadline;
-        let _pass = self.pass(until).await?;
-        self.submit(command, term, until).await
-    }
-
-    /// Logs several commands side by side, so that they share a batch, and returns the outcome of each.
-    pub(crate) async fn propose_all(
-        &self,
-        commands: Vec<Bytes>,
-        deadline: Duration,
-    ) -> Result<Vec<Result<(u64, Reply), ProposeError>>, ProposeError> {
-        let until = tokio::time::Instant::now() + deadline;
-        let _pass = self.pass(until).await?;
-        let submitted = commands.into_iter().map(|command| self.submit(command, None, until));
-        Ok(join_all(submitted).await)
-    }
-
-    /// Waits until a command may be sent to Raft, see [`ProposalBatcher`].
-    async fn pass(&self, until: tokio::time::Instant) -> Result<ProposalPermit, ProposeError> {
-        let pass = tokio::time::timeout_at(until, self.0.gathering.acquire()).await;
-        pass.map_err(|_| ProposeError::RetrySoon("commands before it wait for a majority".to_owned()))
-    }
-
-    /// Sends one command to Raft and waits until it is applied. With `term` it is refused unless this master leads that term.
-    async fn submit(
-        &self,
-        command: Bytes,
-        term: Option<u64>,
-        until: tokio::time::Instant,
-    ) -> Result<(u64, Reply), ProposeError> {
-        let bytes = command.len();
-        if bytes > COMMAND_BYTES_MAX {
-            let max = COMMAND_BYTES_MAX;
-            return Err(ProposeError::TooLarge { bytes, max });
-        }
-        let weight = u32::try_from(bytes.max(1)).unwrap_or(u32::MAX);
-        let waiting = Arc::clone(&self.0.proposed).acquire_many_owned(weight);
-        let Ok(Ok(_permit)) = tokio::time::timeout_at(until, waiting).await else {
-            return Err(ProposeError::RetrySoon(
-                "too many commands wait for the disks".to_owned(),
-            ));
-        };
-        let submitted_at = Instant::now();
-        let (responder, done) = ProgressResponder::complete_only();
-        let mut write = self.0.raft.write(LoggedCommand(command)).responder(responder);
-        if let Some(term) = term {
-            write = write.with_leader(log_id(term, self.id(), 0).leader_id);
-        }
-        let submitted = tokio::time::timeout_at(until, async { write.await }).await;
-        match submitted {
-            Ok(Ok(())) => {}
-            Ok(Err(fatal)) => return Err(stopped(&fatal)),
-            Err(_) => {
-                return Err(ProposeError::OutcomeUnknown("raft did not take it in time".to_owned()));
-            }
-        }
-        match tokio::time::timeout_at(until, done).await {
-            Ok(Ok(Ok(written))) => Ok((written.log_id.index, written.data)),
-            Ok(Ok(Err(error))) => Err(self.write_error(error)),
-            Ok(Err(_)) => Err(ProposeError::OutcomeUnknown("raft stopped meanwhile".to_owned())),
-            Err(_) => {
-                let millis = submitted_at.elapsed().as_millis();
-                Err(ProposeError::OutcomeUnknown(format!("no majority within {millis} ms")))
-            }
-        }
-    }
-
-    fn write_error(&self, error: ClientWriteError<TypeConfig>) -> ProposeError {
+    pub(super) fn write_error(&self, error: ClientWriteError<TypeConfig>) -> ProposeError {
         match error {
             ClientWriteError::ForwardToLeader(forward) => self.forward(forward),
             ClientWriteError::LogEntryDiscarded(_) => {

@@ -174,7 +174,8 @@ impl Inner {
         let mut changes = batch.into_changes();
         let index = applied.last.map_or(0, |id| id.index);
         let writing = self.writing.blocking_write();
-        for (responder, reply) in replies {
+        // A batch waits for its first reply. That one comes last, so that its task is woken once.
+        for (responder, reply) in replies.into_iter().rev() {
             responder.send(reply);
         }
         let watched = self.machine.before_write(&*db, &changes, index);

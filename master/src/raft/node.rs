@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::connections::{Local, PeerConnections, Purpose};
 use super::directory::{Directory, DirectoryError};
-use super::handle::{Leadership, Node, Parts, RaftHandle, leadership, proposal_budget, quorum_age};
+use super::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age};
 use super::log_chain::LogError;
 use super::log_retention::{self, Retention};
 use super::log_store::{LogStore, Writer};
@@ -363,8 +363,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
             true => Timings::TRUSTED,
             false => Duration::ZERO,
         },
-        proposed: proposal_budget(),
-        gathering: Arc::default(),
+        proposals: Arc::default(),
         handing_over: AtomicU64::new(0),
         changing: tokio::sync::Mutex::default(),
         boot: directory.boot(),

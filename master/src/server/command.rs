@@ -106,7 +106,7 @@ impl Master {
                 Err(error) => refused.push((request, Some(error))),
             }
         }
-        let outcomes = self.propose_each("cannot carry the commands out", &logged).await?;
+        let outcomes = self.propose_each(&logged).await?;
         let mut outcomes = outcomes.into_iter();
         let mut answers = Vec::with_capacity(refused.len());
         for (request, refused) in refused {

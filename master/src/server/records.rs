@@ -41,7 +41,7 @@ impl Master {
             commands.push(self.record(order, &chunk, from).await?);
             from = from.saturating_add(length);
         }
-        let outcomes = self.propose_each("cannot append", &commands).await?;
+        let outcomes = self.propose_each(&commands).await?;
         let place = |(command, outcome): (&Command, Result<Outcome, WireError>)| match outcome? {
             Outcome::Spliced { offset, length } => Ok(RecordPosition { offset, length }),
             other => Err(unexpected(command, &other)),

@@ -101,14 +101,12 @@ impl Master {
         Ok(reply)
     }
 
-    /// Logs `commands` together and returns the outcome of each, or why it was refused. The message of an error begins with
-    /// `cannot`.
+    /// Logs `commands` together and returns the outcome of each, or why it was refused.
     ///
     /// # Errors
     /// If none was logged: a redirect to the leader, so that the sender repeats all of them there.
     pub(super) async fn propose_each(
         &self,
-        cannot: &str,
         commands: &[Command],
     ) -> Result<Vec<Result<Outcome, WireError>>, WireError> {
         let mut all = Vec::with_capacity(commands.len());
@@ -116,7 +114,6 @@ impl Master {
             all.push(self.checked(command).await?);
         }
         let proposed = self.raft.propose_all(all, PROPOSE_MAX).await;
-        let proposed = proposed.map_err(|error| self.propose_error(cannot, error))?;
         let is_refused = |answer: &Result<_, _>| matches!(answer, Err(ProposeError::NotLeader { .. }));
         if !proposed.is_empty() && proposed.iter().all(is_refused) {
             return Err(self.not_leader());
