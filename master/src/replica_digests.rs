@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::inventory::expected;
 use crate::state::key::{Damage, DamageKey, Key as _, Kind, ReplicaEntry, ReplicaKey, UnknownKey, prefix_end};
-use crate::state::rows::{Changes, Rows, RowsError};
+use crate::state::rows::{Changes, RowKey, Rows, RowsError, changes_of_kind};
 use crate::store::state_db::View;
 pub(crate) use verification::ServerSession;
 use verification::VerificationState;
@@ -278,7 +278,7 @@ fn moves(kept: &BTreeSet<ServerId>, rows: &dyn Rows, changes: &Changes) -> Resul
             });
         }
     }
-    for (key, value) in of_kind(changes, Kind::Unknown) {
+    for (key, value) in changes_of_kind(changes, Kind::Unknown as u8) {
         let Some(UnknownKey { server, chunk, number }) = UnknownKey::decode(key) else {
             continue;
         };
@@ -307,7 +307,7 @@ struct RowsOverlay<'a> {
 
 impl Rows for RowsOverlay<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        match self.changes.get(key) {
+        match self.changes.get(&RowKey::new(key)) {
             Some(value) => Ok(value.clone()),
             None => self.rows.get(key),
         }
@@ -320,14 +320,10 @@ impl Rows for RowsOverlay<'_> {
     }
 }
 
-fn of_kind(changes: &Changes, kind: Kind) -> impl Iterator<Item = (&Vec<u8>, &Option<Vec<u8>>)> {
-    changes.range(vec![kind as u8]..vec![kind as u8 + 1])
-}
-
 /// Returns the replicas whose rows a write changes, by server and chunk.
 fn touched(changes: &Changes) -> BTreeSet<(ServerId, ChunkId)> {
-    let held = of_kind(changes, Kind::Replica).filter_map(|(key, _)| ReplicaKey::decode(key));
-    let damaged = of_kind(changes, Kind::Damage).filter_map(|(key, _)| DamageKey::decode(key));
+    let held = changes_of_kind(changes, Kind::Replica as u8).filter_map(|(key, _)| ReplicaKey::decode(key));
+    let damaged = changes_of_kind(changes, Kind::Damage as u8).filter_map(|(key, _)| DamageKey::decode(key));
     held.map(|key| (key.server, key.chunk))
         .chain(damaged.map(|key| (key.server, key.chunk)))
         .collect()

@@ -200,7 +200,12 @@ mod tests {
             ..AppliedState::default()
         };
         let mut rows = (0..200u8)
-            .map(|key| (vec![key.max(1), key], Some(vec![key; 100])))
+            .map(|key| {
+                (
+                    crate::state::rows::RowKey::new(&[key.max(1), key]),
+                    Some(vec![key; 100]),
+                )
+            })
             .collect();
         db.store(&mut rows, &applied).unwrap();
         let sender = Snapshots::open(&dir.path().join("sender"), &memory).unwrap();

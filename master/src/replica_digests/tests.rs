@@ -236,7 +236,11 @@ fn a_million_copies() {
         timeline: Timeline(1),
         counter,
     };
-    let rows = machine.rows.0.into_iter().map(|(key, value)| (key, Some(value)));
+    let rows = machine
+        .rows
+        .0
+        .into_iter()
+        .map(|(key, value)| (RowKey::new(&key), Some(value)));
     db.store(&mut rows.collect(), &applied(1)).unwrap();
     for part in 0..1000u64 {
         let held = (0..1000).map(|at| {
@@ -244,7 +248,7 @@ fn a_million_copies() {
             let (server, number) = (SERVERS[0], ReplicaNumber(counter));
             let chunk = chunk(counter);
             let held = ReplicaEntry { number, live: true };
-            (ReplicaKey { server, chunk }.encode(), Some(held.encode()))
+            (RowKey::new(&ReplicaKey { server, chunk }.encode()), Some(held.encode()))
         });
         db.store(&mut held.collect(), &applied(part + 2)).unwrap();
     }

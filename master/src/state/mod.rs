@@ -89,6 +89,7 @@ pub mod repair;
 mod replicas;
 pub mod reply;
 mod resumable;
+mod row_key;
 pub mod rows;
 mod servers;
 mod sessions;

@@ -83,9 +83,8 @@ pub(super) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
     if in_use(tx.rows())?.quotas == 0 {
         return Ok(());
     }
-    let (from, to) = (vec![Kind::Total as u8], vec![Kind::Total as u8 + 1]);
     let mut worst: Option<(u64, Refusal)> = None;
-    for (key, new) in tx.changes().range(from..to) {
+    for (key, new) in super::rows::changes_of_kind(tx.changes(), Kind::Total as u8) {
         let TotalKey(directory) = key::decode(key)?;
         let (Some(new), Some(quota)) = (new, tx.get(&QuotaKey(directory))?) else {
             continue;

@@ -10,6 +10,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+pub use super::row_key::RowKey;
+
 /// Text that only the message of [`RowsError::Newer`] contains.
 const NEWER_HELP: &str = "install the newer release";
 
@@ -58,6 +60,16 @@ pub trait Rows {
     /// [`RowsError::Read`] if the store fails.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError>;
 
+    /// Calls `read` with the value under `key` if there is a row, without a copy if the value is in memory. `read` must not
+    /// use these rows.
+    ///
+    /// # Errors
+    /// [`RowsError::Read`] if the store fails.
+    fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
+        self.get(key)?.as_deref().map(read);
+        Ok(())
+    }
+
     /// Returns at most `limit` rows with `from <= key < to`, in the order of their keys.
     ///
     /// # Errors
@@ -93,15 +105,20 @@ impl MemoryRows {
     pub fn store(&mut self, changes: Changes) {
         for (key, value) in changes {
             match value {
-                Some(value) => self.0.insert(key, value),
-                None => self.0.remove(&key),
+                Some(value) => self.0.insert(key.to_vec(), value),
+                None => self.0.remove(&*key),
             };
         }
     }
 }
 
 /// The changes of a batch, by key. `None` removes the row.
-pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+pub type Changes = BTreeMap<RowKey, Option<Vec<u8>>>;
+
+/// Returns the changes of the rows whose keys begin with the byte `kind`.
+pub fn changes_of_kind(changes: &Changes, kind: u8) -> impl Iterator<Item = (&RowKey, &Option<Vec<u8>>)> {
+    changes.range(RowKey::new(&[kind])..RowKey::new(&[kind + 1]))
+}
 
 /// Rows with changes over them, which reads see.
 pub struct Batch<'a> {
@@ -128,12 +145,12 @@ impl<'a> Batch<'a> {
 
     /// Stores `value` under `key`.
     pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        self.changes.insert(key, Some(value));
+        self.changes.insert(RowKey::new(&key), Some(value));
     }
 
     /// Removes the row under `key`, if there is one.
     pub fn delete(&mut self, key: Vec<u8>) {
-        self.changes.insert(key, None);
+        self.changes.insert(RowKey::new(&key), None);
     }
 
     /// Applies the changes of another batch on top of this one's.
@@ -166,6 +183,14 @@ impl Rows for Batch<'_> {
         }
     }
 
+    fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
+        let Some(value) = self.changes.get(key) else {
+            return self.base.lend(key, read);
+        };
+        value.as_deref().map(read);
+        Ok(())
+    }
+
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
         if from >= to || limit == 0 {
             return Ok(Vec::new());
@@ -190,17 +215,17 @@ impl Rows for Batch<'_> {
                 (Some(_), None) => true,
                 (None, Some(_)) => false,
                 (Some((over_key, _)), Some((below_key, _))) => {
-                    if **over_key == *below_key {
+                    if over_key[..] == below_key[..] {
                         below.next();
                         true
                     } else {
-                        **over_key < *below_key
+                        over_key[..] < below_key[..]
                     }
                 }
             };
             if take_over {
                 if let Some((key, Some(value))) = over.next() {
-                    rows.push((key.clone(), value.clone()));
+                    rows.push((key.to_vec(), value.clone()));
                 }
             } else if let Some(row) = below.next() {
                 rows.push(row);

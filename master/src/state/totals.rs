@@ -145,7 +145,7 @@ pub(super) fn reserve(tx: &mut Tx<'_>, directory: Ino, before: (u64, u64), after
 /// and a quota could be exceeded. The root's total is the largest, so that it alone is checked.
 pub(super) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
     let root = TotalKey(Ino::ROOT).encode();
-    let Some(Some(total)) = tx.changes().get(&root) else {
+    let Some(Some(total)) = tx.changes().get(&root[..]) else {
         return Ok(());
     };
     let total = Total::decode(total).map_err(|why| key::corrupt(&root, why))?;

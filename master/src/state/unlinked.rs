@@ -55,7 +55,7 @@ pub(super) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, Row
     };
     let deadline = tx.now().plus(stay_ms(&settings));
     // Only the command that unlinks a file can begin to keep it open, so that the store need not be asked.
-    if tx.changes().contains_key(&KeptOpenKey(ino).encode()) {
+    if tx.changes().contains_key(&KeptOpenKey(ino).encode()[..]) {
         tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
         return Ok(true);
     }

@@ -90,6 +90,8 @@ impl Memory {
         }
         options.create_if_missing(true);
         options.set_paranoid_checks(true);
+        // One thread writes each database.
+        options.set_allow_concurrent_memtable_write(false);
         options.set_write_buffer_manager(&self.buffers);
         options.set_write_buffer_size(self.limits.write_buffer_bytes);
         options.set_max_background_jobs(2);
@@ -130,6 +132,9 @@ impl Memory {
         options.set_block_based_table_factory(&table);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_max_write_buffer_number(3);
+        // Most uncached rows that are looked for do not exist yet. A filter says so without a search of the write buffer.
+        options.set_memtable_prefix_bloom_ratio(0.02);
+        options.set_memtable_whole_key_filtering(true);
         options.set_level_compaction_dynamic_level_bytes(true);
         options
     }

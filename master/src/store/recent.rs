@@ -8,11 +8,12 @@
 //! the cache with each write before anything is read again.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
-use crate::state::rows::{Changes, RowsError};
+use crate::state::rows::{Changes, RowKey, RowsError};
 
 /// Most bytes of keys and values in a generation, with [`OVERHEAD`] for each row: enough for thousands of commands.
 const GENERATION_BYTES: usize = 2 << 20;
@@ -30,32 +31,43 @@ pub(super) struct RowCache(Mutex<Generations>);
 /// takes.
 #[derive(Default)]
 struct Generations {
-    young: HashMap<Vec<u8>, Value, RandomState>,
-    old: HashMap<Vec<u8>, Value, RandomState>,
-    young_bytes: usize,
+    young: Generation,
+    old: Generation,
+}
+
+/// Rows whose values lie in one buffer, which is used again. To free each value by itself would touch memory that has long left
+/// the processor's cache.
+#[derive(Default)]
+struct Generation {
+    rows: HashMap<RowKey, Option<Range<usize>>, RandomState>,
+    values: Vec<u8>,
+    bytes: usize,
+}
+
+impl Generation {
+    /// Returns the row under `key` if it is cached.
+    fn get(&self, key: &RowKey) -> Option<Option<&[u8]>> {
+        Some(self.rows.get(key)?.clone().map(|range| &self.values[range]))
+    }
 }
 
 impl Generations {
-    fn get(&mut self, key: &[u8]) -> Option<Value> {
-        if let Some(value) = self.young.get(key) {
-            return Some(value.clone());
-        }
-        let (key, value) = self.old.remove_entry(key)?;
-        self.insert(key, value.clone());
-        Some(value)
-    }
-
     /// Adds or replaces the row under `key`. A full young generation becomes the old one first, and the old one is
     /// dropped.
-    fn insert(&mut self, key: Vec<u8>, value: Value) {
-        let bytes = OVERHEAD + key.len() + value.as_ref().map_or(0, Vec::len);
-        if self.young_bytes + bytes > GENERATION_BYTES {
-            self.old = std::mem::take(&mut self.young);
-            self.young_bytes = 0;
+    fn insert(&mut self, key: RowKey, value: Option<&[u8]>) {
+        let Self { young, old } = self;
+        let bytes = OVERHEAD + key.len() + value.map_or(0, <[u8]>::len);
+        if young.bytes + bytes > GENERATION_BYTES {
+            std::mem::swap(young, old);
+            young.rows.clear();
+            young.values.clear();
+            young.bytes = 0;
         }
         // An older value in the old generation is hidden, and is dropped with it.
-        self.young_bytes += bytes;
-        self.young.insert(key, value);
+        let begin = young.values.len();
+        young.values.extend_from_slice(value.unwrap_or_default());
+        young.rows.insert(key, value.map(|_| begin..young.values.len()));
+        young.bytes += bytes;
     }
 }
 
@@ -63,22 +75,35 @@ impl std::fmt::Debug for RowCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let rows = self.0.lock();
         f.debug_tuple("Recent")
-            .field(&(rows.young.len() + rows.old.len()))
+            .field(&(rows.young.rows.len() + rows.old.rows.len()))
             .finish()
     }
 }
 
 impl RowCache {
-    /// Returns the row under `key`, and calls `read` if it is not cached. The lock is held meanwhile, so that a value
-    /// read before a write is never cached after it.
-    pub(super) fn get(&self, key: &[u8], read: impl FnOnce() -> Result<Value, RowsError>) -> Result<Value, RowsError> {
+    /// Returns what `read` makes of the value under `key`; `None` if there is no row. Calls `load` if the row is not cached. The
+    /// lock is held meanwhile, so that a value loaded before a write is never cached after it.
+    pub(super) fn read<T>(
+        &self,
+        key: &RowKey,
+        load: impl FnOnce() -> Result<Value, RowsError>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, RowsError> {
         let mut rows = self.0.lock();
-        if let Some(value) = rows.get(key) {
-            return Ok(value);
+        if let Some(value) = rows.young.get(key) {
+            return Ok(value.map(read));
         }
-        let value = read()?;
-        rows.insert(key.to_owned(), value.clone());
-        Ok(value)
+        let value = match rows.old.get(key) {
+            Some(value) => value.map(<[u8]>::to_vec),
+            None => load()?,
+        };
+        rows.insert(key.clone(), value.as_deref());
+        Ok(value.as_deref().map(read))
+    }
+
+    /// As [`Self::read`], and returns a copy of the value.
+    pub(super) fn get(&self, key: &[u8], load: impl FnOnce() -> Result<Value, RowsError>) -> Result<Value, RowsError> {
+        self.read(&RowKey::new(key), load, <[u8]>::to_vec)
     }
 
     /// Runs `write`, and moves the changes that it has stored from `changes` into the cache.
@@ -90,7 +115,7 @@ impl RowCache {
         let mut rows = self.0.lock();
         write(changes)?;
         for (key, value) in std::mem::take(changes) {
-            rows.insert(key, value);
+            rows.insert(key, value.as_deref());
         }
         Ok(())
     }
@@ -115,7 +140,7 @@ mod tests {
                 if write {
                     // The values are so long that most of them do not fit together.
                     let value = value.map(|bytes| vec![key[0]; bytes]);
-                    let mut changes: Changes = [(key.clone(), value)].into();
+                    let mut changes: Changes = [(RowKey::new(&key), value)].into();
                     recent.store(&mut changes, |changes| {
                         stored.store(changes.clone());
                         Ok::<_, ()>(())
@@ -126,7 +151,7 @@ mod tests {
                 prop_assert_eq!(read, stored.get(&key).unwrap());
             }
             let rows = recent.0.lock();
-            let held: usize = rows.young.values().chain(rows.old.values()).flatten().map(Vec::len).sum();
+            let held = rows.young.values.len() + rows.old.values.len();
             prop_assert!(held <= 2 * GENERATION_BYTES);
         }
     }
@@ -137,7 +162,7 @@ mod tests {
         let recent = RowCache::default();
         for bytes in [1, GENERATION_BYTES + 1, 2] {
             let value = Some(vec![7; bytes]);
-            let mut changes: Changes = [(vec![1], value.clone())].into();
+            let mut changes: Changes = [(RowKey::new(&[1]), value.clone())].into();
             recent.store(&mut changes, |_| Ok::<_, ()>(())).unwrap();
             let read = recent.get(&[1], || Ok(value.clone())).unwrap();
             assert_eq!(read.map(|value| value.len()), Some(bytes));
@@ -147,7 +172,7 @@ mod tests {
     #[test]
     fn what_was_not_stored_is_not_remembered() {
         let recent = RowCache::default();
-        let mut changes: Changes = [(vec![1], Some(vec![2]))].into();
+        let mut changes: Changes = [(RowKey::new(&[1]), Some(vec![2]))].into();
         assert_eq!(recent.store(&mut changes, |_| Err("full")), Err("full"));
         assert_eq!(changes.len(), 1, "kept for another try");
         assert_eq!(recent.get(&[1], || Ok(None)).unwrap(), None);

@@ -18,7 +18,7 @@ use super::memory::Memory;
 use super::recent::RowCache;
 use super::{StoreError, durable};
 use crate::raft::codec::{self, AppliedState};
-use crate::state::rows::{Changes, Row, Rows, RowsError};
+use crate::state::rows::{Changes, Row, RowKey, Rows, RowsError};
 
 /// Key of the applied log id and membership.
 pub(crate) const APPLIED: [u8; 2] = [0x00, 0x01];
@@ -129,10 +129,8 @@ impl StateDb {
     fn write(&self, changes: &Changes, applied: &AppliedState) -> Result<(), StoreError> {
         let mut batch = WriteBatch::default();
         for (key, value) in changes {
-            assert!(
-                key.as_slice() >= &FIRST_ROW[..],
-                "the state machine wrote key {key:02x?}"
-            );
+            let key = &key[..];
+            assert!(key >= &FIRST_ROW[..], "the state machine wrote key {key:02x?}");
             match value {
                 Some(value) => batch.put(key, value),
                 None => batch.delete(key),
@@ -143,6 +141,10 @@ impl StateDb {
         self.db
             .write_without_wal(batch)
             .map_err(StoreError::database("write", self.path()))
+    }
+
+    fn load(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
+        self.db.get(key).map_err(|error| read_error(&error))
     }
 
     /// Makes all rows durable.
@@ -186,8 +188,11 @@ impl StateDb {
 
 impl Rows for StateDb {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        self.recent
-            .get(key, || self.db.get(key).map_err(|error| read_error(&error)))
+        self.recent.get(key, || self.load(key))
+    }
+
+    fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
+        self.recent.read(key, || self.load(key), read).map(drop)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {

@@ -6,7 +6,7 @@ use super::states::States;
 use super::{StoreError, durable};
 use crate::raft::codec::AppliedState;
 use crate::raft::types::log_id;
-use crate::state::rows::{Changes, Rows};
+use crate::state::rows::{Changes, RowKey, Rows};
 
 mod model;
 
@@ -22,7 +22,7 @@ fn applied(index: u64) -> AppliedState {
 }
 
 fn put(key: u8, value: &str) -> Changes {
-    [(vec![key], Some(value.into()))].into()
+    [(RowKey::new(&[key]), Some(value.into()))].into()
 }
 
 #[test]

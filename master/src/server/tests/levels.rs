@@ -256,7 +256,11 @@ fn a_master_below_the_cluster_s_level_does_not_start_and_says_what_to_do() {
             let memory = Memory::new(MemoryLimits::default());
             let states = States::open(&cluster.configs[0].dir.join(crate::raft::STATE_DIR), &memory).unwrap();
             let rows = states.current();
-            let mut changes = [(LevelKey.encode(), Some(Level { level }.encode()))].into();
+            let mut changes = [(
+                crate::state::rows::RowKey::new(&LevelKey.encode()),
+                Some(Level { level }.encode()),
+            )]
+            .into();
             rows.store(&mut changes, &rows.applied().unwrap()).unwrap();
             rows.flush().unwrap();
         };

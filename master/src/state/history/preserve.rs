@@ -111,14 +111,14 @@ pub(in crate::state) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         if let Some(value) = new
             && let Some(value) = (stamp.set_since)(value, until).map_err(corrupt)?
         {
-            stamped.push((key.clone(), value));
+            stamped.push((key.to_vec(), value));
         }
         let Some(value) = old else {
             continue;
         };
         let since = (stamp.since)(&value).map_err(corrupt)?;
         if Some(since) <= newest && is_seen(&mut reach, pins, key, since, None)? {
-            kept.push((key.clone(), OldValue { since, value }));
+            kept.push((key.to_vec(), OldValue { since, value }));
         }
     }
     for (key, value) in stamped {

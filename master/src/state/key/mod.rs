@@ -11,7 +11,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::rows::{Row, Rows, RowsError};
+use super::rows::{Row, RowKey, Rows, RowsError};
 
 mod attributes;
 mod chunk;
@@ -200,11 +200,9 @@ pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
 /// # Errors
 /// [`RowsError`] if the store fails or the row does not decode.
 pub fn get<K: Key>(rows: &dyn Rows, key: &K) -> Result<Option<K::Value>, RowsError> {
-    let bytes = key.encode();
-    match rows.get(&bytes)? {
-        Some(value) => K::Value::decode(&value).map(Some).map_err(|why| corrupt(&bytes, why)),
-        None => Ok(None),
-    }
+    let (key, mut decoded) = (RowKey::new(&key.encode()), None);
+    rows.lend(&key, &mut |value| decoded = Some(K::Value::decode(value)))?;
+    decoded.transpose().map_err(|why| corrupt(&key, why))
 }
 
 /// Returns the typed value under `key`, which must exist because other rows refer to it.

@@ -336,7 +336,7 @@ fn no_step_grows_with_the_tree() {
         let changes = batch.into_changes();
         let cost = (counted.read.get(), changes.len());
         let gone = changes.iter().filter(|(_, value)| value.is_none());
-        graves.extend(gone.map(|(key, _)| key.clone()));
+        graves.extend(gone.map(|(key, _)| key.to_vec()));
         machine.rows.store(changes);
         (reply.0.unwrap(), cost)
     };
