@@ -131,11 +131,8 @@ impl Pipeline {
     /// # Errors
     /// For each chunk the error of this server's disk, or else of the rest of the chain.
     pub(super) async fn put_along(&self, chunks: &[Admitted]) -> Vec<Result<Sealed, WireError>> {
-        // Together, so that they share a sync.
-        let own = join_all(chunks.iter().map(|chunk| {
-            let new = new_chunk(&chunk.spec, &chunk.grant);
-            self.store.put_small(new, chunk.packet.clone())
-        }));
+        let own = |chunk: &Admitted| (new_chunk(&chunk.spec, &chunk.grant), chunk.packet.clone());
+        let own = self.store.put_each_small(chunks.iter().map(own).collect());
         let (own, below) = tokio::join!(own, self.put_below(chunks));
         let both = own.into_iter().zip(below).map(|(own, below)| {
             let sealed = own?;

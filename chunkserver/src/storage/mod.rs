@@ -68,6 +68,7 @@ pub(crate) mod testing;
 mod threads;
 mod verify;
 mod write;
+mod write_small;
 mod writer;
 
 pub use error::DiskError;

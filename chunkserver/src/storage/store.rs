@@ -63,7 +63,7 @@ pub(super) struct Inner {
     pub(super) verifying: tokio::sync::Semaphore,
     /// Operations that run to their end before the store is closed.
     tasks: TaskTracker,
-    patience: Duration,
+    pub(super) patience: Duration,
 }
 
 /// The exclusive right to change a chunk. It is released when the last `Arc` of it is dropped.

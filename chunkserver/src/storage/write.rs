@@ -1,4 +1,4 @@
-//! Writing chunks: large ones packet by packet into a file, small ones as a whole into the log of their disk.
+//! What is written for a new chunk, and how a large one goes packet by packet into a file.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber};
 
-use super::change::{Change, put};
+use super::change::put;
 use super::data_dirs::chunk_path;
 use super::disk::Disk;
 use super::error::DiskError;
@@ -34,7 +34,7 @@ pub struct NewChunk {
 }
 
 impl NewChunk {
-    fn record(&self, state: State, place: Place, crcs: Vec<u32>, length: u64, crc: u32) -> Arc<Record> {
+    pub(super) fn record(&self, state: State, place: Place, crcs: Vec<u32>, length: u64, crc: u32) -> Arc<Record> {
         Arc::new(Record {
             state,
             place,
@@ -95,7 +95,7 @@ impl NewChunk {
 /// Bytes whose block CRCs were checked: an [`OpenChunk`] accepts no others.
 #[derive(Debug, Clone)]
 pub struct Packet {
-    offset: u64,
+    pub(super) offset: u64,
     crcs: Vec<u32>,
     bytes: Bytes,
 }
@@ -213,43 +213,6 @@ impl Store {
             crcs: Vec::new(),
             running: RunningCrc::default(),
         })
-    }
-
-    /// Writes and seals a whole small chunk, unless it is there already. Returns its length and CRC.
-    ///
-    /// # Errors
-    /// As [`Self::open_write`], and [`DiskError::Mismatch`] if `packet` is too long for a small chunk.
-    pub async fn put_small(&self, new: NewChunk, packet: Packet) -> Result<(u64, u32), DiskError> {
-        let length = packet.bytes.len() as u64;
-        if packet.offset != 0 || length > SMALL_CHUNK_BYTES || length > new.bytes_max {
-            let what = format!("{length} bytes are too many for a small chunk");
-            return Err(DiskError::Mismatch { chunk: new.chunk, what });
-        }
-        let store = self.clone();
-        self.run_detached(async move { store.put_claimed(new, packet).await })
-            .await
-    }
-
-    async fn put_claimed(self, new: NewChunk, packet: Packet) -> Result<(u64, u32), DiskError> {
-        let _claim = self.claim_to_write(new.chunk, new.replica)?;
-        let length = packet.bytes.len() as u64;
-        let crc = checksum::combine_blocks(&packet.crcs, length);
-        let record = new.record(State::Sealed, Place::Blob, packet.crcs, length, crc);
-        let found = self.find_to_write(new.chunk).await?;
-        if !new.is_missing(&record, found.as_ref().map(|found| &*found.record))? {
-            return Ok((length, crc));
-        }
-        let disk = self.disk_for(new.chunk)?;
-        disk.ask_room(length).await?;
-        let change = Change::Put {
-            chunk: new.chunk,
-            record: Arc::clone(&record),
-            blob: Some(packet.bytes),
-        };
-        disk.commit(vec![change]).await?;
-        disk.chunks.fetch_add(1, Ordering::Relaxed);
-        disk.count_sealed(new.chunk, &record);
-        Ok((length, crc))
     }
 }
 

@@ -1,0 +1,107 @@
+//! Writing small chunks, each as a whole, into the log of its disk. Those that come together share one entry and its sync.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use gabion_protocol::limits::SMALL_CHUNK_BYTES;
+use gabion_protocol::{ChunkId, checksum};
+use tokio::time::timeout;
+
+use super::change::Change;
+use super::disk::Disk;
+use super::error::DiskError;
+use super::record::{Place, Record, State};
+use super::store::{ChunkLock, Store};
+use super::write::{NewChunk, Packet};
+
+/// Length and CRC of a sealed chunk.
+type Sealed = (u64, u32);
+
+/// A small chunk that may be written, and is locked until it is.
+struct Prepared {
+    _claim: Arc<ChunkLock>,
+    disk: Arc<Disk>,
+    chunk: ChunkId,
+    record: Arc<Record>,
+    bytes: Bytes,
+}
+
+impl Store {
+    /// Writes and seals a whole small chunk, unless it is there already. Returns its length and CRC.
+    ///
+    /// # Errors
+    /// As [`Self::open_write`], and [`DiskError::Mismatch`] if `packet` is too long for a small chunk.
+    pub async fn put_small(&self, new: NewChunk, packet: Packet) -> Result<Sealed, DiskError> {
+        self.put_each_small(vec![(new, packet)]).await.swap_remove(0)
+    }
+
+    /// Writes several chunks as [`Self::put_small`] does, and returns the result of each. A chunk that is refused fails alone,
+    /// and a disk fails only its own chunks.
+    pub async fn put_each_small(&self, chunks: Vec<(NewChunk, Packet)>) -> Vec<Result<Sealed, DiskError>> {
+        let preparing = chunks
+            .into_iter()
+            .map(|(new, packet)| timeout(self.0.patience, self.prepare(new, packet)));
+        let (mut results, mut missing) = (Vec::new(), Vec::new());
+        for (position, prepared) in join_all(preparing).await.into_iter().enumerate() {
+            results.push(prepared.unwrap_or(Err(DiskError::Timeout)).map(|(sealed, chunk)| {
+                missing.extend(chunk.map(|chunk| (position, chunk)));
+                sealed
+            }));
+        }
+        let mut commits = Vec::new();
+        while let Some(disk) = missing.first().map(|(_, first)| Arc::clone(&first.disk)) {
+            let on_disk = missing.extract_if(.., |(_, chunk)| Arc::ptr_eq(&chunk.disk, &disk));
+            let (positions, chunks): (Vec<usize>, _) = on_disk.unzip();
+            commits.push(async { (positions, self.run_detached(commit(disk, chunks)).await) });
+        }
+        for (positions, committed) in join_all(commits).await {
+            if let Err(error) = committed {
+                positions.into_iter().for_each(|at| results[at] = Err(error.clone()));
+            }
+        }
+        results
+    }
+
+    /// Checks that a chunk may be written, and changes nothing. Returns its seal, and what is to be written unless it is there.
+    async fn prepare(&self, new: NewChunk, packet: Packet) -> Result<(Sealed, Option<Prepared>), DiskError> {
+        let (chunk, length) = (new.chunk, packet.bytes().len() as u64);
+        if packet.offset != 0 || length > SMALL_CHUNK_BYTES || length > new.bytes_max {
+            let what = format!("{length} bytes are too many for a small chunk");
+            return Err(DiskError::Mismatch { chunk, what });
+        }
+        let claim = self.claim_to_write(chunk, new.replica)?;
+        let crc = checksum::combine_blocks(packet.crcs(), length);
+        let record = new.record(State::Sealed, Place::Blob, packet.crcs().to_vec(), length, crc);
+        let found = self.find_to_write(chunk).await?;
+        if !new.is_missing(&record, found.as_ref().map(|found| &*found.record))? {
+            return Ok(((length, crc), None));
+        }
+        let disk = self.disk_for(chunk)?;
+        disk.ask_room(length).await?;
+        let prepared = Prepared {
+            _claim: claim,
+            disk,
+            chunk,
+            record,
+            bytes: packet.bytes().clone(),
+        };
+        Ok(((length, crc), Some(prepared)))
+    }
+}
+
+/// Makes `chunks` durable on `disk`.
+async fn commit(disk: Arc<Disk>, chunks: Vec<Prepared>) -> Result<(), DiskError> {
+    let changes = chunks.iter().map(|prepared| Change::Put {
+        chunk: prepared.chunk,
+        record: Arc::clone(&prepared.record),
+        blob: Some(prepared.bytes.clone()),
+    });
+    disk.commit(changes.collect()).await?;
+    for prepared in &chunks {
+        disk.chunks.fetch_add(1, Ordering::Relaxed);
+        disk.count_sealed(prepared.chunk, &prepared.record);
+    }
+    Ok(())
+}
