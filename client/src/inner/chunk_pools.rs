@@ -8,13 +8,16 @@ use std::sync::{Arc, Weak};
 
 use gabion_protocol::WireError;
 use gabion_protocol::ids::{Ino, UploadGeneration};
-use gabion_protocol::limits::GRANT_CHUNKS_MAX;
+use gabion_protocol::limits::{GRANT_CHUNKS_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::master::{ChunkGrant, Op, Response};
 use parking_lot::Mutex;
 
 use super::leases::Leases;
 use crate::masters::{Masters, Session};
 use crate::servers::Servers;
+
+/// Most chunks that are requested at once: one for each command that a session may have in flight.
+const AHEAD_CHUNKS_MAX: usize = REPLY_SLOTS as usize;
 
 /// The chunks that a client has ready, by their number of replicas.
 #[derive(Debug, Default)]
@@ -31,8 +34,10 @@ pub(crate) struct ReadyChunks {
 #[derive(Debug, Default)]
 struct ReadyState {
     ready: VecDeque<PooledChunk>,
-    /// Number of chunks in the last chunk pool.
+    /// Number of chunks that were requested last.
     last: usize,
+    /// Whether a writer has found no chunk since then.
+    has_run_out: bool,
     /// Whether a chunk was taken since the last [`ChunkPools::release_idle`].
     used: bool,
 }
@@ -93,6 +98,7 @@ impl ReadyChunks {
             let troubles = servers.avoided_servers();
             loop {
                 let Some(item) = state.ready.pop_front() else {
+                    state.has_run_out |= unfit.is_empty();
                     break None;
                 };
                 let mut chain = item.grant.replicas.iter();
@@ -122,16 +128,26 @@ impl ReadyChunks {
     /// Whether the next pool should be requested before this one is used up.
     pub(crate) fn is_low(&self) -> bool {
         let state = self.state.lock();
-        state.last > 1 && state.ready.len() <= state.last / 2
+        let mark = if state.last > GRANT_CHUNKS_MAX {
+            state.last
+        } else {
+            state.last / 2
+        };
+        state.last > 1 && state.ready.len() <= mark
     }
 
-    /// Returns how many chunks to request for the next pool.
-    pub(crate) fn next_pool_len(&self) -> usize {
-        (self.state.lock().last * 2).clamp(1, GRANT_CHUNKS_MAX)
+    /// Returns how many chunks to request next: twice as many as before, but more than one pool only if writers had to wait.
+    pub(crate) fn next_request(&self) -> usize {
+        let mut state = self.state.lock();
+        let most = match std::mem::take(&mut state.has_run_out) {
+            true => AHEAD_CHUNKS_MAX,
+            false => GRANT_CHUNKS_MAX.max(state.last),
+        };
+        (state.last * 2).clamp(1, most)
     }
 
-    /// Records that a pool of `chunks` chunks was granted.
-    pub(crate) fn pool_granted(&self, chunks: usize) {
+    /// Records that `chunks` chunks were granted.
+    pub(crate) fn granted(&self, chunks: usize) {
         self.state.lock().last = chunks;
     }
 

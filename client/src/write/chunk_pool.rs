@@ -2,13 +2,15 @@
 //!
 //! A client that writes one small file requests one chunk. Each time a chunk pool is used up, the next one is twice as
 //! large, up to what one command grants: a client that writes thousands of files requests chunks rarely, and none gets
-//! many in vain. The next pool is requested before the last chunk is taken. Chunks that are not used within a while are
-//! given back.
+//! many in vain. The next pool is requested before the last chunk is taken, and several at once if many writers use them
+//! up faster than the masters answer. Chunks that are not used within a while are given back.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use gabion_protocol::ids::{Ino, UploadGeneration};
+use gabion_protocol::limits::GRANT_CHUNKS_MAX;
 use gabion_protocol::messages::master::{
     Change, ChangeOptions, FileChange, Op, PlacementRequest, RecordPosition, Replica, Response, Seal, SharedChunk,
     UploadOptions,
@@ -68,8 +70,19 @@ impl ReadyChunks {
         });
     }
 
+    /// Returns the chunks of one or several new pools. Fails if none is granted.
     async fn fetch(&self, inner: &Arc<Inner>, replicas: u8) -> Result<VecDeque<PooledChunk>, Error> {
-        let chunks = self.next_pool_len();
+        let chunks = self.next_request();
+        let open = |_| Self::open_pool(inner, replicas, chunks.min(GRANT_CHUNKS_MAX));
+        let pools = join_all((0..chunks.div_ceil(GRANT_CHUNKS_MAX)).map(open)).await;
+        if let Some(Err(error)) = pools.first().filter(|_| pools.iter().all(Result::is_err)) {
+            return Err(error.clone());
+        }
+        self.granted(chunks);
+        Ok(pools.into_iter().flatten().flatten().collect())
+    }
+
+    async fn open_pool(inner: &Arc<Inner>, replicas: u8, chunks: usize) -> Result<VecDeque<PooledChunk>, Error> {
         let session = inner.masters.session().await?;
         let needs = Needs {
             replicas,
@@ -94,7 +107,6 @@ impl ReadyChunks {
             return Err(unexpected_from_master().into());
         };
         inner.servers.learn(servers);
-        self.pool_granted(chunks);
         // Pools on the same servers then have the same chain, and their files travel together.
         for grant in &mut grants {
             let order = |replica: &Replica| placement::chain_order(session.id().random, replica.server);

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::file_writer::{FileWriter, create_empty};
 use super::options::CreateOptions;
-use super::packet::{Cut, next_hole, read_packets};
+use super::packet::{Cut, HOLE_BYTES_MIN, next_hole, read_packets};
 use super::upload::Progress;
 use crate::Error;
 use crate::inner::Inner;
@@ -92,6 +92,9 @@ impl FileWriter {
 
     /// Whether `file` has holes from `from` on, and the cluster can store files with holes.
     async fn keeps_holes(&mut self, file: &Arc<File>, from: u64, length: u64) -> Result<bool, Error> {
+        if length < HOLE_BYTES_MIN {
+            return Ok(false);
+        }
         let local = Arc::clone(file);
         let found = tokio::task::spawn_blocking(move || next_hole(&local, from..length)).await;
         if !matches!(found, Ok(Some(_))) {

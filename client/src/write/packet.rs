@@ -231,7 +231,7 @@ pub(super) enum Cut {
 }
 
 /// Shorter holes are sent as zeros: that costs less than another chunk.
-const HOLE_BYTES_MIN: u64 = 1 << 20;
+pub(super) const HOLE_BYTES_MIN: u64 = 1 << 20;
 
 /// Returns the first hole of `file` that begins in `range` and is long enough to be left out. Where the file system
 /// does not support holes, there is none.

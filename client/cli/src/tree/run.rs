@@ -20,8 +20,8 @@ use super::{fetch, send};
 use crate::context::Context;
 use crate::records::{EntryRecord, Totals};
 
-/// Names of the cluster that are changed at the same time.
-const NAMES_AT_ONCE: usize = 16;
+/// Names of the cluster that are changed at the same time: the commands that one session may have in flight.
+const NAMES_AT_ONCE: usize = 64;
 
 /// How a plan is carried out.
 #[derive(Debug, Clone)]
