@@ -95,26 +95,7 @@ pub(super) fn is_seen(op: &Op) -> bool {
             what: Change::TakeLease { .. } | Change::EndLease,
             ..
         }) => false,
-        Op::Mkdir { .. }
-        | Op::Commit { .. }
-        | Op::Rename { .. }
-        | Op::Remove { .. }
-        | Op::CreateFile { .. }
-        | Op::PutFile { .. }
-        | Op::MoveToTrash { .. }
-        | Op::Restore { .. }
-        | Op::EmptyTrash { .. }
-        | Op::SetAttributes { .. }
-        | Op::Copy(_)
-        | Op::ChangeAttributes { .. }
-        | Op::ChangeFile(_)
-        | Op::SetCondition { .. }
-        | Op::SetBalance { .. }
-        | Op::CreateSnapshot { .. }
-        | Op::RemoveSnapshot { .. }
-        | Op::SetQuota { .. }
-        | Op::CopyTree(TreeCopy::GoOn { .. })
-        | Op::Edit(_)
-        | Op::Link(_) => true,
+        // This is the safe answer, so a new command needs no line here.
+        _ => true,
     }
 }
