@@ -175,6 +175,7 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
             EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
             EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
+            EditAction::CopyRange(source) => on("copy from ", &source.path).and(" to ", &edit.path).needs_space(),
             EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
             EditAction::Remove => on("remove ", &edit.path),
             EditAction::MoveToTrash => on("remove ", &edit.path).needs_space(),

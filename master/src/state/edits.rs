@@ -87,7 +87,10 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
             };
             match action {
                 EditAction::CreateFile { options, .. } => (path, options.replace),
-                action => (path, matches!(action, EditAction::Compose { .. })),
+                action => (
+                    path,
+                    matches!(action, EditAction::Compose { .. } | EditAction::CopyRange(_)),
+                ),
             }
         }
     };
@@ -183,6 +186,8 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             };
             file_copies::copy(tx, &copy, wall_ms)
         }
+        // The version names the source, so a symlink on its path cannot lead to another file.
+        EditAction::CopyRange(range) => file_copies::copy_range(tx, range, path?, wall_ms),
         EditAction::Rename {
             from_base,
             from,

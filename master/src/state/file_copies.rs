@@ -12,7 +12,7 @@
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, FILE_BYTES_MAX};
-use gabion_protocol::messages::master::{CopyFiles, FileVersion, UploadOptions};
+use gabion_protocol::messages::master::{CopyFiles, FileVersion, SourceRange, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::history::preserve;
@@ -114,6 +114,57 @@ pub(super) fn copy(tx: &mut Tx<'_>, copy: &CopyFiles, wall_ms: i64) -> Result<Ou
     }
     // It is not known if that of one source is not.
     content.crc = checksum::joined(found.iter().map(|source| (source.content.crc, source.content.length)));
+    targets::publish_file(tx, to, &options, ino, content, wall_ms)
+}
+
+/// Creates the file `to` with a range of another, in place of an older file.
+pub(super) fn copy_range(
+    tx: &mut Tx<'_>,
+    range: &SourceRange,
+    to: &FsPath,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    let source = source(tx.rows(), &range.path, None)?;
+    if (source.ino, source.inode.generation) != (range.version.ino, range.version.generation) {
+        return Err(Refusal::SourceChanged {
+            path: range.path.clone(),
+        }
+        .into());
+    }
+    let end = range.offset.checked_add(range.length);
+    let end = end
+        .filter(|end| range.length > 0 && *end <= source.content.length)
+        .ok_or(Refusal::RangeNotShared)?;
+    let [from, end] = [range.offset, end].map(|offset| ExtentKey::range_from(source.ino, offset).0);
+    let first = rest_of(tx.rows(), &source, range.offset)?.map(|rest| (ExtentKey::at(source.ino, range.offset), rest));
+    let others = history::scan::<ExtentKey>(tx.rows(), &from, &end, COPY_EXTENTS_MAX, source.at)?;
+
+    let (ino, mut whole, mut extents) = (tx.next_ino()?, RunningCrc::default(), 0);
+    for (row, mut extent) in first.into_iter().chain(others) {
+        if extent.length > range.length || (extent.length == range.length && extent.crc.is_none()) {
+            (extent.length, extent.crc) = (range.length, Some(range.crc));
+        }
+        let follows = row.offset == range.offset + whole.len();
+        let crc = extent.crc.filter(|_| follows).ok_or(Refusal::RangeNotShared)?;
+        chunks::add_reference(tx, extent.chunk)?;
+        extent.since = tx.moment();
+        tx.put(&ExtentKey::at(ino, whole.len()), &extent);
+        whole.append(crc, extent.length);
+        extents += 1;
+    }
+    if (whole.len(), whole.crc()) != (range.length, range.crc) {
+        return Err(Refusal::RangeNotShared.into());
+    }
+    let options = UploadOptions {
+        replicas: Some(source.content.replicas),
+        chunk_bytes: Some(source.content.chunk_bytes),
+        replace: true,
+        parents: false,
+        mode: source.inode.mode,
+        modified_ms: None,
+    };
+    let mut content = uploads::empty(tx.world.cluster.settings, &options)?;
+    (content.length, content.crc, content.extents) = (range.length, Some(range.crc), extents);
     targets::publish_file(tx, to, &options, ino, content, wall_ms)
 }
 

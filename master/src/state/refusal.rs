@@ -498,6 +498,9 @@ pub enum Refusal {
         /// The path that was asked for.
         path: FsPath,
     },
+    /// A range cannot be copied by reference.
+    #[error("the range must lie within one extent, or consist of whole ones that have its checksum")]
+    RangeNotShared,
 }
 
 fn what(is_bytes: &bool) -> &'static str {

@@ -51,6 +51,7 @@ impl Refusal {
             | Self::AttributeName
             | Self::NoLimit
             | Self::Ranges
+            | Self::RangeNotShared
             | Self::LeaseTime { .. } => ErrorCode::InvalidArgument,
             Self::TooFewServers { .. } | Self::TooFewMembers { .. } => ErrorCode::TooFewServers,
             Self::UploadGone { .. }

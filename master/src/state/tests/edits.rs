@@ -6,7 +6,7 @@ use gabion_protocol::checksum::crc;
 use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{
     AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, Metadata, Precondition,
-    QuotaChange, QuotaLimits, RangeChanges, SealedChunk,
+    QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -483,4 +483,42 @@ proptest! {
         world.wait(KEEP_OPEN_MS);
         prop_assert_eq!(world.read(ROOT, "/.snapshot/s/d/f"), b"bytes");
     }
+}
+
+#[test]
+fn a_copied_range_has_the_bytes_of_its_source_or_is_refused() {
+    let mut world = World::new();
+    let file = world.create("/source");
+    for (offset, bytes) in [(0, b"abc"), (3, b"def"), (8, b"ghi")] {
+        world.write(file, offset, bytes).unwrap();
+    }
+    let (bytes, version) = (world.read(file, "/"), world.stat(file, "/").unwrap().version());
+    let copy = |world: &mut World, offset: usize, length: usize, crc| {
+        let (path, offset, length) = (path("/source"), offset as u64, length as u64);
+        let range = SourceRange {
+            path,
+            version,
+            offset,
+            length,
+            crc,
+        };
+        world
+            .edit(ROOT, "/copy", EditAction::CopyRange(range), plain())
+            .map(drop)
+    };
+    for (from, to) in (0..13).flat_map(|from| (from..13).map(move |to| (from, to))) {
+        let wanted = bytes.get(from..to).unwrap_or_default();
+        let is_within_one = from < to && [0, 3, 8].iter().any(|begin| from >= *begin && to <= begin + 3);
+        let copied = copy(&mut world, from, to - from, crc(wanted));
+        assert_eq!(copied.is_ok(), is_within_one || (from, to) == (0, 6), "{from}..{to}");
+        assert!(copied.is_err() || world.read(ROOT, "/copy") == wanted, "{from}..{to}");
+    }
+    for (offset, length) in [(0, 3), (0, 6), (usize::MAX, 2), (2, usize::MAX)] {
+        assert_eq!(copy(&mut world, offset, length, 7), Err(ErrorCode::InvalidArgument));
+    }
+    world.write(file, 0, b"x").unwrap();
+    assert_eq!(copy(&mut world, 3, 3, crc(b"def")), Err(ErrorCode::Conflict));
+    world.edit(ROOT, "/source", EditAction::Remove, plain()).unwrap();
+    world.wait(KEEP_OPEN_MS);
+    assert_eq!(world.read(ROOT, "/copy"), b"i");
 }

@@ -72,8 +72,18 @@ pub(super) fn edits() -> Vec<String> {
         }),
         EditAction::KeepOpen,
         EditAction::Release,
+        EditAction::CopyRange(master::SourceRange {
+            path: path(),
+            version: FileVersion {
+                ino: upload,
+                generation: 2,
+            },
+            offset: 4,
+            length: 5,
+            crc: 6,
+        }),
     ];
-    covers(&actions, 11);
+    covers(&actions, 12);
     let version = FileVersion {
         ino: upload,
         generation: 2,

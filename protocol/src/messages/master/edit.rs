@@ -85,6 +85,24 @@ pub enum EditAction {
     KeepOpen,
     /// Gives such a file up. Answer: `Response::Done`.
     Release,
+    /// Creates a file from a range of another by reference. It replaces a file.
+    CopyRange(SourceRange),
+}
+
+/// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range
+/// lies within one extent or consists of whole ones, [`crate::limits::COPY_EXTENTS_MAX`] at most. They refuse any other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceRange {
+    /// The path of the file, from the root.
+    pub path: FsPath,
+    /// The version that it must have.
+    pub version: FileVersion,
+    /// Offset in the file of the first byte.
+    pub offset: u64,
+    /// Number of bytes.
+    pub length: u64,
+    /// CRC-32 of these bytes.
+    pub crc: u32,
 }
 
 /// What must hold before a change, and what is done in the same step.

@@ -51,6 +51,7 @@ pub use condition::{AdminState, AdminStateChange, ServerPlan, ServerState};
 pub use disk::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
 pub use edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
+    SourceRange,
 };
 pub use finding::{Event, EventPage, EventsFrom, Finding, Severity};
 pub use fleet::{

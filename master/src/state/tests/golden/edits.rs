@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::{Edit, EditAction, Metadata, Precondition
 
 use super::*;
 
-pub(super) fn refusals() -> [Refusal; 3] {
+pub(super) fn refusals() -> [Refusal; 4] {
     let found = Some(FileVersion {
         ino: Ino(300),
         generation: 2,
@@ -13,6 +13,7 @@ pub(super) fn refusals() -> [Refusal; 3] {
         Refusal::PreconditionFailed { found },
         Refusal::Ranges,
         Refusal::Symlink { path: path("/a") },
+        Refusal::RangeNotShared,
     ]
 }
 
@@ -45,7 +46,10 @@ pub(super) fn all(golden: &mut Golden) {
         attributes: Default::default(),
     };
     golden.reply("metadata", Ok(Outcome::Metadata(Box::new(metadata))));
-    for (name, refusal) in ["PreconditionFailed", "Ranges", "Symlink"].into_iter().zip(refusals()) {
+    for (name, refusal) in ["PreconditionFailed", "Ranges", "Symlink", "RangeNotShared"]
+        .into_iter()
+        .zip(refusals())
+    {
         golden.reply(&format!("refused.{name}"), Err(refusal));
     }
 }
