@@ -161,6 +161,21 @@ impl At {
         self.change("create", path, action, options).await
     }
 
+    /// Creates a file that shares a range of another, in place of an older file, and returns it.
+    ///
+    /// # Errors
+    /// [`crate::ErrorCode::InvalidArgument`] if the range cannot be shared, and [`crate::ErrorCode::Conflict`] if its file has
+    /// another version.
+    pub async fn copy_range(
+        &self,
+        source: crate::SourceRange,
+        path: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.change("create", path, EditAction::CopyRange(source), options)
+            .await
+    }
+
     /// Creates a symlink that stands for `target`, and returns it.
     pub async fn symlink(&self, path: &FsPath, target: &str, options: ChangeOptions) -> Result<Metadata, Error> {
         let target = target.to_owned();

@@ -146,7 +146,7 @@ pub use gabion_protocol::messages::master::{
     TrashTotals, TreeProgress, UnhealthyChunk, UpgradeStatus,
 };
 pub use gabion_protocol::messages::master::{
-    AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition,
+    AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition, SourceRange,
 };
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::path::PathError;

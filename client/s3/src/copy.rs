@@ -16,7 +16,7 @@ use crate::{access, write};
 
 /// The object that is copied.
 pub(crate) struct Source {
-    object: Object,
+    pub(crate) object: Object,
     pub(crate) reader: Option<FileReader>,
     pub(crate) found: Metadata,
 }

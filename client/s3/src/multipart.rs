@@ -74,7 +74,7 @@ pub(crate) async fn upload_part(store: &Store, mut request: S3Request<UploadPart
     Ok(with_checksum!(output, digests.checksum))
 }
 
-/// Makes a part of a range of an object. The bytes pass through the gateway, which needs them for the part's digests.
+/// Makes a part of a range of an object.
 pub(crate) async fn copy_part(
     store: &Store,
     request: S3Request<UploadPartCopyInput>,
@@ -97,8 +97,7 @@ pub(crate) async fn copy_part(
             ));
         }
     };
-    let payload = Payload::of_object(source.reader, range, upload.scheme().map(|scheme| scheme.algorithm))?;
-    let (part, digests) = upload.store_part(input.part_number, payload).await?;
+    let (part, digests) = upload.copy_part(input.part_number, source, range).await?;
     let result = CopyPartResult {
         e_tag: Some(ETag::Strong(digests.etag)),
         last_modified: Some(attributes::timestamp(part.entry.modified_ms)),

@@ -108,8 +108,8 @@ impl Payload {
         Ok(self.read_into(None).await?.0)
     }
 
-    /// Returns the digests, and the CRC that the file will have.
-    async fn read_into(mut self, mut file: Option<&mut FileWriter>) -> S3Result<(Digests, u32)> {
+    /// Writes the bytes to `file` if there is one, and returns their digests and the CRC that a file of them has.
+    pub(crate) async fn read_into(mut self, mut file: Option<&mut FileWriter>) -> S3Result<(Digests, u32)> {
         let mut crc = crc32fast::Hasher::new();
         let wrong_length = || {
             s3_error!(

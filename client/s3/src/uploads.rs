@@ -4,13 +4,15 @@
 //! object, and the ones below. A part is a file in it, named by its number in five digits.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _, future};
 use gabion_client::{
-    AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, FileVersion, FsPath, Metadata,
+    AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
+    Metadata, SourceRange,
 };
 use s3s::dto::{
     CommonPrefix, Initiator, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload, StorageClass,
@@ -19,6 +21,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::attributes;
 use crate::checksums::{Digests, Scheme};
+use crate::copy::Source;
 use crate::errors::{self, from_cluster};
 use crate::listing::{self, Selection};
 use crate::payload::Payload;
@@ -115,9 +118,8 @@ impl<'a> Upload<'a> {
     pub(crate) async fn store_part(&self, number: i32, payload: Payload) -> S3Result<(Metadata, Digests)> {
         let path = self.part_path(number)?;
         self.check_quota(payload.length).await?;
-        let replicas = attributes::text(&self.directory, REPLICAS).and_then(|text| text.parse().ok());
         let options = CreateOptions {
-            replicas,
+            replicas: self.replicas(),
             ..Default::default()
         };
         match payload
@@ -127,6 +129,47 @@ impl<'a> Upload<'a> {
             Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload()),
             stored => stored,
         }
+    }
+
+    /// Makes a `range` of `source` a part, which shares its chunks if the masters allow that. The bytes are read all the same,
+    /// because clients expect their MD5. Fails as [`Self::store_part`].
+    pub(crate) async fn copy_part(
+        &self,
+        number: i32,
+        source: Source,
+        range: Range<u64>,
+    ) -> S3Result<(Metadata, Digests)> {
+        let (path, algorithm) = (self.part_path(number)?, self.scheme().map(|scheme| scheme.algorithm));
+        let bytes = || Payload::of_object(source.reader.clone(), range.clone(), algorithm);
+        if self.replicas() == Some(source.found.entry.replicas) {
+            let (offset, length) = (range.start, range.end - range.start);
+            self.check_quota(length).await?;
+            let (digests, crc) = bytes()?.read_into(None).await?;
+            let shared = SourceRange {
+                path: source.object.path,
+                version: source.found.version(),
+                offset,
+                length,
+                crc,
+            };
+            let change = store::change(
+                None,
+                attributes::for_digests(&digests, length, crc).into_iter().collect(),
+            );
+            match store::optional(self.bucket.names().copy_range(shared, &path, change).await) {
+                Ok(Some(part)) => return Ok((part, digests)),
+                Err(error) if !matches!(error.code(), ErrorCode::InvalidArgument | ErrorCode::Conflict) => {
+                    return Err(from_cluster(error));
+                }
+                // If the source has just been replaced or removed, the reader still has the version that was checked.
+                Ok(None) | Err(_) => {}
+            }
+        }
+        self.store_part(number, bytes()?).await
+    }
+
+    fn replicas(&self) -> Option<u8> {
+        attributes::text(&self.directory, REPLICAS)?.parse().ok()
     }
 
     /// Refuses a part for which the bucket has no room. The masters count parts only when they become an object.

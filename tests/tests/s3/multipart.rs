@@ -120,3 +120,35 @@ fn unfinished_uploads_are_listed_until_they_are_aborted_or_idle() {
         cluster.names("/s3/.uploads/data").is_empty().then_some(())
     });
 }
+
+#[test]
+fn copied_parts_share_the_chunks_of_their_source_where_they_can() {
+    let (cluster, s3) = start(&["--min-part-size", "1"]);
+    let upload = &begin_upload(&s3, "/data/source");
+    complete(
+        &s3,
+        upload,
+        &[&put_part(&s3, upload, 1, "abcd"), &put_part(&s3, upload, 2, "efgh")],
+    )
+    .ok();
+    let upload = &begin_upload(&s3, "/data/copy");
+    let parts = [(1, "bytes=1-2"), (2, "bytes=0-7"), (3, "bytes=3-4")].map(|(number, range)| {
+        let request = copy(&s3, "data/source", &format!("{upload}&partNumber={number}"));
+        part(
+            number,
+            &request.header("x-amz-copy-source-range", range).ok().one("ETag"),
+        )
+    });
+    assert!(
+        parts[0].contains("5360af35bde9ebd8f01f492dc059593c"),
+        "the MD5 of its bytes"
+    );
+    complete(&s3, upload, &[&parts[0], &parts[1], &parts[2]]).ok();
+    let [source, copied] = ["source", "copy"].map(|key| cluster.chunks_of([&format!("/s3/data/{key}")]));
+    assert_eq!((copied.len(), copied.difference(&source).count()), (3, 1));
+    put(&s3, "/data/source", "replaced");
+    let copied = get(&s3, "/data/copy");
+    assert_eq!(copied.text(), "bcabcdefghde");
+    assert!(copied.header("etag").ends_with("-3\""));
+    cluster.assert_undamaged();
+}
