@@ -40,6 +40,7 @@ mod memory;
 mod multipart;
 mod payload;
 mod read;
+mod replays;
 mod request;
 mod screen;
 mod serve_command;

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::process::monotonic;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONNECTION, CONTENT_RANGE, EXPECT, HeaderValue};
@@ -12,6 +13,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use s3s::region::Region;
 use s3s::service::S3Service;
 use s3s::{Body, HttpResponse, S3Result, s3_error};
@@ -24,6 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::args::DEFAULT_REGION;
 use crate::memory::CONNECTION_BYTES;
+use crate::replays::{Signature, SpentSignatures};
 use crate::request::{self, RequestState};
 use crate::{errors, screen, store};
 
@@ -42,6 +45,7 @@ pub(crate) struct Server {
     region: Option<Region>,
     client_timeout: Duration,
     connections: Arc<Semaphore>,
+    spent: Mutex<SpentSignatures>,
     stopping: CancellationToken,
 }
 
@@ -57,6 +61,7 @@ impl Server {
             region,
             client_timeout,
             connections: Arc::new(Semaphore::new(connections)),
+            spent: Mutex::default(),
             stopping: CancellationToken::new(),
         })
     }
@@ -179,10 +184,20 @@ impl Server {
             return Ok(HttpResponse::new("ok\n".to_owned().into()));
         }
         screen::check(&head, self.region.as_ref().map(Region::as_str))?;
+        let signature = Signature::of_change(&head);
+        if let Some(signature) = signature {
+            self.spent.lock().check(signature, monotonic())?;
+        }
         let body = request::guard_body(&head, body, self.client_timeout, Arc::clone(state))?;
         head.extensions.insert(Arc::clone(state));
         let response = Box::pin(self.service.call(Request::from_parts(head, body))).await;
-        response.map_err(|error| s3_error!(InternalError, "Cannot write the response: {error:?}"))
+        let response = response.map_err(|error| s3_error!(InternalError, "Cannot write the response: {error:?}"))?;
+        if let Some(signature) = signature.filter(|_| response.status().is_success()) {
+            self.spent
+                .lock()
+                .spend(signature, monotonic().saturating_add(self.client_timeout));
+        }
+        Ok(response)
     }
 }
 

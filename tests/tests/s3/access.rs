@@ -1,7 +1,7 @@
 //! A request reaches what its key allows, and nothing else.
 
 use gabion_tests::s3::Key;
-use gabion_tests::{KIB, content};
+use gabion_tests::{KIB, content, seconds, until};
 
 use super::{admitted, begin_upload, complete, copy, delete_many, get, put, put_part, raw, start};
 
@@ -38,6 +38,23 @@ fn wrong_missing_replayed_and_expired_signatures_are_refused() {
     )
     .fails(403, "AccessDenied");
     assert_eq!(get(&s3, "/data").all("Key"), ["k"]);
+}
+
+#[test]
+fn a_recorded_change_cannot_be_replayed() {
+    let (_cluster, s3) = start(&["--client-timeout", "3s"]);
+    let recorded = s3.request("DELETE", "/data/k").head();
+    raw(&s3, &recorded).ok();
+    until("the signature is spent", seconds(30), || {
+        (raw(&s3, &recorded).status == 403).then_some(())
+    });
+    put(&s3, "/data/k", "written since");
+    raw(&s3, &recorded).fails(403, "AccessDenied");
+    for (signed, disguised) in [("Signature=", " Signature="), ("Signature=", "Signature= ")] {
+        assert!(raw(&s3, &recorded.replace(signed, disguised)).status >= 400);
+    }
+    assert_eq!(get(&s3, "/data/k").text(), "written since");
+    s3.request("DELETE", "/data/k").ok();
 }
 
 #[test]
