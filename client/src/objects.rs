@@ -20,6 +20,30 @@ pub const TAGS: &str = "s3.tags";
 pub const HEADER_PREFIX: &str = "s3.header.";
 /// Begins the names of attributes that hold user metadata; the name follows, without `x-amz-meta-`.
 pub const USER_PREFIX: &str = "s3.meta.";
+/// The directory beside the buckets that holds their unfinished multipart uploads, as `BUCKET/ID`.
+pub const UPLOADS: &str = ".uploads";
+/// The attribute of such an upload's directory that holds the key of its object.
+pub const UPLOAD_KEY: &str = "s3.upload.key";
+
+/// An upload's id begins with its time in so many hexadecimal digits, so that the uploads of a key are listed oldest first.
+const TIME_DIGITS: usize = 12;
+
+/// Returns an id for a new upload or part, which no other has.
+#[must_use]
+pub fn new_upload_id() -> String {
+    let now_ms = gabion_protocol::process::wall_ms();
+    format!(
+        "{now_ms:0TIME_DIGITS$x}{:016x}{:016x}",
+        crate::random(),
+        crate::random()
+    )
+}
+
+/// Returns when the upload `id` began, in milliseconds since 1970; `None` if that is no id.
+#[must_use]
+pub fn upload_began_ms(id: &str) -> Option<i64> {
+    i64::from_str_radix(id.get(..TIME_DIGITS)?, 16).ok()
+}
 
 /// Returns the ETag of a file without quotes. `file` must have been asked for with the attribute [`ETAG`].
 ///

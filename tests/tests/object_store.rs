@@ -11,6 +11,7 @@ use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
 use gabion_tests::s3::Gateway;
 use gabion_tests::{MIB, content};
+use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{
     Attribute, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions, PutPayload, UpdateVersion,
@@ -56,8 +57,35 @@ fn the_integration_tests_of_the_crate_pass() {
         integration::multipart_out_of_order(store).await;
         integration::list_paginated(store, store).await;
         integration::list_with_offset_exclusivity(store).await;
+        integration::multipart(store, store).await;
+        integration::multipart_with_opts(store, store).await;
+        integration::multipart_put_part_out_of_order(store, store).await;
         let missing = integration::get_nonexistent_object(store, None).await;
         assert!(matches!(missing, Err(Error::NotFound { .. })), "{missing:?}");
+    });
+}
+
+#[test]
+fn a_shared_upload_has_the_chosen_parts_and_leaves_none_behind() {
+    with_store(async |store, client, _| {
+        let (key, other) = (&Path::from("a/k"), &Path::from("other"));
+        let id = &store.create_multipart(key).await.unwrap();
+        let chosen = store.put_part(key, id, 0, "chosen".into()).await.unwrap();
+        store.put_part(key, id, 0, "late".into()).await.unwrap();
+        assert!(keys(store).await.is_empty(), "parts are no objects");
+        let content_id = format!("{0}/../{0}", chosen.content_id);
+        for (key, part) in [(other, chosen.clone()), (key, PartId { content_id })] {
+            let refused = store.complete_multipart(key, id, vec![part]).await;
+            assert!(matches!(refused, Err(Error::NotFound { .. })), "{refused:?}");
+        }
+        store.complete_multipart(key, id, vec![chosen]).await.unwrap();
+        assert_eq!(store.get(key).await.unwrap().bytes().await.unwrap(), "chosen");
+
+        let id = &store.create_multipart(key).await.unwrap();
+        store.put_part(key, id, 0, "given up".into()).await.unwrap();
+        store.abort_multipart(key, id).await.unwrap();
+        assert!(store.put_part(key, id, 1, "too late".into()).await.is_err());
+        assert_eq!(client.list_all(&fs_path("/.uploads/lake")).await.unwrap(), []);
     });
 }
 

@@ -7,6 +7,7 @@
 
 mod convert;
 mod listing;
+mod multipart;
 mod store;
 mod upload;
 

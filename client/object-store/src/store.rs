@@ -49,8 +49,8 @@ const GAP_BYTES_MAX: u64 = 64 << 10;
 /// * There are no versions of objects. A store whose root is in a snapshot reads what was there then.
 #[derive(Debug, Clone)]
 pub struct GabionStore {
-    client: Client,
-    root: FsPath,
+    pub(crate) client: Client,
+    pub(crate) root: FsPath,
     uses_trash: bool,
 }
 
@@ -82,12 +82,12 @@ impl GabionStore {
     }
 
     /// Returns the namespace without its symlinks, which could lead out of the store.
-    fn names(&self) -> At {
+    pub(crate) fn names(&self) -> At {
         self.client.at(Ino::ROOT).no_symlinks()
     }
 
     /// Returns the path to which the object at `location` is written.
-    fn target(&self, location: &Path) -> Result<FsPath> {
+    pub(crate) fn target(&self, location: &Path) -> Result<FsPath> {
         objects::path_of(&self.root, location.as_ref()).map_err(convert::generic)
     }
 

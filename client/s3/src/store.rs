@@ -61,7 +61,7 @@ impl Store {
 
     /// Returns the directory of all multipart uploads. No bucket can have its name.
     pub(crate) fn uploads(&self) -> S3Result<FsPath> {
-        child(&self.root, ".uploads")
+        child(&self.root, objects::UPLOADS)
     }
 
     /// Returns the bucket `name`, which `s3s` has found to be a valid name.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _, future};
+use gabion_client::objects::{UPLOAD_KEY, new_upload_id, upload_began_ms};
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
     Metadata, SourceRange,
@@ -27,7 +28,6 @@ use crate::listing::{self, Selection};
 use crate::payload::Payload;
 use crate::store::{self, Bucket, Object, Store};
 
-const KEY: &str = "s3.upload.key";
 /// The number of replicas of all parts. Files are joined only if they agree in it, and the default may change.
 const REPLICAS: &str = "s3.upload.replicas";
 const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
@@ -35,8 +35,6 @@ const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
 
 /// The highest number of a part, as in S3.
 const PARTS_MAX: i32 = 10_000;
-/// An id begins with its time in so many hexadecimal digits, so that the uploads of a key are listed oldest first.
-const TIME_DIGITS: usize = 12;
 /// Parts that are joined by one command.
 const GROUP_PARTS: usize = 250;
 const SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -58,18 +56,14 @@ impl<'a> Upload<'a> {
         let bucket = &object.bucket;
         let replicas = bucket.client.defaults().await.map_err(from_cluster)?.replicas;
         changes.extend([
-            attributes::set(KEY, object.key.as_str()),
+            attributes::set(UPLOAD_KEY, object.key.as_str()),
             attributes::set(REPLICAS, replicas.to_string()),
         ]);
         if let Some(scheme) = scheme {
             changes.push(attributes::set(CHECKSUM_ALGORITHM, scheme.algorithm.name()));
             changes.push(attributes::set(CHECKSUM_TYPE, scheme.kind()));
         }
-        let id = format!(
-            "{:0TIME_DIGITS$x}{}",
-            store::now_ms(),
-            store::random_hex::<16>().map_err(from_cluster)?
-        );
+        let id = new_upload_id();
         let (path, options) = (
             store::child(&bucket.uploads, &id)?,
             DirOptions::default().parents(true).mode(0o700),
@@ -85,13 +79,13 @@ impl<'a> Upload<'a> {
     /// Returns the upload `id` of `object`. Fails with `NoSuchUpload` if there is none.
     pub(crate) async fn open(object: &'a Object, id: &str) -> S3Result<Self> {
         let bucket = &object.bucket;
-        let path = began_ms(id)
+        let path = upload_began_ms(id)
             .and_then(|_| bucket.uploads.join(id).ok())
             .ok_or_else(no_such_upload)?;
         let found = bucket
             .lookup(&path)
             .await?
-            .filter(|found| attributes::text(found, KEY) == Some(&object.key));
+            .filter(|found| attributes::text(found, UPLOAD_KEY) == Some(&object.key));
         Ok(Self {
             bucket,
             path,
@@ -249,11 +243,6 @@ fn part_name(number: i32) -> String {
     format!("{number:05}")
 }
 
-/// Returns when the upload `id` began, or `None` if that is no id.
-fn began_ms(id: &str) -> Option<i64> {
-    i64::from_str_radix(id.get(..TIME_DIGITS)?, 16).ok()
-}
-
 fn no_such_upload() -> S3Error {
     s3_error!(
         NoSuchUpload,
@@ -278,10 +267,10 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
     let mut all = pin!(store::entries(
         &bucket.client,
         &bucket.uploads,
-        AttributeFilter::Named(vec![KEY.to_owned()])
+        AttributeFilter::Named(vec![UPLOAD_KEY.to_owned()])
     ));
     while let Some(found) = all.try_next().await.map_err(from_cluster)? {
-        let Some(key) = attributes::text(&found, KEY).filter(|key| key.starts_with(&selection.prefix)) else {
+        let Some(key) = attributes::text(&found, UPLOAD_KEY).filter(|key| key.starts_with(&selection.prefix)) else {
             continue;
         };
         let (key, id) = match selection.group_of(key) {
@@ -289,7 +278,7 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
             None => (key.to_owned(), Some(found.entry.name.clone())),
         };
         if key > key_marker || (key == key_marker && id_marker.is_some() && id > id_marker) {
-            page.insert((key, id), began_ms(&found.entry.name));
+            page.insert((key, id), upload_began_ms(&found.entry.name));
         }
         if page.len() > selection.limit {
             page.pop_last();
@@ -351,11 +340,11 @@ async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
         let mut uploads = pin!(store::entries(
             &bucket.client,
             &bucket.uploads,
-            AttributeFilter::Named(vec![KEY.to_owned()])
+            AttributeFilter::Named(vec![UPLOAD_KEY.to_owned()])
         ));
         while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
             let idle = Duration::from_millis(store::now_ms().saturating_sub(directory.entry.modified_ms).max(0) as u64);
-            if let Some(key) = attributes::text(&directory, KEY).filter(|_| idle > keep) {
+            if let Some(key) = attributes::text(&directory, UPLOAD_KEY).filter(|_| idle > keep) {
                 tracing::info!(bucket = bucket.name, key, "removing an idle multipart upload");
                 let path = store::child(&bucket.uploads, &directory.entry.name)?;
                 Upload {
