@@ -26,6 +26,8 @@ pub(crate) struct RequestCounters {
     pub(crate) client_bytes: AtomicU64,
     /// Bytes read for chunkservers that create replicas.
     pub(crate) replication_bytes: AtomicU64,
+    /// When a leader last answered a heartbeat, in seconds since 1970.
+    pub(crate) heartbeat_seconds: AtomicU64,
 }
 
 impl RequestCounters {
@@ -54,6 +56,8 @@ impl RequestCounters {
 pub(crate) struct DiskCounters {
     /// Bytes of the replicas that were sealed on it.
     pub(crate) written_bytes: AtomicU64,
+    /// Number of failed writes and syncs, and of failures of its index.
+    pub(crate) errors: AtomicU64,
     /// How long changes of its index waited until they were durable.
     pub(crate) commits: Durations,
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use gabion_protocol::messages::master::DiskState;
 use gabion_protocol::net::ConnectionLimiter;
+use gabion_protocol::process::wall_ms;
 use gabion_status::metrics::{Scrape, measure_connections};
 use gabion_status::{Source, Subject};
 use tokio_util::sync::CancellationToken;
@@ -71,6 +72,12 @@ impl Source for ChunkserverSource {
                 "What is left of write_memory",
             )
             .is(self.pipeline.memory_left());
+        scrape
+            .gauge(
+                "gabion_heartbeat_timestamp_seconds",
+                "When a leader last answered a heartbeat",
+            )
+            .is(counters.heartbeat_seconds.load(Relaxed));
         measure_connections(scrape, &self.connections);
         self.measure_scrub(scrape);
         self.measure_disks(scrape);
@@ -80,7 +87,18 @@ impl Source for ChunkserverSource {
 impl ChunkserverSource {
     fn measure_scrub(&self, scrape: &mut Scrape) {
         let (_, pass) = self.pipeline.masters.scrub().report().unwrap_or_default();
+        // A pass is dated in state time, which has no fixed relation to the wall clock.
+        let now = self.pipeline.masters.standing().ok();
+        let age_ms = now
+            .zip(pass.last)
+            .map(|((_, now), last)| now.0.saturating_sub(last.ended.0));
+        let ended = age_ms.map_or(0, |age_ms| (wall_ms() as u64).saturating_sub(age_ms) / 1000);
         for (name, help, value) in [
+            (
+                "gabion_scrub_pass_timestamp_seconds",
+                "When the last whole pass ended",
+                ended,
+            ),
             (
                 "gabion_scrub_pass_bytes",
                 "Bytes to read in this pass",
@@ -118,6 +136,12 @@ impl ChunkserverSource {
             scrape
                 .counter("gabion_disk_written_bytes", "Bytes of the replicas that were stored")
                 .with(&labels, disk.counters.written_bytes.load(Relaxed));
+            scrape
+                .counter(
+                    "gabion_disk_errors",
+                    "Failed writes and syncs, and failures of the index",
+                )
+                .with(&labels, disk.counters.errors.load(Relaxed));
             let help = "Time until a change of the disk's index is durable";
             scrape.histogram(
                 "gabion_disk_sync_duration_seconds",

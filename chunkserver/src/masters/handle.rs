@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::clock::StateClock;
 use super::recheck_orders::RecheckOrders;
+use crate::counters::RequestCounters;
 use crate::repair::RepairOrders;
 use crate::scrub::ScrubTracker;
 use crate::storage::Store;
@@ -71,6 +72,7 @@ pub(super) struct Inner {
     pub(super) streams: Arc<std::sync::atomic::AtomicU32>,
     pub(super) recheck: RecheckOrders,
     pub(super) scrub: ScrubTracker,
+    pub(super) counters: Arc<RequestCounters>,
 }
 
 impl Masters {
@@ -101,7 +103,13 @@ impl Masters {
             streams,
             recheck: RecheckOrders::default(),
             scrub: ScrubTracker::default(),
+            counters: Arc::default(),
         })))
+    }
+
+    /// Returns the counts of this server's requests, of which the leader is told.
+    pub(crate) fn counters(&self) -> Arc<RequestCounters> {
+        Arc::clone(&self.0.counters)
     }
 
     /// Returns this server's number, once the masters have confirmed it.

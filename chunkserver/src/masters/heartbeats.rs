@@ -207,6 +207,8 @@ impl Masters {
         // The reply of a deposed leader does not set the clock back.
         if epoch >= *inner.epoch.lock() {
             inner.clock.update(now, true);
+            let seconds = gabion_protocol::process::wall_ms() as u64 / 1000;
+            inner.counters.heartbeat_seconds.store(seconds, Ordering::Relaxed);
         }
         if self.accept(epoch).await? {
             self.update_masters(masters, true);

@@ -86,9 +86,9 @@ impl Pipeline {
             sending: Throttle::new(&clients, SENDING_REST),
             clients,
             store,
+            counters: masters.counters(),
             masters,
             streams,
-            counters: Arc::default(),
             records: Arc::default(),
             memory: Arc::new(Semaphore::new(units)),
             // This is at least one packet: the configuration requires memory for four or more.

@@ -318,6 +318,7 @@ impl Disk {
     /// Records an error of an operation: an error of the index takes the disk out of service until a restart.
     pub(crate) fn record_error(&self, error: &DiskError) {
         if let DiskError::Index { why, .. } = error {
+            self.counters.errors.fetch_add(1, Ordering::Relaxed);
             let mut failed = self.failed.lock();
             if failed.is_none() {
                 tracing::error!(dir = %self.dir.display(), why, "disk out of service");
@@ -329,7 +330,9 @@ impl Disk {
     /// Records that a file could not be created, written or synced: after an I/O error the disk takes no new chunks until a
     /// restart. Full disks and exhausted resources of this process do not count.
     pub(crate) fn record_write_error(&self, error: &DiskError) {
-        if matches!(error, DiskError::Io { .. }) && !self.failing.swap(true, Ordering::Relaxed) {
+        let is_io = matches!(error, DiskError::Io { .. });
+        self.counters.errors.fetch_add(is_io.into(), Ordering::Relaxed);
+        if is_io && !self.failing.swap(true, Ordering::Relaxed) {
             tracing::error!(dir = %self.dir.display(), %error, "the disk takes no new chunks until a restart");
         }
     }

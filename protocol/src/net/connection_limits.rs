@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -113,7 +114,11 @@ impl ConnectionLimits {
 pub struct ConnectionLimiter {
     counts: ConnectionLimits,
     permits: ByRole<Arc<Semaphore>>,
+    refused: Arc<[AtomicU64; REFUSALS.len()]>,
 }
+
+/// Why peers are refused: their role has no connection left, or their handshake fails, as with a wrong key.
+const REFUSALS: [&str; 2] = ["limit", "handshake"];
 
 /// The right to have one connection, which ends when this is dropped.
 #[derive(Debug)]
@@ -127,13 +132,29 @@ impl ConnectionLimiter {
     #[must_use]
     pub fn new(counts: ConnectionLimits) -> Self {
         let permits = counts.map(|count| Arc::new(Semaphore::new(count)));
-        Self { counts, permits }
+        Self {
+            counts,
+            permits,
+            refused: Arc::default(),
+        }
     }
 
     /// Returns the number of permits that connections of `role` hold.
     #[must_use]
     pub fn in_use(&self, role: Role) -> usize {
         self.counts.of(role) - self.permits.of(role).available_permits()
+    }
+
+    /// Counts a peer that was refused with `code`.
+    pub(super) fn count_refusal(&self, code: ErrorCode) {
+        self.refused[usize::from(code != ErrorCode::Busy)].fetch_add(1, Relaxed);
+    }
+
+    /// Returns how many peers were refused, for each reason.
+    pub fn refusals(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        REFUSALS
+            .into_iter()
+            .zip(self.refused.iter().map(|count| count.load(Relaxed)))
     }
 
     /// Returns a permit for a connection to `identity`, which the peer must have proved.

@@ -194,7 +194,8 @@ pub async fn accept_limited(
     acceptor: &Acceptor,
     seats: &ConnectionLimiter,
 ) -> Result<(Connection, Incoming, ConnectionPermit), WireError> {
-    accept_if(socket, acceptor, |identity| seats.acquire(identity)).await
+    let accepted = accept_if(socket, acceptor, |identity| seats.acquire(identity)).await;
+    accepted.inspect_err(|error| seats.count_refusal(error.code))
 }
 
 /// Runs the handshake with a timeout. `take` is called when the peer has proved its identity, and can still refuse it.

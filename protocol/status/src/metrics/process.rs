@@ -35,11 +35,15 @@ pub(crate) fn measure(scrape: &mut Scrape, started: SystemTime) {
     }
 }
 
-/// Adds the number of connections that `limiter` has permitted and that are still open.
+/// Adds the number of connections that `limiter` has permitted and that are still open, and of those it has refused.
 pub fn measure_connections(scrape: &mut Scrape, limiter: &ConnectionLimiter) {
     let family = scrape.gauge("gabion_connections", "Open connections, by the role of the peer");
     for role in [Role::Client, Role::Operator, Role::Chunkserver] {
         family.with(&[("role", &role.to_string())], limiter.in_use(role) as u64);
+    }
+    let family = scrape.counter("gabion_refused_connections", "Peers that got no connection");
+    for (reason, count) in limiter.refusals() {
+        family.with(&[("reason", reason)], count);
     }
 }
 
