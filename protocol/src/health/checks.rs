@@ -85,7 +85,7 @@ checks! {
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver that is not in maintenance has been silent for `timing.lost`.",
         "Its replicas do not count, and are made anew on other chunkservers if there are enough.",
-        "Start it. If it is gone for good, remove it: `gabion admin server remove`.";
+        "Start it. If it is gone for good and no chunks are missing, remove it: `gabion admin server remove`.";
     DISK_FAILED: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver's disk is failing or out of service.",
         "It gets no new chunks, and its replicas are made anew elsewhere.",
