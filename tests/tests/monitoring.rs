@@ -183,6 +183,17 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
     for name in ["m1", "c1"] {
         assert!(written("gabion-targets.json").contains(&address(&cluster, name)));
     }
+    let page = until("a period ends", seconds(90), || {
+        let _ = upload(&cluster, &format!("/{}", cluster.names("/").len())).ok();
+        let _ = cluster.gabion().args(["cat", "/a"]).run().ok();
+        gabion_tests::wait::try_until(seconds(10), || {
+            Some(shows(&cluster, "m1", "/", 200, &[]).body).filter(|page| page.contains("The last hour"))
+        })
+    });
+    assert!(
+        !page.contains("peak 0 B") && !page.contains("peak 0/") && !page.contains("peak –"),
+        "{page}"
+    );
 }
 
 #[test]

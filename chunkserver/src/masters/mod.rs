@@ -20,6 +20,7 @@ mod recheck;
 mod recheck_orders;
 mod reports;
 mod scrub;
+mod traffic;
 
 pub use clock::StateClock;
 pub use handle::{Masters, MastersOptions};

@@ -1,4 +1,4 @@
-//! Sends the leader all reports that are no heartbeats: of the inventory, the disks and the scrub.
+//! Sends the leader all reports that are no heartbeats: of the inventory, the disks, the scrub and the traffic.
 //!
 //! They go beside the heartbeats on the same connection: a leader that is slow to take one, or a failing disk that is
 //! slow to list its replicas, must not make this server look dead.
@@ -17,14 +17,16 @@ impl Masters {
     /// connection. It never returns.
     pub(super) async fn send_reports(&self, server: ServerId, connection: &Connection, led: &Notify) {
         let (mut round, mut disks, mut scrubs) = (Round::default(), DiskReports::default(), ScrubReports::default());
+        let mut traffic = None;
         loop {
             led.notified().await;
             let sent = tokio::join!(
                 self.report_inventory(connection, server, &mut round),
                 self.report_disks(connection, server, &mut disks),
                 self.report_scrub(connection, server, &mut scrubs),
+                self.report_traffic(connection, server, &mut traffic),
             );
-            for error in [sent.0, sent.1, sent.2].into_iter().filter_map(Result::err) {
+            for error in [sent.0, sent.1, sent.2, sent.3].into_iter().filter_map(Result::err) {
                 // If the connection is broken, the heartbeats notice it.
                 tracing::debug!(%error, "a report was not accepted");
             }

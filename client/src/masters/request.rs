@@ -34,6 +34,7 @@ pub(super) fn answerer(request: &Request) -> Answerer {
         | Request::ScrubReport(_)
         | Request::Inventory(_)
         | Request::Disks(_)
+        | Request::Traffic(_)
         | Request::Append(_)
         | Request::Admin(_) => Answerer::Leader,
     }
@@ -69,7 +70,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Beat(_)
         | Request::ScrubReport(_)
         | Request::Inventory(_)
-        | Request::Disks(_)
+        | Request::Disks(_) | Request::Traffic(_)
         | Request::Append(_) => false,
     }
 }

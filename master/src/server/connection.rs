@@ -113,7 +113,7 @@ async fn handle(master: &Arc<Master>, identity: &Identity, frame: &Frame) -> Ans
             ),
         )
     };
-    let (durations, began) = (master.memory.counters.durations_of(&request), Instant::now());
+    let (durations, began) = (master.memory.counters.count(&request), Instant::now());
     let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, identity, request)).await;
     durations.record(began.elapsed());
     done.unwrap_or_else(|_| Err(timeout()))
@@ -147,6 +147,7 @@ async fn dispatch(master: &Arc<Master>, identity: &Identity, request: Request) -
         Request::ScrubReport(report) => Box::pin(master.scrub_report(identity, report)),
         Request::Inventory(report) => Box::pin(master.inventory(identity, *report)),
         Request::Disks(report) => Box::pin(master.disk_report(identity, *report)),
+        Request::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
         Request::Append(records) => Box::pin(master.append(identity, *records)),
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.

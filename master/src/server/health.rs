@@ -1,6 +1,7 @@
 //! Watches the cluster's health, so that findings have an age and events although no operator looks; and mutes findings.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
@@ -8,12 +9,14 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::Severity;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::MUTE_MS_MAX;
+use gabion_protocol::messages::master::TrafficReport;
 use gabion_protocol::messages::master::{Health, Response};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::text::printable;
 use tokio::time::MissedTickBehavior;
 
 use super::events::note_command;
+use super::memory::activity::Reading;
 use super::shared::{Master, read_many};
 use crate::plan::events::EventPlanner;
 use crate::state::events::{self, HealthChange};
@@ -32,6 +35,13 @@ pub(super) async fn watch(master: Arc<Master>) {
     let mut planner = None;
     loop {
         timer.tick().await;
+        let counters = &master.memory.counters;
+        master.memory.health.activity.lock().advance(Reading {
+            // In whole seconds, so that a tick that comes a moment early does not make a period longer.
+            at: Duration::from_secs(monotonic().as_secs()),
+            commands: counters.command_count.load(Ordering::Relaxed),
+            durations: counters.commands.counts(),
+        });
         let checked = match (master.epoch(), master.working_leader()) {
             (Some(epoch), _) => master.log_findings(epoch.term, &mut planner).await,
             (None, None) => master.make_overview(false).await.map(drop),
@@ -47,6 +57,18 @@ pub(super) async fn watch(master: Arc<Master>) {
 }
 
 impl Master {
+    /// Records how much a chunkserver has read and written. Fails if the report is not from its registered directory.
+    pub(super) async fn traffic_report(
+        &self,
+        identity: &Identity,
+        report: TrafficReport,
+    ) -> Result<Response, WireError> {
+        self.check_reporter(identity, report.server, report.incarnation).await?;
+        let totals = [report.read_bytes, report.written_bytes];
+        self.memory.health.activity.lock().report(report.server, totals);
+        Ok(Response::Done)
+    }
+
     /// Makes an overview, and logs the events that it calls for. `planner` is that of the last term that this master led.
     async fn log_findings(&self, term: u64, planner: &mut Option<(u64, EventPlanner)>) -> Result<(), WireError> {
         let recount = self.may_have_unhealthy_chunks().await?;

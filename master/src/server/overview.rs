@@ -135,6 +135,7 @@ impl Master {
             defaults: stored.defaults,
             chunks: counts.summary(),
             work: stored.work,
+            activity: self.memory.health.activity.lock().periods.clone().into(),
             ..Overview::from_status(status, wall_ms())
         };
         self.add_masters(&mut overview, &peers);

@@ -61,6 +61,7 @@ fn kind(request: &Request) -> Kind {
         | Request::ScrubReport(_)
         | Request::Inventory(_)
         | Request::Disks(_)
+        | Request::Traffic(_)
         | Request::Append(_) => Kind::Server,
         Request::Admin(_) => Kind::Admin,
     }

@@ -15,8 +15,8 @@ pub use report::{FindingRecord, HealthRecord, render};
 pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, has_repair_work, sort};
 
 pub use crate::messages::master::{
-    BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary, MasterDisk,
-    MasterOverview, Overview, ServerOverview, Severity,
+    Activity, BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary,
+    MasterDisk, MasterOverview, Overview, ServerOverview, Severity,
 };
 
 #[cfg(test)]

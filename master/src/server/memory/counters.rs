@@ -1,6 +1,6 @@
 //! What a master counts for its metrics.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use gabion_protocol::messages::master::Request;
 use gabion_status::metrics::{Durations, Failures};
@@ -8,7 +8,9 @@ use gabion_status::metrics::{Durations, Failures};
 /// The counts since the start of the process.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    commands: Durations,
+    /// Number of clients' commands, also of those that came in one request.
+    pub(crate) command_count: AtomicU64,
+    pub(crate) commands: Durations,
     queries: Durations,
     heartbeats: Durations,
     others: Durations,
@@ -18,8 +20,13 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Returns the histogram in which `request` counts.
-    pub(crate) fn durations_of(&self, request: &Request) -> &Durations {
+    /// Counts the commands of `request`, and returns the histogram in which its duration counts.
+    pub(crate) fn count(&self, request: &Request) -> &Durations {
+        let commands = match request {
+            Request::Append(batch) => batch.records.len(),
+            other => other.ops().count(),
+        };
+        self.command_count.fetch_add(commands as u64, Ordering::Relaxed);
         match request {
             Request::Command { .. } | Request::Commands(_) | Request::Append(_) => &self.commands,
             Request::Query { .. } | Request::QueryWithOptions { .. } => &self.queries,

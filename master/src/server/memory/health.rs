@@ -7,6 +7,8 @@ use std::time::Duration;
 use gabion_protocol::health::Overview;
 use parking_lot::Mutex;
 
+use super::activity::ActivityLog;
+
 /// What a master keeps in memory of the cluster's health. All times are monotonic.
 #[derive(Debug, Default)]
 pub(crate) struct HealthMemory {
@@ -17,12 +19,14 @@ pub(crate) struct HealthMemory {
     pub(crate) since: Mutex<BTreeMap<String, Duration>>,
     /// The progress of repair; `None` while it has no work.
     pub(crate) repair: Mutex<Option<RepairPace>>,
+    pub(crate) activity: Mutex<ActivityLog>,
 }
 
 impl HealthMemory {
     /// Forgets what was observed, because another master leads and this one stops looking.
     pub(crate) fn forget(&self) {
         self.since.lock().clear();
+        *self.activity.lock() = ActivityLog::default();
         *self.repair.lock() = None;
     }
 

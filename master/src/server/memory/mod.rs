@@ -3,6 +3,7 @@
 //!
 //! Nothing here knows [`super::shared::Master`], which holds all of it: the tasks, which know both, do the work.
 
+pub(crate) mod activity;
 pub(crate) mod compactions;
 pub(crate) mod counters;
 pub(crate) mod disks;

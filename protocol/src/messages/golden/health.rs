@@ -9,6 +9,12 @@ fn overview() -> Overview {
         replicas: 3,
         chunk_bytes: 4,
     });
+    overview.activity = vec![Activity {
+        read_bytes_per_second: 1,
+        written_bytes_per_second: 2,
+        commands_per_second: 3,
+        command_p99_micros: 4,
+    }];
     overview.findings = vec![Finding {
         code: "A".into(),
         severity: Severity::Warning,
@@ -96,5 +102,12 @@ pub(super) fn health() -> Vec<String> {
         "master response",
         &[Response::Overview(Box::new(overview())), Response::Events(page)],
     ));
+    let traffic = master::TrafficReport {
+        server: ServerId(3),
+        incarnation: Incarnation([7; 16]),
+        read_bytes: 300,
+        written_bytes: 4,
+    };
+    all.extend(lines("master request", &[Request::Traffic(traffic)]));
     all
 }

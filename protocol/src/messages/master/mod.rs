@@ -68,7 +68,8 @@ pub use namespace::{
 };
 pub use options::{FileHandle, QueryOptions};
 pub use overview::{
-    BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview, ServerOverview,
+    Activity, BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview,
+    ServerOverview, TrafficReport,
 };
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
@@ -150,6 +151,9 @@ pub enum Request {
     /// or refused by itself, as if it had come alone. Answer: [`Response::Answers`]. Masters know it from
     /// [`crate::hello::LEVEL_BATCHES`] on.
     Commands(Vec<SessionCommand>),
+    /// A chunkserver tells the leader how much it reads and writes. Answer: [`Response::Done`]. Masters of the first release
+    /// do not know it.
+    Traffic(TrafficReport),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].

@@ -50,6 +50,41 @@ pub struct Overview {
     /// The chunkservers, those in trouble first. In a cluster too large for one message, the last ones are without
     /// their disks or left out; [`Self::fleet`] and the findings cover all of them.
     pub servers: Vec<ServerOverview>,
+    /// What the cluster did in the last hour, as far as this leader has seen it; the oldest first.
+    pub activity: Vec<Activity>,
+}
+
+/// What the cluster did in one period.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Activity {
+    /// Bytes a second that chunkservers read for clients.
+    pub read_bytes_per_second: u64,
+    /// Bytes a second that they stored, each replica counted.
+    pub written_bytes_per_second: u64,
+    /// Clients' commands a second, rounded up.
+    pub commands_per_second: u64,
+    /// A bound in microseconds that 99 of 100 requests with commands kept; 0 if there were none.
+    pub command_p99_micros: u64,
+}
+
+impl Activity {
+    /// The length of a period.
+    pub const PERIOD: std::time::Duration = std::time::Duration::from_secs(30);
+    /// The number of periods in an hour.
+    pub const PERIODS: usize = 120;
+}
+
+/// The bytes that a chunkserver has moved since its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrafficReport {
+    /// The number of the chunkserver.
+    pub server: crate::ids::ServerId,
+    /// The incarnation of its directory.
+    pub incarnation: crate::ids::Incarnation,
+    /// Bytes read for clients.
+    pub read_bytes: u64,
+    /// Bytes of the replicas that it stored.
+    pub written_bytes: u64,
 }
 
 /// Totals over all chunkservers. The space of lost ones does not count.
@@ -200,6 +235,7 @@ impl Overview {
             level: status.level,
             defaults: None,
             findings: Vec::new(),
+            activity: Vec::new(),
             files: status.files,
             directories: status.directories,
             file_bytes: status.bytes,

@@ -24,6 +24,15 @@ impl Durations {
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
+    /// Returns for each bucket its upper bound in microseconds and its own count. The last has the bound of the one before.
+    #[must_use]
+    pub fn counts(&self) -> Vec<(u64, u64)> {
+        let bounds = BOUNDS.iter().chain(BOUNDS.last()).copied();
+        bounds
+            .zip(self.buckets.iter().map(|count| count.load(Ordering::Relaxed)))
+            .collect()
+    }
+
     /// Returns the sum in seconds, and for each bucket its upper bound in seconds and its own count.
     pub(super) fn read(&self) -> (f64, Vec<(f64, u64)>) {
         let seconds = |micros: u64| micros as f64 / 1e6;

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::frame::Page;
 use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table};
-use super::{events, findings, servers};
+use super::{activity, events, findings, servers};
 
 /// A count of chunks that is older than this is shown with its age.
 const COUNT_FRESH_MS: u64 = 10_000;
@@ -29,6 +29,7 @@ pub(crate) fn cluster(overview: &Overview, events: &[Event], number: usize) -> P
         ))
         h2 { "Chunkservers" }
         (servers::list(overview, number))
+        (activity::graphs(&overview.activity))
         h2 { "Latest events" }
         (events::list(events))
         p { a href="/events" { "More events" } }

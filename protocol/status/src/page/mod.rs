@@ -6,6 +6,7 @@
 //! Texts from other machines go through [`gabion_protocol::text::printable`]: maud escapes HTML, but not the characters that
 //! turn the direction of text.
 
+mod activity;
 mod cluster;
 mod events;
 mod findings;
