@@ -9,6 +9,7 @@ mod access;
 mod append;
 mod bad_input;
 mod balance;
+mod batches;
 mod chunkservers;
 mod clocks;
 mod configuration;
