@@ -3,7 +3,7 @@
 //! measured as well.
 
 use anyhow::{Result, ensure};
-use gabion_client::{Client, CreateOptions, FsPath};
+use gabion_client::{Client, FsPath};
 use gabion_protocol::config::Size;
 
 use crate::rates::{self, Rates};
@@ -37,11 +37,7 @@ pub(crate) async fn run(client: &Client, arguments: &Append) -> Result<Vec<Rates
     );
     let fdatasync = crate::meta::fdatasync(&arguments.dir)?;
     let path = FsPath::parse(&format!("/gabion-bench/append-{}", std::process::id()))?;
-    let options = CreateOptions {
-        parents: true,
-        ..CreateOptions::default()
-    };
-    client.create_empty(&path, options).await?;
+    client.create_empty(&path, crate::data::with_parents()).await?;
     let steps = steps(&path, arguments).await;
     client.delete(&path).await?;
     Ok([vec![fdatasync], steps?].concat())

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use gabion_client::terminal::{Column, Table};
 use gabion_client::{Client, FileReader, FsPath};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::data;
 use crate::failover::put;
-use crate::{data, report};
+use crate::report::{self, Columns};
 
 /// Most bytes of the file that clients read.
 pub(crate) const READ_BYTES_MAX: u64 = 256 << 20;
@@ -36,31 +36,21 @@ pub(crate) struct LoadArguments {
     seconds: u64,
 }
 
-impl LoadArguments {
-    /// Waits as long as a phase lasts that has no end of its own.
-    pub(crate) async fn wait(&self) {
-        tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-    }
-}
-
 /// The clients that run the load.
 pub(crate) struct Load {
     /// The current phase, counted from 1, or one of the constants below.
     now: watch::Sender<u64>,
     phases: Vec<&'static str>,
     written: Arc<AtomicU64>,
-    tasks: JoinSet<(What, Result<Vec<Operation>, gabion_client::Error>)>,
+    /// How long a phase lasts that has no end of its own.
+    phase_duration: Duration,
+    readers: JoinSet<Result<Vec<Operation>>>,
+    writers: JoinSet<Result<Vec<Operation>>>,
 }
 
 const NOT_COUNTED: u64 = 0;
 const RESTING: u64 = u64::MAX - 1;
 const OVER: u64 = u64::MAX;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
-    Read,
-    Write,
-}
 
 /// The start and duration of one operation, and the phase in which it began.
 #[derive(Debug, Clone, Copy)]
@@ -99,24 +89,28 @@ impl Load {
     ) -> Result<Self> {
         let file = client.open(file).await?;
         let (now, written) = (watch::Sender::new(NOT_COUNTED), Arc::new(AtomicU64::new(0)));
-        let mut tasks = JoinSet::new();
+        let (mut readers, mut writers) = (JoinSet::new(), JoinSet::new());
         for number in 0..clients.readers {
             let bytes = bytes.min(READ_BYTES_MAX);
-            let reading = read_on(file.clone(), bytes, number as u64 + 1, now.subscribe());
-            tasks.spawn(async { (What::Read, reading.await) });
+            readers.spawn(read_on(file.clone(), bytes, number as u64 + 1, now.subscribe()));
         }
         for number in 0..clients.writers {
             let top = top.join(&format!("w{number}"))?;
-            let writing = write_on(client.clone(), top, now.subscribe(), Arc::clone(&written));
-            tasks.spawn(async { (What::Write, writing.await) });
+            writers.spawn(write_on(client.clone(), top, now.subscribe(), Arc::clone(&written)));
         }
-        let phases = Vec::new();
         Ok(Self {
             now,
-            phases,
+            phases: Vec::new(),
             written,
-            tasks,
+            phase_duration: Duration::from_secs(clients.seconds),
+            readers,
+            writers,
         })
+    }
+
+    /// Waits as long as a phase lasts that has no end of its own.
+    pub(crate) async fn wait(&self) {
+        tokio::time::sleep(self.phase_duration).await;
     }
 
     /// Begins a phase, which ends the one before.
@@ -130,8 +124,10 @@ impl Load {
         self.now.send_replace(RESTING);
     }
 
-    /// Ends a phase; the clients continue, but are not counted until the next one begins.
-    pub(crate) fn leave(&self) {
+    /// Runs a phase that has no end of its own. The clients continue, but are not counted until the next one begins.
+    pub(crate) async fn run_phase(&mut self, phase: &'static str) {
+        self.enter(phase);
+        self.wait().await;
         self.now.send_replace(NOT_COUNTED);
     }
 
@@ -141,18 +137,14 @@ impl Load {
     }
 
     /// Stops the clients, and returns what they measured, with all phases compared with the phase `reference`.
-    pub(crate) async fn end(mut self, reference: &str) -> Result<Vec<Clients>> {
+    pub(crate) async fn end(self, reference: &str) -> Result<Vec<Clients>> {
         self.now.send_replace(OVER);
-        let (mut reads, mut writes) = (Vec::new(), Vec::new());
-        while let Some(ended) = self.tasks.join_next().await {
-            let (what, done) = ended?;
-            match what {
-                What::Read => reads.extend(done?),
-                What::Write => writes.extend(done?),
-            }
-        }
         let mut clients = Vec::new();
-        for (what, mut operations) in [("64 KiB reads", reads), ("64 KiB files written", writes)] {
+        for (what, mut tasks) in [("64 KiB reads", self.readers), ("64 KiB files written", self.writers)] {
+            let mut operations = Vec::new();
+            while let Some(done) = tasks.join_next().await {
+                operations.extend(done??);
+            }
             if operations.is_empty() {
                 continue;
             }
@@ -177,23 +169,16 @@ async fn at_work(now: &mut watch::Receiver<u64>) -> Option<u64> {
     phase.ok().map(|phase| *phase).filter(|phase| *phase != OVER)
 }
 
-async fn read_on(
-    file: FileReader,
-    bytes: u64,
-    seed: u64,
-    mut now: watch::Receiver<u64>,
-) -> Result<Vec<Operation>, gabion_client::Error> {
+async fn read_on(file: FileReader, bytes: u64, seed: u64, mut now: watch::Receiver<u64>) -> Result<Vec<Operation>> {
     let mut done = Vec::new();
     let mut random = data::random(seed);
-    loop {
-        let Some(phase) = at_work(&mut now).await else {
-            return Ok(done);
-        };
+    while let Some(phase) = at_work(&mut now).await {
         let offset = random() % (bytes / OPERATION_BYTES) * OPERATION_BYTES;
         let began = Instant::now();
         file.read_at(offset, OPERATION_BYTES).await?;
         done.push(Operation::ended(began, phase));
     }
+    Ok(done)
 }
 
 async fn write_on(
@@ -201,19 +186,17 @@ async fn write_on(
     top: FsPath,
     mut now: watch::Receiver<u64>,
     written: Arc<AtomicU64>,
-) -> Result<Vec<Operation>, gabion_client::Error> {
+) -> Result<Vec<Operation>> {
     let mut done = Vec::new();
     let content = vec![7; OPERATION_BYTES as usize];
-    loop {
-        let Some(phase) = at_work(&mut now).await else {
-            return Ok(done);
-        };
-        let path = top.join(&format!("{}", done.len())).unwrap_or_else(|_| top.clone());
+    while let Some(phase) = at_work(&mut now).await {
+        let path = top.join(&done.len().to_string())?;
         let began = Instant::now();
         put(&client, &path, &content).await?;
         done.push(Operation::ended(began, phase));
         written.fetch_add(1, Ordering::Relaxed);
     }
+    Ok(done)
 }
 
 impl Operation {
@@ -242,26 +225,14 @@ impl PhaseStats {
 }
 
 /// Returns a table of what the clients measured.
-pub(crate) fn table(clients: &[Clients]) -> Table {
-    let mut table = Table::new(&[
-        Column::Words("clients"),
-        Column::Words("while"),
-        Column::Numbers("per second"),
-        Column::Numbers("p50 ms"),
-        Column::Numbers("p99 ms"),
-        Column::Numbers("p99 ratio"),
-    ]);
-    for of in clients {
-        for seen in &of.phases {
-            table.row([
-                of.what.to_owned(),
-                seen.phase.to_owned(),
-                format!("{:.0}", seen.per_second),
-                format!("{:.2}", seen.p50_ms),
-                format!("{:.2}", seen.p99_ms),
-                format!("{:.2}", seen.p99_ratio),
-            ]);
-        }
-    }
-    table
+pub(crate) fn table(clients: &[Clients]) -> String {
+    let rows = clients.iter().flat_map(|of| std::iter::repeat(of.what).zip(&of.phases));
+    Columns::of(&rows.collect::<Vec<_>>())
+        .words("clients", |&(what, _)| what.to_owned())
+        .words("while", |(_, stats)| stats.phase.to_owned())
+        .rounded("per second", 0, |(_, stats)| stats.per_second)
+        .rounded("p50 ms", 2, |(_, stats)| stats.p50_ms)
+        .rounded("p99 ms", 2, |(_, stats)| stats.p99_ms)
+        .rounded("p99 ratio", 2, |(_, stats)| stats.p99_ratio)
+        .text()
 }

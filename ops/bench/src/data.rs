@@ -1,5 +1,6 @@
 //! Measures write and read throughput, each step interleaved with its roofline.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -52,6 +53,21 @@ impl Scratch {
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }
+
+    /// Creates a file of `bytes` bytes that no layer can compress or share, and returns its path.
+    pub(crate) fn make_source(&self, bytes: u64) -> Result<PathBuf> {
+        let path = self.0.join("source");
+        let mut file = std::fs::File::create(&path)?;
+        let mut next = random(1);
+        let mut packet = vec![0; PACKET_BYTES];
+        for _ in 0..bytes / PACKET_BYTES as u64 {
+            for word in packet.chunks_exact_mut(8) {
+                word.copy_from_slice(&next().to_be_bytes());
+            }
+            file.write_all(&packet)?;
+        }
+        Ok(path)
+    }
 }
 
 impl Drop for Scratch {
@@ -62,14 +78,10 @@ impl Drop for Scratch {
 }
 
 /// The files of one run: the source, those of the roofline, and downloaded copies.
-struct Bench {
+struct Bench<'a> {
     scratch: Scratch,
     source: PathBuf,
-    streams: usize,
-    bytes: u64,
-    /// The directory of the cluster, if `ops/cluster` made it.
-    cluster: Option<PathBuf>,
-    cold: bool,
+    sizes: &'a Sizes,
 }
 
 /// The duration and CPU time of one step.
@@ -80,8 +92,8 @@ struct Step {
     cpu: Option<f64>,
 }
 
-impl Bench {
-    fn new(sizes: &Sizes) -> Result<Self> {
+impl<'a> Bench<'a> {
+    fn new(sizes: &'a Sizes) -> Result<Self> {
         let bytes = sizes.size.0;
         ensure!(
             bytes > 0 && bytes.is_multiple_of(PACKET_BYTES as u64),
@@ -92,20 +104,12 @@ impl Bench {
             "--streams and --rounds must be at least 1"
         );
         let scratch = Scratch::new(&sizes.dir)?;
-        let bench = Self {
-            source: scratch.path().join("source"),
-            scratch,
-            cluster: sizes.cluster.clone(),
-            streams: sizes.streams,
-            bytes,
-            cold: sizes.cold,
-        };
-        make_source(&bench.source, bytes)?;
-        Ok(bench)
+        let source = scratch.make_source(bytes)?;
+        Ok(Self { scratch, source, sizes })
     }
 
     fn total(&self) -> u64 {
-        self.bytes * self.streams as u64
+        self.sizes.size.0 * self.sizes.streams as u64
     }
 
     /// Prepares a timed step: touches free memory, and reads the source into the page cache.
@@ -118,19 +122,7 @@ impl Bench {
     fn threads(&self, step: impl Fn(usize) -> Result<()> + Sync) -> Result<Step> {
         let own = machine::usage(std::process::id())?.cpu_seconds;
         let began = Instant::now();
-        std::thread::scope(|scope| {
-            let streams: Vec<_> = (0..self.streams)
-                .map(|stream| {
-                    scope.spawn({
-                        let step = &step;
-                        move || step(stream)
-                    })
-                })
-                .collect();
-            streams
-                .into_iter()
-                .try_for_each(|stream| stream.join().expect("a step does not panic"))
-        })?;
+        on_threads(self.sizes.streams, &step)?;
         Ok(Step {
             seconds: began.elapsed().as_secs_f64(),
             cpu: Some(machine::usage(std::process::id())?.cpu_seconds - own),
@@ -139,7 +131,7 @@ impl Bench {
 
     /// Returns the CPU seconds that this process and those of the cluster have used so far; `None` without a cluster directory.
     fn cpu(&self) -> Result<Option<f64>> {
-        let Some(cluster) = &self.cluster else {
+        let Some(cluster) = &self.sizes.cluster else {
             return Ok(None);
         };
         let mut seconds = machine::usage(std::process::id())?.cpu_seconds;
@@ -156,9 +148,9 @@ impl Bench {
 
     fn send_back(&self, crc: Crc) -> Result<Step> {
         self.prepare()?;
-        for stream in 0..self.streams {
+        for stream in 0..self.sizes.streams {
             let stored = roofline::stored(self.scratch.path(), stream, 0);
-            if self.cold {
+            if self.sizes.cold {
                 roofline::make_cold(&stored)?
             } else {
                 machine::warm(&stored)?
@@ -174,43 +166,30 @@ impl Bench {
     }
 
     fn forget_local(&self) -> Result<()> {
-        (0..self.streams).try_for_each(|stream| Ok(std::fs::remove_file(self.local(stream))?))
-    }
-
-    fn remote(stream: usize) -> Result<FsPath> {
-        Ok(FsPath::parse(&format!(
-            "/gabion-bench/{}-{stream}",
-            std::process::id()
-        ))?)
+        (0..self.sizes.streams).try_for_each(|stream| Ok(std::fs::remove_file(self.local(stream))?))
     }
 
     async fn upload(&self, client: &Client) -> Result<Step> {
         self.prepare()?;
-        let before = self.cpu()?;
-        let began = Instant::now();
-        let mut uploads = tokio::task::JoinSet::new();
-        for stream in 0..self.streams {
-            let (client, source, bytes) = (client.clone(), self.source.clone(), self.bytes);
-            uploads.spawn(async move {
-                let options = CreateOptions {
-                    replace: true,
-                    parents: true,
-                    ..CreateOptions::default()
-                };
-                let file = std::fs::File::open(&source)?;
-                client
-                    .upload_file(&Self::remote(stream)?, options, file, bytes, |_| ())
-                    .await?;
-                anyhow::Ok(())
-            });
-        }
-        while let Some(upload) = uploads.join_next().await {
-            upload??;
-        }
-        self.step(began, before)
+        let uploads = self.tasks(|stream| {
+            let (client, source) = (client.clone(), self.source.clone());
+            let options = CreateOptions {
+                replace: true,
+                ..with_parents()
+            };
+            async move { upload(&client, &source, &remote(stream)?, options).await }
+        });
+        uploads.await
     }
 
-    fn step(&self, began: Instant, before: Option<f64>) -> Result<Step> {
+    /// Runs `step` once for each stream, all at the same time, each as a task of its own.
+    async fn tasks<F: Future<Output = Result<()>> + Send + 'static>(&self, step: impl Fn(usize) -> F) -> Result<Step> {
+        let before = self.cpu()?;
+        let began = Instant::now();
+        let mut tasks: tokio::task::JoinSet<_> = (0..self.sizes.streams).map(step).collect();
+        while let Some(task) = tasks.join_next().await {
+            task??;
+        }
         let seconds = began.elapsed().as_secs_f64();
         let cpu = self.cpu()?.zip(before).map(|(after, before)| after - before);
         Ok(Step { seconds, cpu })
@@ -218,35 +197,34 @@ impl Bench {
 
     async fn download(&self, client: &Client) -> Result<Step> {
         self.prepare()?;
-        if self.cold {
-            let cluster = self.cluster.as_ref().context(COLD_NEEDS_CLUSTER)?;
+        if self.sizes.cold {
+            let cluster = self.sizes.cluster.as_ref().context(COLD_NEEDS_CLUSTER)?;
             machine::make_cluster_cold(cluster)?;
         }
-        let before = self.cpu()?;
-        let began = Instant::now();
-        let mut downloads = tokio::task::JoinSet::new();
-        for stream in 0..self.streams {
+        let downloads = self.tasks(|stream| {
             let (client, to) = (client.clone(), self.local(stream));
-            downloads.spawn(async move {
-                let file = client.open(&Self::remote(stream)?).await?;
+            async move {
+                let file = client.open(&remote(stream)?).await?;
                 file.download_file(&to, DownloadOptions::default(), |_| ()).await?;
-                anyhow::Ok(())
-            });
-        }
-        while let Some(download) = downloads.join_next().await {
-            download??;
-        }
-        let step = self.step(began, before)?;
+                Ok(())
+            }
+        });
+        let step = downloads.await?;
         self.forget_local()?;
         Ok(step)
     }
 
     async fn remove_remote(&self, client: &Client) -> Result<()> {
-        for stream in 0..self.streams {
-            client.delete(&Self::remote(stream)?).await?;
+        for stream in 0..self.sizes.streams {
+            client.delete(&remote(stream)?).await?;
         }
         Ok(())
     }
+}
+
+/// Returns the path of the file of `stream` in the cluster.
+fn remote(stream: usize) -> Result<FsPath> {
+    Ok(format!("/gabion-bench/{}-{stream}", std::process::id()).parse()?)
 }
 
 const COLD_NEEDS_CLUSTER: &str =
@@ -257,6 +235,20 @@ fn row(what: &str, bytes: u64, steps: &[Step], base: Option<&Row>) -> Row {
     let seconds = steps.iter().map(|step| step.seconds).collect();
     let cpu: Option<Vec<f64>> = steps.iter().map(|step| step.cpu).collect();
     Row::new(what, bytes, seconds, base).with_cpu(cpu.as_deref(), base)
+}
+
+/// The names of the roofline of writes, without and with CRCs.
+const RELAYS: [&str; 2] = ["relay ×3, O_DIRECT + fdatasync", "relay ×3 +crc"];
+/// The names of the roofline of reads, without and with CRCs.
+const SENDFILE: [&str; 2] = ["sendfile to a file", "sendfile +crc"];
+
+/// Returns the rows of a roofline without and with CRCs, and of the step `what` compared with each.
+fn compared(roofline: [&str; 2], what: &str, bytes: u64, [off, per_hop, ours]: [Vec<Step>; 3]) -> Vec<Row> {
+    let off = row(roofline[0], bytes, &off, None);
+    let per_hop = row(roofline[1], bytes, &per_hop, None);
+    let to_off = row(what, bytes, &ours, Some(&off));
+    let to_crc = row(&format!("{what} +crc"), bytes, &ours, Some(&per_hop));
+    vec![off, per_hop, to_off, to_crc]
 }
 
 /// Returns a generator of random numbers, which are the same for the same `seed`: xorshift.
@@ -270,19 +262,30 @@ pub(crate) fn random(seed: u64) -> impl FnMut() -> u64 {
     }
 }
 
-/// Creates a file of `bytes` bytes that no layer can compress or share.
-pub(crate) fn make_source(path: &Path, bytes: u64) -> Result<()> {
-    use std::io::Write;
-    let mut file = std::fs::File::create(path)?;
-    let mut next = random(1);
-    let mut packet = vec![0; PACKET_BYTES];
-    for _ in 0..bytes / PACKET_BYTES as u64 {
-        for word in packet.chunks_exact_mut(8) {
-            word.copy_from_slice(&next().to_be_bytes());
-        }
-        file.write_all(&packet)?;
+/// Returns the options of a new file whose directories are created with it.
+pub(crate) fn with_parents() -> CreateOptions {
+    CreateOptions {
+        parents: true,
+        ..CreateOptions::default()
     }
+}
+
+/// Stores the local file `source` as `path`. Fails if it cannot be read or stored.
+pub(crate) async fn upload(client: &Client, source: &Path, path: &FsPath, options: CreateOptions) -> Result<()> {
+    let file = std::fs::File::open(source)?;
+    let bytes = file.metadata()?.len();
+    client.upload_file(path, options, file, bytes, |_| ()).await?;
     Ok(())
+}
+
+/// Runs `work` for each number below `count`, each on a thread of its own, and returns the first error.
+pub(crate) fn on_threads<E: Send>(count: usize, work: &(dyn Fn(usize) -> Result<(), E> + Sync)) -> Result<(), E> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..count).map(|number| scope.spawn(move || work(number))).collect();
+        threads
+            .into_iter()
+            .try_for_each(|thread| thread.join().expect("a step does not panic"))
+    })
 }
 
 /// Measures the roofline alone: relays and `sendfile`, without and with CRCs on each hop.
@@ -295,15 +298,8 @@ pub(crate) async fn roofline(sizes: &Sizes) -> Result<Vec<Row>> {
         seconds[2].push(bench.send_back(Crc::Off)?);
         seconds[3].push(bench.send_back(Crc::PerHop)?);
     }
-    let names = [
-        "relay ×3, O_DIRECT + fdatasync",
-        "relay ×3 +crc",
-        "sendfile to a file",
-        "sendfile +crc",
-    ];
-    Ok(names
-        .into_iter()
-        .zip(seconds)
+    let named = RELAYS.into_iter().chain(SENDFILE).zip(seconds);
+    Ok(named
         .map(|(name, steps)| row(name, bench.total(), &steps, None))
         .collect())
 }
@@ -318,13 +314,7 @@ pub(crate) async fn write(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
         seconds[2].push(bench.upload(client).await?);
         bench.remove_remote(client).await?;
     }
-    let [off, per_hop, upload] = seconds;
-    let total = bench.total();
-    let off = row("relay ×3, O_DIRECT + fdatasync", total, &off, None);
-    let per_hop = row("relay ×3 +crc", total, &per_hop, None);
-    let to_off = row("gabion upload, to relay", total, &upload, Some(&off));
-    let to_crc = row("gabion upload, to relay +crc", total, &upload, Some(&per_hop));
-    Ok(vec![off, per_hop, to_off, to_crc])
+    Ok(compared(RELAYS, "gabion upload, to relay", bench.total(), seconds))
 }
 
 /// Measures downloads, compared with `sendfile`.
@@ -342,13 +332,12 @@ pub(crate) async fn read(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
         seconds[2].push(bench.download(client).await?);
     }
     bench.remove_remote(client).await?;
-    let [off, per_hop, download] = seconds;
-    let total = bench.total();
-    let off = row("sendfile to a file", total, &off, None);
-    let per_hop = row("sendfile +crc", total, &per_hop, None);
-    let to_off = row("gabion download, to sendfile", total, &download, Some(&off));
-    let to_crc = row("gabion download, to sendfile +crc", total, &download, Some(&per_hop));
-    Ok(vec![off, per_hop, to_off, to_crc])
+    Ok(compared(
+        SENDFILE,
+        "gabion download, to sendfile",
+        bench.total(),
+        seconds,
+    ))
 }
 
 /// Measures the same downloads by several clients, one after the other in each round; ratios are to the first client.

@@ -16,6 +16,7 @@ use gabion_client::terminal::{Column, Format, Table};
 use gabion_client::{Client, CreateOptions, FsPath, Health};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::nodes::Nodes;
 use crate::report;
 
 /// Which processes are hit, and how.
@@ -67,49 +68,42 @@ struct InjectedFault<'a> {
     node: &'a str,
     pid: Pid,
     fault: Fault,
-    cluster: &'a Path,
-    script: &'a Path,
+    nodes: &'a Nodes,
     is_mended: bool,
 }
 
 impl<'a> InjectedFault<'a> {
-    fn inject(arguments: &'a Failover, script: &'a Path, node: &'a str) -> Result<Self> {
-        let cluster = arguments.cluster.as_path();
+    fn inject(fault: Fault, nodes: &'a Nodes, node: &'a str) -> Result<Self> {
         let struck = Self {
-            pid: machine_pid(cluster, node)?,
-            fault: arguments.fault,
-            is_mended: false,
             node,
-            cluster,
-            script,
+            pid: nodes.pid(node)?,
+            fault,
+            nodes,
+            is_mended: false,
         };
-        match struck.fault {
-            Fault::Kill => kill_process(struck.pid, Signal::KILL).with_context(|| format!("killing {node}"))?,
+        match fault {
+            Fault::Kill => nodes.kill(node)?,
             Fault::Stop => kill_process(struck.pid, Signal::STOP).with_context(|| format!("stopping {node}"))?,
-            Fault::Cut => run_fault_script(cluster, script, "cut", node)?,
+            Fault::Cut => nodes.run("cut", node)?,
         }
         Ok(struck)
     }
 
-    fn recover(mut self) -> Result<()> {
-        self.try_recover()
-    }
-
-    fn try_recover(&mut self) -> Result<()> {
+    fn recover(&mut self) -> Result<()> {
         if std::mem::replace(&mut self.is_mended, true) {
             return Ok(());
         }
         match self.fault {
-            Fault::Kill => run_fault_script(self.cluster, self.script, "start", self.node),
+            Fault::Kill => self.nodes.run("start", self.node),
             Fault::Stop => kill_process(self.pid, Signal::CONT).with_context(|| format!("letting {} go on", self.node)),
-            Fault::Cut => run_fault_script(self.cluster, self.script, "join", self.node),
+            Fault::Cut => self.nodes.run("join", self.node),
         }
     }
 }
 
 impl Drop for InjectedFault<'_> {
     fn drop(&mut self) {
-        if let Err(error) = self.try_recover() {
+        if let Err(error) = self.recover() {
             eprintln!("warning: {} is left as it is: {error:#}", self.node);
         }
     }
@@ -147,11 +141,12 @@ pub(crate) async fn run(client: Client, arguments: &Failover, script: &Path) -> 
     }
     let writer = tokio::spawn(write_loop(client.clone(), top.clone(), Arc::clone(&stop)));
     let reader = tokio::spawn(read_loop(client.clone(), top.clone(), Arc::clone(&stop)));
+    let nodes = Nodes::new(&arguments.cluster, script);
     let mut faults = Vec::new();
     for round in 0..arguments.kills {
         let node = victim(&client, arguments, round).await?;
         let at = Instant::now();
-        let struck = InjectedFault::inject(arguments, script, &node)?;
+        let mut struck = InjectedFault::inject(arguments.fault, &nodes, &node)?;
         tokio::time::sleep(WATCH).await;
         faults.push((at, Instant::now()));
         struck.recover()?;
@@ -246,30 +241,6 @@ fn longest_gap(finished: &[Instant], (from, to): (Instant, Instant)) -> f64 {
         last = at;
     }
     longest.as_secs_f64()
-}
-
-/// Returns the process id of a running node.
-pub(crate) fn machine_pid(cluster: &Path, node: &str) -> Result<Pid> {
-    let text =
-        std::fs::read_to_string(cluster.join(node).join("pid")).with_context(|| format!("{node} does not run"))?;
-    Pid::from_raw(text.trim().parse().with_context(|| format!("{node}'s pid file"))?).context("a pid is not 0")
-}
-
-/// Starts a node of a cluster made by `ops/cluster`.
-pub(crate) async fn start(cluster: &Path, script: &Path, node: &str) -> Result<()> {
-    let (cluster, script, node) = (PathBuf::from(cluster), PathBuf::from(script), node.to_owned());
-    tokio::task::spawn_blocking(move || run_fault_script(&cluster, &script, "start", &node)).await?
-}
-
-/// Runs the command `word` of `ops/cluster` for a node.
-fn run_fault_script(cluster: &Path, script: &Path, word: &str, node: &str) -> Result<()> {
-    let status = std::process::Command::new(script)
-        .args([word, node, "--dir"])
-        .arg(cluster)
-        .status()
-        .with_context(|| format!("running {}", script.display()))?;
-    ensure!(status.success(), "{} {word} {node} failed", script.display());
-    Ok(())
 }
 
 /// Waits until every master has the whole log and every chunkserver sends heartbeats, so that each fault hits a healthy cluster.

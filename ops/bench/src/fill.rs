@@ -1,22 +1,22 @@
 //! Fills the namespace with many files, and measures what memory and disk space the masters need then, and how long
 //! they take to serve again after all of them were killed.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::{Column, Format, Table};
+use gabion_client::terminal::Format;
 use gabion_client::{Client, CreateOptions, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::messages::master::Admin;
-use rustix::process::{Signal, kill_process};
 
-use crate::failover::{machine_pid, start};
+use crate::machine;
+use crate::nodes::Nodes;
 use crate::rates::{self, Rates};
-use crate::{machine, report};
+use crate::report::{self, Columns};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -116,7 +116,8 @@ async fn fill(client: &Client, arguments: &Fill, top: &FsPath, script: &Path) ->
     .await?;
     let before = masters(&arguments.cluster)?;
     let snapshot_seconds = snapshot(client).await?;
-    let restart_seconds = restart(client, arguments, &file(top, 0), script, &before).await?;
+    let nodes = Nodes::new(&arguments.cluster, script);
+    let restart_seconds = restart(client, &nodes, &file(top, 0), &before).await?;
     let after = masters(&arguments.cluster)?;
     let masters = before.into_iter().zip(after).map(|((node, before), (_, after))| {
         Ok(Master {
@@ -175,28 +176,15 @@ async fn snapshot(client: &Client) -> Result<f64> {
 }
 
 /// Kills all masters, starts them again, and returns how many seconds pass until a path is looked up.
-async fn restart(
-    client: &Client,
-    arguments: &Fill,
-    path: &FsPath,
-    script: &Path,
-    masters: &[(String, u64)],
-) -> Result<f64> {
-    for (node, _) in masters {
-        let pid = machine_pid(&arguments.cluster, node)?;
-        kill_process(pid, Signal::KILL).with_context(|| format!("killing {node}"))?;
-    }
+async fn restart(client: &Client, nodes: &Nodes, path: &FsPath, masters: &[(String, u64)]) -> Result<f64> {
+    masters.iter().try_for_each(|(node, _)| nodes.kill(node))?;
     let began = Instant::now();
-    let mut starting = tokio::task::JoinSet::new();
-    for (node, _) in masters {
-        let (cluster, script, node) = (arguments.cluster.clone(), script.to_owned(), node.clone());
-        starting.spawn(async move { start(&cluster, &script, &node).await });
-    }
+    let starting: Vec<_> = masters.iter().map(|(node, _)| nodes.start(node)).collect();
     let looked_up = tokio::time::timeout(RESTART, client.stat(path)).await;
     let seconds = began.elapsed().as_secs_f64();
     looked_up.context("the masters did not serve again in time")??;
-    while let Some(started) = starting.join_next().await {
-        started.context("starting a master")??;
+    for started in starting {
+        started.await.context("starting a master")??;
     }
     Ok(seconds)
 }
@@ -204,7 +192,7 @@ async fn restart(
 fn bytes_below(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
     // A snapshot shares its files with the state that it was made of, so each inode counts once.
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     for entry in walkdir::WalkDir::new(dir) {
         let metadata = entry
             .and_then(|entry| entry.metadata())
@@ -232,34 +220,22 @@ pub(crate) fn show(format: Format, filled: &Filled) -> String {
     if format != Format::Table {
         return report::json(filled);
     }
-    let mut text = rates::show(format, std::slice::from_ref(&filled.filling));
-    let mut table = Table::new(&[
-        Column::Words("master"),
-        Column::Numbers("resident"),
-        Column::Numbers("restarted"),
-        Column::Numbers("disk"),
-        Column::Numbers("bytes per file"),
-        Column::Numbers("of it state"),
-    ]);
-    let mib = |bytes: u64| format!("{:.0} MiB", bytes as f64 / f64::from(1 << 20));
+    let filling = rates::show(format, std::slice::from_ref(&filled.filling));
+    let mib = |bytes| format!("{:.0} MiB", report::mib(bytes));
     let per_file = |bytes: u64| format!("{:.0}", bytes as f64 / filled.files.max(1) as f64);
-    for master in &filled.masters {
-        table.row([
-            master.node.clone(),
-            mib(master.resident_bytes),
-            mib(master.restarted_bytes),
-            mib(master.disk_bytes),
-            per_file(master.disk_bytes),
-            match master.state_bytes {
-                0 => "-".to_owned(),
-                bytes => per_file(bytes),
-            },
-        ]);
-    }
-    text.push_str(&table.to_string());
-    text.push_str(&format!(
-        "{} files; a snapshot made in {:.2} s; all masters killed, serving again after {:.2} s\n",
+    let masters = Columns::of(&filled.masters)
+        .words("master", |master| master.node.clone())
+        .numbers("resident", |master| mib(master.resident_bytes))
+        .numbers("restarted", |master| mib(master.restarted_bytes))
+        .numbers("disk", |master| mib(master.disk_bytes))
+        .numbers("bytes per file", |master| per_file(master.disk_bytes))
+        .numbers("of it state", |master| match master.state_bytes {
+            0 => "-".to_owned(),
+            bytes => per_file(bytes),
+        })
+        .text();
+    format!(
+        "{filling}{masters}{} files; a snapshot made in {:.2} s; all masters killed, serving again after {:.2} s\n",
         filled.files, filled.snapshot_seconds, filled.restart_seconds
-    ));
-    text
+    )
 }

@@ -6,14 +6,14 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail, ensure};
-use gabion_client::terminal::{Column, Format, Table};
+use anyhow::{Context, Result, ensure};
+use gabion_client::terminal::Format;
 
 use crate::failover::{self, Stalls};
 use crate::fill::{self, Filled};
 use crate::local::{Measurement, Shape};
 use crate::rates::{self, Rates};
-use crate::report::{self, Row};
+use crate::report::{self, Columns, Row};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -119,20 +119,32 @@ enum Expected {
     AtMost(f64),
 }
 
-impl Figure {
-    fn new(what: impl Into<String>, measured: f64, expected: Expected) -> Self {
-        let holds = match expected {
-            Expected::AtLeast(least) => measured >= least,
-            Expected::AtMost(most) => measured <= most,
-        };
-        Self {
-            what: what.into(),
+impl StepResult {
+    fn new(table: String) -> Self {
+        let figures = Vec::new();
+        Self { table, figures }
+    }
+
+    fn at_least(self, what: &str, measured: f64, least: f64) -> Self {
+        self.with(what, measured, Expected::AtLeast(least), measured >= least)
+    }
+
+    fn at_most(self, what: &str, measured: f64, most: f64) -> Self {
+        self.with(what, measured, Expected::AtMost(most), measured <= most)
+    }
+
+    fn with(mut self, what: &str, measured: f64, expected: Expected, holds: bool) -> Self {
+        self.figures.push(Figure {
+            what: what.to_owned(),
             measured: Some(measured),
             expected: Some(expected),
             holds,
-        }
+        });
+        self
     }
+}
 
+impl Figure {
     fn missing(command: &str) -> Self {
         Self {
             what: format!("not measured: {command}"),
@@ -180,18 +192,9 @@ fn moved(what: &str, said: &str) -> Result<StepResult> {
     let rows: Vec<Row> = report::read(said)?;
     let last = rows.last().context("a row was measured")?;
     let (ratio, cpu) = last.ratio.zip(last.cpu_ratio).context("both ratios are known")?;
-    let figures = vec![
-        Figure::new(
-            format!("{what}: MiB/s, of the roofline's"),
-            ratio,
-            Expected::AtLeast(0.9),
-        ),
-        Figure::new(format!("{what}: CPU, of the roofline's"), cpu, Expected::AtMost(1.25)),
-    ];
-    Ok(StepResult {
-        table: report::throughput(Format::Table, &rows),
-        figures,
-    })
+    Ok(StepResult::new(report::throughput(Format::Table, &rows))
+        .at_least(&format!("{what}: MiB/s, of the roofline's"), ratio, 0.9)
+        .at_most(&format!("{what}: CPU, of the roofline's"), cpu, 1.25))
 }
 
 /// Returns the figures of the step whose name begins with `what`, with this number of `clients`.
@@ -205,22 +208,9 @@ fn rate<'a>(rates: &'a [Rates], what: &str, clients: usize) -> Result<&'a Rates>
 fn small(said: &str) -> Result<StepResult> {
     let rates: Vec<Rates> = report::read(said)?;
     let per_second = |what| anyhow::Ok(rate(&rates, what, 64)?.per_second);
-    let figures = vec![
-        Figure::new(
-            "4 KiB files written a second",
-            per_second("put")?,
-            Expected::AtLeast(3000.0),
-        ),
-        Figure::new(
-            "4 KiB files read a second",
-            per_second("get")?,
-            Expected::AtLeast(10_000.0),
-        ),
-    ];
-    Ok(StepResult {
-        table: rates::show(Format::Table, &rates),
-        figures,
-    })
+    Ok(StepResult::new(rates::show(Format::Table, &rates))
+        .at_least("4 KiB files written a second", per_second("put")?, 3000.0)
+        .at_least("4 KiB files read a second", per_second("get")?, 10_000.0))
 }
 
 fn names(said: &str) -> Result<StepResult> {
@@ -228,31 +218,18 @@ fn names(said: &str) -> Result<StepResult> {
     let per_second = |what| anyhow::Ok(rate(&rates, what, 256)?.per_second);
     let alone = rate(&rates, "create", 1)?.p50_ms;
     let synced = 2.5 * rate(&rates, "fdatasync", 1)?.p50_ms + 0.5;
-    let figures = vec![
-        Figure::new("creates a second", per_second("create")?, Expected::AtLeast(15_000.0)),
-        Figure::new(
-            "one create, p50 ms, of 2.5 fdatasync + 0.5 ms",
-            alone,
-            Expected::AtMost(synced),
-        ),
-        Figure::new("stats a second", per_second("stat")?, Expected::AtLeast(50_000.0)),
-        Figure::new("pages of 1,000 a second", per_second("list")?, Expected::AtLeast(300.0)),
-    ];
-    Ok(StepResult {
-        table: rates::show(Format::Table, &rates),
-        figures,
-    })
+    Ok(StepResult::new(rates::show(Format::Table, &rates))
+        .at_least("creates a second", per_second("create")?, 15_000.0)
+        .at_most("one create, p50 ms, of 2.5 fdatasync + 0.5 ms", alone, synced)
+        .at_least("stats a second", per_second("stat")?, 50_000.0)
+        .at_least("pages of 1,000 a second", per_second("list")?, 300.0))
 }
 
 fn random(said: &str) -> Result<StepResult> {
     let rows: Vec<Row> = report::read(said)?;
     let ratio = rows.last().and_then(|row| row.ratio).context("a ratio is known")?;
     let what = "random reads of 64 KiB, of pread + TCP alone";
-    let figures = vec![Figure::new(what, ratio, Expected::AtLeast(0.8))];
-    Ok(StepResult {
-        table: report::throughput(Format::Table, &rows),
-        figures,
-    })
+    Ok(StepResult::new(report::throughput(Format::Table, &rows)).at_least(what, ratio, 0.8))
 }
 
 /// Compares the longer stalls, of the writer or the reader, with the expected median and maximum.
@@ -261,68 +238,36 @@ fn stalls(what: &str, [half, longest]: [f64; 2], said: &str) -> Result<StepResul
     let (writer, reader) = (&stalls.writer, &stalls.reader);
     let of = |share| report::percentile(&writer.seconds, share).max(report::percentile(&reader.seconds, share));
     let failed = (writer.failed + reader.failed) as f64;
-    let figures = vec![
-        Figure::new(format!("{what}: stall, seconds, p50"), of(0.5), Expected::AtMost(half)),
-        Figure::new(
-            format!("{what}: stall, seconds, longest"),
-            of(1.0),
-            Expected::AtMost(longest),
-        ),
-        Figure::new(format!("{what}: operations failed"), failed, Expected::AtMost(0.0)),
-    ];
-    Ok(StepResult {
-        table: failover::show(Format::Table, &stalls),
-        figures,
-    })
+    Ok(StepResult::new(failover::show(Format::Table, &stalls))
+        .at_most(&format!("{what}: stall, seconds, p50"), of(0.5), half)
+        .at_most(&format!("{what}: stall, seconds, longest"), of(1.0), longest)
+        .at_most(&format!("{what}: operations failed"), failed, 0.0))
 }
 
 fn files(said: &str) -> Result<StepResult> {
     let filled: Filled = report::read(said)?;
-    let Some((resident, disk)) = filled.largest_master() else {
-        bail!("no master was measured");
-    };
-    let mib = resident as f64 / f64::from(1 << 20);
+    let (resident, disk) = filled.largest_master().context("no master was measured")?;
     let per_file = disk as f64 / filled.files.max(1) as f64;
-    let figures = vec![
-        Figure::new(
-            "a million files: restart, seconds",
-            filled.restart_seconds,
-            Expected::AtMost(2.0),
-        ),
-        Figure::new("a million files: MiB resident", mib, Expected::AtMost(300.0)),
-        Figure::new(
-            "a million files: bytes on disk for each",
-            per_file,
-            Expected::AtMost(500.0),
-        ),
-    ];
-    Ok(StepResult {
-        table: fill::show(Format::Table, &filled),
-        figures,
-    })
+    Ok(StepResult::new(fill::show(Format::Table, &filled))
+        .at_most("a million files: restart, seconds", filled.restart_seconds, 2.0)
+        .at_most("a million files: MiB resident", report::mib(resident), 300.0)
+        .at_most("a million files: bytes on disk for each", per_file, 500.0))
 }
 
 fn show(format: Format, figures: &[Figure]) -> String {
     if format != Format::Table {
         return report::json(&figures);
     }
-    let mut table = Table::new(&[
-        Column::Words("what"),
-        Column::Numbers("measured"),
-        Column::Numbers("expected"),
-        Column::Words("holds"),
-    ]);
-    for figure in figures {
-        let expected = match figure.expected {
+    Columns::of(figures)
+        .words("what", |figure| figure.what.clone())
+        .numbers("measured", |figure| figure.measured.map_or_else(String::new, short))
+        .numbers("expected", |figure| match figure.expected {
             Some(Expected::AtLeast(least)) => format!("≥ {}", short(least)),
             Some(Expected::AtMost(most)) => format!("≤ {}", short(most)),
             None => String::new(),
-        };
-        let measured = figure.measured.map_or_else(String::new, short);
-        let holds = if figure.holds { "yes" } else { "NO" };
-        table.row([figure.what.clone(), measured, expected, holds.to_owned()]);
-    }
-    table.to_string()
+        })
+        .words("holds", |figure| if figure.holds { "yes" } else { "NO" }.to_owned())
+        .text()
 }
 
 /// Formats a number with as many digits as matter.

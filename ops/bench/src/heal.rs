@@ -9,16 +9,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::{Column, Format, Table};
-use gabion_client::{Client, CreateOptions, FsPath};
+use gabion_client::terminal::Format;
+use gabion_client::{Client, FsPath};
 use gabion_protocol::ServerId;
 use gabion_protocol::config::Size;
 use gabion_protocol::messages::master::{AdminStateChange, ChunkProblem, Health, ServerInfo};
-use rustix::process::{Signal, kill_process};
 
 use crate::beside::{self, Load, LoadArguments};
-use crate::failover::{healthy, machine_pid, start};
-use crate::{data, report, roofline};
+use crate::failover::healthy;
+use crate::nodes::Nodes;
+use crate::report::{self, Columns, mib};
+use crate::{data, roofline};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -66,7 +67,6 @@ const HELD_BACK: &str = "replicas are held back";
 const MAINTENANCE: Duration = Duration::from_secs(3600);
 /// Longest wait for any of the expected states.
 const TIMEOUT: Duration = Duration::from_secs(1800);
-const MIB: f64 = (1 << 20) as f64;
 
 /// Stores a file, kills a server and measures the repair, twice, and removes the file.
 pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &Path) -> Result<RepairResult> {
@@ -87,35 +87,17 @@ pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &P
 
 async fn measure(client: &Client, arguments: &RepairArguments, top: &FsPath, script: &Path) -> Result<RepairResult> {
     let scratch = data::Scratch::new(&arguments.cluster)?;
-    let source = scratch.path().join("source");
-    data::make_source(&source, arguments.size.0)?;
+    let source = scratch.make_source(arguments.size.0)?;
     let path = top.join("stored")?;
-    let options = CreateOptions {
-        parents: true,
-        ..CreateOptions::default()
-    };
-    let file = std::fs::File::open(&source)?;
-    client
-        .upload_file(&path, options, file, arguments.size.0, |_| ())
-        .await?;
+    data::upload(client, &source, &path, data::with_parents()).await?;
+    let nodes = Nodes::new(&arguments.cluster, script);
     let copied = plain_copy(&source, scratch.path(), arguments.size.0)?;
-    let mut phases = vec![heal(client, arguments, &path, script, "nobody else", None, copied).await?];
+    let mut phases = vec![heal(client, &nodes, &path, None, copied).await?];
     wait_for_surplus_removed(client, &path).await?;
     let mut load = Load::begin(client, &arguments.beside, top, &path, arguments.size.0).await?;
-    arguments.beside.wait().await;
-    load.enter("all servers are there");
-    arguments.beside.wait().await;
-    load.leave();
-    let busy = heal(
-        client,
-        arguments,
-        &path,
-        script,
-        "beside clients",
-        Some(&mut load),
-        copied,
-    )
-    .await;
+    load.wait().await;
+    load.run_phase("all servers are there").await;
+    let busy = heal(client, &nodes, &path, Some(&mut load), copied).await;
     let clients = load.end(HELD_BACK).await?;
     phases.push(busy?);
     Ok(RepairResult {
@@ -139,69 +121,47 @@ fn plain_copy(source: &Path, to: &Path, bytes: u64) -> Result<f64> {
         copy.sync_all()?;
         std::fs::remove_file(path)?;
     }
-    Ok(bytes as f64 / began.elapsed().as_secs_f64() / MIB)
+    Ok(mib(bytes) / began.elapsed().as_secs_f64())
 }
 
 /// Kills the server with most of the file's bytes, waits until all its replicas were made again, and restarts it.
-async fn heal(
-    client: &Client,
-    arguments: &RepairArguments,
-    path: &FsPath,
-    script: &Path,
-    what: &'static str,
-    mut load: Option<&mut Load>,
-    plain: f64,
-) -> Result<Phase> {
+async fn heal(client: &Client, nodes: &Nodes, path: &FsPath, mut load: Option<&mut Load>, plain: f64) -> Result<Phase> {
+    let what = load.as_ref().map_or("nobody else", |_| "beside clients");
+    let operator = client.operator();
     wait_for_surplus_removed(client, path).await?;
     let (victim, bytes) = fullest(client, path).await?;
-    let status = client.operator().status().await?;
+    let status = operator.status().await?;
     let server = status.servers.iter().find(|server| server.server == victim);
     let node = server.context("the server is registered")?.name.clone();
-    let pid = machine_pid(&arguments.cluster, &node)?;
-    let killed = match &mut load {
-        None => {
-            let now = Instant::now();
-            kill_process(pid, Signal::KILL)?;
-            now
-        }
-        Some(load) => {
-            let for_ms = MAINTENANCE.as_millis() as u64;
-            let hold_back = AdminStateChange::Maintain { for_ms };
-            client.operator().set_admin_state(victim, hold_back).await?;
-            kill_process(pid, Signal::KILL)?;
-            wait(|| async { is_lost(client, victim).await }).await?;
-            load.enter(HELD_BACK);
-            arguments.beside.wait().await;
-            load.leave();
-            let now = Instant::now();
-            client
-                .operator()
-                .set_admin_state(victim, AdminStateChange::Serve)
-                .await?;
-            now
-        }
-    };
-    wait(|| async { Ok(client.operator().replicas_in_progress().await? > 0) }).await?;
+    let killed;
+    if let Some(load) = &mut load {
+        let for_ms = MAINTENANCE.as_millis() as u64;
+        let hold_back = AdminStateChange::Maintain { for_ms };
+        // A server that does not run must not be left in maintenance.
+        nodes.pid(&node)?;
+        operator.set_admin_state(victim, hold_back).await?;
+        nodes.kill(&node)?;
+        wait(async || is_lost(client, victim).await).await?;
+        load.run_phase(HELD_BACK).await;
+        killed = Instant::now();
+        operator.set_admin_state(victim, AdminStateChange::Serve).await?;
+    } else {
+        killed = Instant::now();
+        nodes.kill(&node)?;
+    }
+    wait(async || Ok(operator.replicas_in_progress().await? > 0)).await?;
     let first = Instant::now();
     if let Some(load) = &mut load {
         load.enter("replicas are made");
     }
-    wait(|| async {
-        if client.operator().replicas_in_progress().await? > 0 {
-            return Ok(false);
-        }
-        all_there(client).await
-    })
-    .await?;
+    wait(async || Ok(operator.replicas_in_progress().await? == 0 && all_there(client).await?)).await?;
     let healing_seconds = first.elapsed().as_secs_f64();
     if let Some(load) = load {
-        load.enter("no replicas are left to make");
-        arguments.beside.wait().await;
-        load.leave();
+        load.run_phase("no replicas are left to make").await;
     }
-    start(&arguments.cluster, script, &node).await?;
+    nodes.start(&node).await??;
     healthy(client).await?;
-    let mib_per_second = bytes as f64 / MIB / healing_seconds;
+    let mib_per_second = mib(bytes) / healing_seconds;
     Ok(Phase {
         what,
         bytes,
@@ -224,21 +184,14 @@ async fn all_there(client: &Client) -> Result<bool> {
     let mut after = None;
     loop {
         let (under, more) = client.operator().unhealthy_chunks(ChunkProblem::Under, after).await?;
-        if !under.is_empty() {
-            return Ok(false);
+        if !under.is_empty() || more.is_none() {
+            return Ok(under.is_empty());
         }
-        match more {
-            Some(_) => after = more,
-            None => return Ok(true),
-        }
+        after = more;
     }
 }
 
-async fn wait<F, Fut>(mut is_so: F) -> Result<()>
-where
-    F: FnMut() -> Fut,
-    Fut: Future<Output = Result<bool>>,
-{
+async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while !is_so().await? {
         ensure!(Instant::now() < deadline, "what must come did not within half an hour");
@@ -249,7 +202,7 @@ where
 
 /// Waits until no chunk of the file has more replicas than it needs, as it has after a server returned with its own.
 async fn wait_for_surplus_removed(client: &Client, path: &FsPath) -> Result<()> {
-    wait(|| async {
+    wait(async || {
         let (_, extents) = client.locate(path).await?;
         Ok(extents.iter().all(|extent| extent.replicas.len() == 3))
     })
@@ -274,24 +227,14 @@ pub(crate) fn show(format: Format, healed: &RepairResult) -> String {
     if format != Format::Table {
         return report::json(healed);
     }
-    let mut phases = Table::new(&[
-        Column::Words("healing"),
-        Column::Numbers("MiB"),
-        Column::Numbers("first replica after s"),
-        Column::Numbers("seconds"),
-        Column::Numbers("MiB/s"),
-        Column::Numbers("of a plain copy"),
-    ]);
-    for phase in &healed.phases {
-        phases.row([
-            phase.what.to_owned(),
-            format!("{:.0}", phase.bytes as f64 / MIB),
-            format!("{:.1}", phase.first_copy_seconds),
-            format!("{:.1}", phase.healing_seconds),
-            format!("{:.0}", phase.mib_per_second),
-            format!("{:.2}", phase.ratio),
-        ]);
-    }
+    let phases = Columns::of(&healed.phases)
+        .words("healing", |phase| phase.what.to_owned())
+        .rounded("MiB", 0, |phase| mib(phase.bytes))
+        .rounded("first replica after s", 1, |phase| phase.first_copy_seconds)
+        .rounded("seconds", 1, |phase| phase.healing_seconds)
+        .rounded("MiB/s", 0, |phase| phase.mib_per_second)
+        .rounded("of a plain copy", 2, |phase| phase.ratio)
+        .text();
     let plain = format!("plain copy, synced: {:.0} MiB/s\n", healed.copy_mib_per_second);
     format!("{phases}{plain}\n{}", beside::table(&healed.clients))
 }

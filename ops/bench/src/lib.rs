@@ -18,6 +18,7 @@
 //! | [`reclaim`] | reclaim of a removed tree of small files, and what that costs clients |
 //! | [`beside`] | the load of these two, and what its clients measure |
 //! | [`local`] | a temporary cluster for one measurement |
+//! | [`nodes`] | finding, killing and starting the processes of a cluster |
 //! | [`rates`] | many clients at once, each operation timed |
 //! | [`failover`] | stalls of a writer and a reader while processes are killed, stopped or cut off |
 //! | [`goals`] | all measurements with an expected figure, in one table |
@@ -35,6 +36,7 @@ mod local;
 mod machine;
 mod meta;
 mod mount;
+mod nodes;
 mod random;
 mod rates;
 mod reclaim;
@@ -49,8 +51,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-use gabion_client::terminal::{Column, Format, Output, Table};
+use gabion_client::terminal::Format;
 use gabion_client::{Client, Config};
+
+use crate::report::{Columns, mib};
 
 /// Measures a running Gabion cluster beside the roofline of its machine.
 ///
@@ -72,8 +76,8 @@ struct Arguments {
     /// Start a cluster of our own in the current directory for this measurement: masters x chunkservers.
     #[arg(long, value_name = "3x3", global = true)]
     local: Option<local::Shape>,
-    /// The script that makes clusters and starts their processes.
-    #[arg(long, default_value = "ops/cluster", global = true)]
+    /// The script that makes clusters and starts their processes; outside a checkout, gabion-local.
+    #[arg(long, default_value = nodes::DEFAULT_SCRIPT, global = true)]
     script: PathBuf,
 }
 
@@ -145,7 +149,8 @@ pub fn command() -> clap::Command {
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
+    arguments.script = nodes::find_script(arguments.script, &std::env::current_exe().unwrap_or_default());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(gabion_protocol::process::byte_threads())
         .enable_all()
@@ -187,46 +192,26 @@ fn failed(error: &anyhow::Error) -> ExitCode {
 }
 
 async fn measure(arguments: &Arguments) -> Result<()> {
+    let (format, script) = (arguments.format, &arguments.script);
     let text = match &arguments.what {
-        Benchmark::All(all) => {
-            let shape = arguments.local.unwrap_or_default();
-            goals::run(arguments.format, all, shape, &arguments.script).await?
-        }
-        Benchmark::Roofline(sizes) => report::throughput(arguments.format, &data::roofline(sizes).await?),
-        Benchmark::Write(sizes) => report::throughput(arguments.format, &data::write(&connect().await?, sizes).await?),
-        Benchmark::Read(sizes) => report::throughput(arguments.format, &data::read(&connect().await?, sizes).await?),
-        Benchmark::InFlight(sizes) => report::throughput(arguments.format, &in_flight(sizes).await?),
-        Benchmark::Small(small) => rates::show(arguments.format, &small::run(&connect().await?, small).await?),
-        Benchmark::Append(append) => rates::show(arguments.format, &append::run(&connect().await?, append).await?),
-        Benchmark::Meta(meta) => rates::show(arguments.format, &meta::run(&connect().await?, meta).await?),
-        Benchmark::Mount(sizes) => mount::show(arguments.format, &mount::run(&connect().await?, sizes).await?),
-        Benchmark::S3(objects) => s3::show(arguments.format, &s3::run(&connect().await?, objects).await?),
-        Benchmark::Random(random) => {
-            report::throughput(arguments.format, &random::run(&connect().await?, random).await?)
-        }
-        Benchmark::Failover(failover) => {
-            let stalls = failover::run(connect().await?, failover, &arguments.script).await?;
-            failover::show(arguments.format, &stalls)
-        }
-        Benchmark::Fill(filling) => fill::show(
-            arguments.format,
-            &fill::run(&connect().await?, filling, &arguments.script).await?,
-        ),
-        Benchmark::Heal(healing) => heal::show(
-            arguments.format,
-            &heal::run(&connect().await?, healing, &arguments.script).await?,
-        ),
-        Benchmark::Reclaim(reclaiming) => {
-            let reclaimed = reclaim::run(&connect().await?, reclaiming).await?;
-            reclaim::show(arguments.format, &reclaimed)
-        }
-        Benchmark::Usage(usage) => show_usage(arguments.format, &watch(usage).await?),
+        Benchmark::All(all) => goals::run(format, all, arguments.local.unwrap_or_default(), script).await?,
+        Benchmark::Roofline(sizes) => report::throughput(format, &data::roofline(sizes).await?),
+        Benchmark::Write(sizes) => report::throughput(format, &data::write(&connect().await?, sizes).await?),
+        Benchmark::Read(sizes) => report::throughput(format, &data::read(&connect().await?, sizes).await?),
+        Benchmark::InFlight(sizes) => report::throughput(format, &in_flight(sizes).await?),
+        Benchmark::Small(small) => rates::show(format, &small::run(&connect().await?, small).await?),
+        Benchmark::Append(append) => rates::show(format, &append::run(&connect().await?, append).await?),
+        Benchmark::Meta(meta) => rates::show(format, &meta::run(&connect().await?, meta).await?),
+        Benchmark::Mount(sizes) => mount::show(format, &mount::run(&connect().await?, sizes).await?),
+        Benchmark::S3(objects) => s3::show(format, &s3::run(&connect().await?, objects).await?),
+        Benchmark::Random(random) => report::throughput(format, &random::run(&connect().await?, random).await?),
+        Benchmark::Failover(faults) => failover::show(format, &failover::run(connect().await?, faults, script).await?),
+        Benchmark::Fill(files) => fill::show(format, &fill::run(&connect().await?, files, script).await?),
+        Benchmark::Heal(sizes) => heal::show(format, &heal::run(&connect().await?, sizes, script).await?),
+        Benchmark::Reclaim(tree) => reclaim::show(format, &reclaim::run(&connect().await?, tree).await?),
+        Benchmark::Usage(usage) => show_usage(format, &watch(usage).await?),
     };
-    let mut output = Output::stdout();
-    output
-        .bytes(text.as_bytes())
-        .and_then(|()| output.flush())
-        .map_err(|_| anyhow::anyhow!("cannot write the report"))
+    gabion_protocol::output::data(&text).map_err(|_| anyhow::anyhow!("cannot write the report"))
 }
 
 async fn connect() -> Result<Client> {
@@ -254,12 +239,7 @@ struct Watched {
 
 async fn watch(arguments: &UsageArguments) -> Result<Vec<Watched>> {
     let processes = machine::cluster_processes(&arguments.cluster)?;
-    let usages = || {
-        processes
-            .iter()
-            .map(|(_, pid)| machine::usage(*pid))
-            .collect::<Result<Vec<_>>>()
-    };
+    let usages = || -> Result<Vec<_>> { processes.iter().map(|(_, pid)| machine::usage(*pid)).collect() };
     let before = usages()?;
     tokio::time::sleep(Duration::from_secs(arguments.seconds)).await;
     let after = usages().context("a process ended while it was watched")?;
@@ -278,17 +258,9 @@ fn show_usage(format: Format, watched: &[Watched]) -> String {
     if format != Format::Table {
         return report::json(&watched);
     }
-    let mut table = Table::new(&[
-        Column::Words("node"),
-        Column::Numbers("cpu"),
-        Column::Numbers("resident"),
-    ]);
-    for process in watched {
-        table.row([
-            process.node.clone(),
-            format!("{:.1} %", process.cpu_percent),
-            format!("{:.0} MiB", process.resident_bytes as f64 / f64::from(1 << 20)),
-        ]);
-    }
-    table.to_string()
+    Columns::of(watched)
+        .words("node", |process| process.node.clone())
+        .numbers("cpu", |process| format!("{:.1} %", process.cpu_percent))
+        .numbers("resident", |process| format!("{:.0} MiB", mib(process.resident_bytes)))
+        .text()
 }

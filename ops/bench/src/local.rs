@@ -1,16 +1,18 @@
-//! `--local MxC`: a temporary cluster for one measurement, made by `ops/cluster` and removed afterwards.
+//! `--local MxC`: a temporary cluster for one measurement, made by `ops/cluster` or `gabion-local` and removed afterwards.
 //!
 //! The measurement itself runs in a child process, which gets the address of the new cluster by its environment, like
 //! any other client.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitCode, ExitStatus};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+
+use crate::nodes::Nodes;
 
 /// The numbers of masters and chunkservers in a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,10 +63,11 @@ pub(crate) enum Hosts {
 /// Makes a cluster, runs the rest of the command line against it in a child process, and returns the child's exit code.
 pub(crate) async fn run(shape: Shape, hosts: Hosts, script: &Path) -> Result<ExitCode> {
     let dir = std::env::current_dir()?.join(format!("gabion-bench-cluster-{}", std::process::id()));
-    let cluster = Local {
-        dir,
-        script: script.to_owned(),
-    };
+    let nodes = Nodes::new(&dir, script);
+    if hosts == Hosts::Own && nodes.is_gabion_local() {
+        bail!("gabion-local cannot cut nodes off: run this in a checkout, or name its ops/cluster with --script");
+    }
+    let cluster = Local(nodes);
     cluster.up(shape, hosts)?;
     // The output of `ops/cluster env` is quoted for a shell, so a shell must evaluate it.
     let mut command = Command::new("bash");
@@ -73,7 +76,7 @@ pub(crate) async fn run(shape: Shape, hosts: Hosts, script: &Path) -> Result<Exi
         .arg(cluster.script(&["env"])?)
         .arg(std::env::current_exe()?)
         .args(without_local(std::env::args_os().skip(1)))
-        .env("GABION_BENCH_CLUSTER", &cluster.dir);
+        .env("GABION_BENCH_CLUSTER", &dir);
     let ended = Measurement::start(command)?.end().await?;
     Ok(ExitCode::from(u8::try_from(ended.code().unwrap_or(1)).unwrap_or(1)))
 }
@@ -123,28 +126,15 @@ impl Drop for Measurement {
 }
 
 /// A temporary cluster, which is stopped and removed when it is dropped.
-struct Local {
-    dir: PathBuf,
-    script: PathBuf,
-}
+struct Local(Nodes);
 
 impl Local {
     fn script(&self, words: &[&str]) -> Result<String> {
-        let output = Command::new(&self.script)
-            .args(words)
-            .arg("--dir")
-            .arg(&self.dir)
-            .output()
-            .with_context(|| {
-                format!(
-                    "running {} (--script says where it is; without a checkout: --script gabion-local)",
-                    self.script.display()
-                )
-            })?;
+        let (output, script) = (self.0.command(words).output(), self.0.script.display());
+        let output = output.with_context(|| format!("running {script} (--script says where it is)"))?;
         ensure!(
             output.status.success(),
-            "{} {} failed:\n{}",
-            self.script.display(),
+            "{script} {} failed:\n{}",
             words.join(" "),
             String::from_utf8_lossy(&output.stderr)
         );
@@ -165,11 +155,11 @@ impl Local {
 impl Drop for Local {
     fn drop(&mut self) {
         if let Err(error) = self.script(&["down"]) {
-            eprintln!("warning: {error:#}; what is left is in {}", self.dir.display());
+            eprintln!("warning: {error:#}; what is left is in {}", self.0.dir.display());
             return;
         }
         // If the directory cannot be removed, there is nothing to do but leave it.
-        let _ = std::fs::remove_dir_all(&self.dir);
+        let _ = std::fs::remove_dir_all(&self.0.dir);
     }
 }
 
@@ -183,15 +173,11 @@ fn free_base_port() -> Result<u16> {
 }
 
 /// Returns the command line for the child: all of it except `--local` and its value.
-fn without_local(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+fn without_local(mut words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
-    let mut skip = false;
-    for word in words {
-        if std::mem::take(&mut skip) {
-            continue;
-        }
+    while let Some(word) = words.next() {
         match word.to_str() {
-            Some("--local") => skip = true,
+            Some("--local") => drop(words.next()),
             Some(text) if text.starts_with("--local=") => {}
             _ => kept.push(word),
         }

@@ -19,18 +19,10 @@ pub(crate) fn usage(pid: u32) -> Result<Usage> {
         std::fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid} is gone"))?;
     // The command name may contain spaces, so fields are counted after its closing parenthesis.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
-    let ticks = |index: usize| {
-        fields
-            .get(index)
-            .and_then(|text| text.parse::<f64>().ok())
-            .unwrap_or(0.0)
-    };
+    let number = |field: Option<&str>| field.and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+    let ticks = |index: usize| number(fields.get(index).copied()) as f64;
     let statm = std::fs::read_to_string(format!("/proc/{pid}/statm"))?;
-    let pages: u64 = statm
-        .split_whitespace()
-        .nth(1)
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(0);
+    let pages = number(statm.split_whitespace().nth(1));
     Ok(Usage {
         cpu_seconds: (ticks(11) + ticks(12)) / rustix::param::clock_ticks_per_second() as f64,
         resident_bytes: pages * rustix::param::page_size() as u64,
@@ -41,17 +33,14 @@ pub(crate) fn usage(pid: u32) -> Result<Usage> {
 pub(crate) fn cluster_processes(dir: &Path) -> Result<Vec<(String, u32)>> {
     let nodes = std::fs::read_to_string(dir.join("nodes"))
         .with_context(|| format!("{} is no cluster made by ops/cluster", dir.display()))?;
-    nodes
-        .lines()
-        .map(|node| {
-            let pid =
-                std::fs::read_to_string(dir.join(node).join("pid")).with_context(|| format!("{node} does not run"))?;
-            Ok((
-                node.to_owned(),
-                pid.trim().parse().with_context(|| format!("{node}'s pid file"))?,
-            ))
-        })
-        .collect()
+    let process = |node: &str| Ok((node.to_owned(), node_pid(dir, node)?));
+    nodes.lines().map(process).collect()
+}
+
+/// Returns the process id of `node` of the cluster in `dir`. Fails if it does not run.
+pub(crate) fn node_pid(dir: &Path, node: &str) -> Result<u32> {
+    let pid = std::fs::read_to_string(dir.join(node).join("pid")).with_context(|| format!("{node} does not run"))?;
+    pid.trim().parse().with_context(|| format!("{node}'s pid file"))
 }
 
 /// Touches `bytes` of new memory and frees it: the first touch of a page after boot is slow on virtual machines, and

@@ -12,7 +12,7 @@ use gabion_client::{Client, CreateOptions, DownloadOptions, FsPath};
 use gabion_protocol::config::Size;
 use serde::Serialize;
 
-use crate::data::{Scratch, make_source};
+use crate::data::{Scratch, on_threads};
 use crate::fill::put;
 use crate::{rates, report};
 
@@ -123,8 +123,7 @@ pub(crate) async fn run(client: &Client, arguments: &Mount) -> Result<Vec<Step>>
 impl Bench<'_> {
     async fn rounds(&mut self) -> Result<()> {
         let scratch = Scratch::new(&self.arguments.dir)?;
-        let source = scratch.path().join("source");
-        make_source(&source, self.arguments.size.0)?;
+        let source = scratch.make_source(self.arguments.size.0)?;
         self.client.create_dir(&self.path("names")?).await?;
         self.put_many(64, self.arguments.entries, &[], |number| format!("names/{number}"))
             .await?;
@@ -192,21 +191,12 @@ impl Bench<'_> {
                 file.write_all(&SMALL)?;
                 file.sync_all()
             };
-            std::thread::scope(|scope| {
-                let start = |first| scope.spawn(move || (first..count).step_by(threads).try_for_each(write));
-                let running: Vec<_> = (0..threads as u64).map(start).collect();
-                running
-                    .into_iter()
-                    .try_for_each(|thread| thread.join().expect("writing does not panic"))
+            on_threads(threads, &|first| {
+                (first as u64..count).step_by(threads).try_for_each(write)
             })
         });
-        self.record(
-            &format!("files of 4 KiB, {threads} at a time"),
-            count as f64,
-            goal,
-            library,
-            written.await?,
-        );
+        let what = format!("files of 4 KiB, {threads} at a time");
+        self.record(&what, count as f64, goal, library, written.await?);
         Ok(())
     }
 

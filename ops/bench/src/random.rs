@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::{Client, CreateOptions, FileReader, FsPath};
+use gabion_client::{Client, FileReader, FsPath};
 use gabion_protocol::config::Size;
 
 use crate::data;
@@ -58,16 +58,9 @@ pub(crate) async fn run(client: &Client, arguments: &Random) -> Result<Vec<Row>>
         "--in-flight, --count and --rounds must be at least 1"
     );
     let scratch = data::Scratch::new(&arguments.dir)?;
-    let source = scratch.path().join("source");
-    data::make_source(&source, size)?;
+    let source = scratch.make_source(size)?;
     let path = FsPath::parse(&format!("/gabion-bench/random-{}", std::process::id()))?;
-    let options = CreateOptions {
-        parents: true,
-        ..CreateOptions::default()
-    };
-    client
-        .upload_file(&path, options, File::open(&source)?, size, |_| ())
-        .await?;
+    data::upload(client, &source, &path, data::with_parents()).await?;
     let rows = rounds(client, arguments, &source, &path).await;
     client.delete(&path).await?;
     rows

@@ -7,12 +7,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use gabion_client::terminal::{Column, Format, Table};
-use gabion_client::{Client, CreateOptions, FsPath};
+use gabion_client::terminal::Format;
+use gabion_client::{Client, FsPath};
 
 use crate::beside::{self, Load, LoadArguments, READ_BYTES_MAX};
 use crate::failover::put;
-use crate::{rates, report};
+use crate::report::{self, Columns};
+use crate::{data, rates};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -76,11 +77,7 @@ pub(crate) async fn run(client: &Client, arguments: &Reclaim) -> Result<Reclaime
 
 async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<Reclaimed> {
     let (read, tree) = (top.join("read")?, top.join("tree")?);
-    let options = CreateOptions {
-        parents: true,
-        ..CreateOptions::default()
-    };
-    let mut file = client.create(&read, options).await?;
+    let mut file = client.create(&read, data::with_parents()).await?;
     let piece = vec![9; 1 << 20];
     for _ in 0..READ_BYTES_MAX / piece.len() as u64 {
         file.write(&piece).await?;
@@ -89,29 +86,21 @@ async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<R
     let before = held(client).await?;
     store(client, arguments, &tree).await?;
     let mut load = Load::begin(client, &arguments.beside, top, &read, READ_BYTES_MAX).await?;
-    arguments.beside.wait().await;
+    load.wait().await;
     load.enter("nothing is removed");
-    arguments.beside.wait().await;
+    load.wait().await;
     load.enter("the tree is taken apart");
     let began = Instant::now();
     client.delete_all(&tree).await?;
     let answered = Instant::now();
-    let mut steps = Vec::new();
-    for (what, of) in [
-        ("files taken apart", Of::Chunks(before.0)),
-        ("replicas dropped", Of::Replicas(before.1)),
-    ] {
-        if matches!(of, Of::Replicas(_)) {
-            // Ten minutes of written files would fill a disk.
-            load.rest();
-        }
-        let step = watch(client, &mut load, what, of, arguments.files, answered).await?;
-        steps.push(step);
-    }
+    let chunks = watch(client, &mut load, Of::Chunks(before.0), arguments.files, answered).await?;
+    // Ten minutes of written files would fill a disk.
+    load.rest();
+    let replicas = watch(client, &mut load, Of::Replicas(before.1), arguments.files, answered).await?;
     Ok(Reclaimed {
         files: arguments.files,
         answer_ms: (answered - began).as_secs_f64() * 1000.0,
-        steps,
+        steps: vec![chunks, replicas],
         clients: load.end("nothing is removed").await?,
     })
 }
@@ -140,17 +129,10 @@ enum Of {
 
 /// Waits until the chunks or replicas of the tree are gone, and returns the figures of the step. What clients write
 /// meanwhile does not count.
-async fn watch(
-    client: &Client,
-    load: &mut Load,
-    what: &'static str,
-    of: Of,
-    files: u64,
-    answered: Instant,
-) -> Result<Step> {
-    let (before, times) = match of {
-        Of::Chunks(before) => (before, 1),
-        Of::Replicas(before) => (before, 3),
+async fn watch(client: &Client, load: &mut Load, of: Of, files: u64, answered: Instant) -> Result<Step> {
+    let (what, before, times) = match of {
+        Of::Chunks(before) => ("files taken apart", before, 1),
+        Of::Replicas(before) => ("replicas dropped", before, 3),
     };
     let whole = files * times;
     let mut began = None;
@@ -187,22 +169,13 @@ pub(crate) fn show(format: Format, reclaimed: &Reclaimed) -> String {
     if format != Format::Table {
         return report::json(reclaimed);
     }
-    let mut steps = Table::new(&[
-        Column::Words("reclaimed"),
-        Column::Numbers("from s on"),
-        Column::Numbers("seconds"),
-        Column::Numbers("count"),
-        Column::Numbers("per second"),
-    ]);
-    for step in &reclaimed.steps {
-        steps.row([
-            step.what.to_owned(),
-            format!("{:.1}", step.after_seconds),
-            format!("{:.1}", step.seconds),
-            step.count.to_string(),
-            format!("{:.0}", step.per_second),
-        ]);
-    }
+    let steps = Columns::of(&reclaimed.steps)
+        .words("reclaimed", |step| step.what.to_owned())
+        .rounded("from s on", 1, |step| step.after_seconds)
+        .rounded("seconds", 1, |step| step.seconds)
+        .numbers("count", |step| step.count.to_string())
+        .rounded("per second", 0, |step| step.per_second)
+        .text();
     let answer = format!(
         "removal of {} files answered after {:.1} ms\n",
         reclaimed.files, reclaimed.answer_ms

@@ -51,16 +51,7 @@ pub(crate) fn write(source: &Path, dir: &Path, stream: usize, crc: Crc) -> Resul
         next = Some(address);
     }
     let mut socket = TcpStream::connect(next.expect("three relays have a first"))?;
-    let mut file = File::open(source)?;
-    let mut buffer = pool.take(PACKET_BYTES);
-    loop {
-        let read = fill(&mut file, buffer.as_mut())?;
-        if read == 0 {
-            break;
-        }
-        crc.pass(&buffer.as_ref()[..read]);
-        socket.write_all(&buffer.as_ref()[..read])?;
-    }
+    copy(&mut File::open(source)?, &mut socket, &pool, crc)?;
     socket.shutdown(std::net::Shutdown::Write)?;
     acknowledged(&mut socket)?;
     for relay in relays {
@@ -144,16 +135,7 @@ pub(crate) fn read(dir: &Path, stream: usize, to: &Path, crc: Crc) -> Result<()>
         Ok(())
     });
     let mut socket = TcpStream::connect(address)?;
-    let mut file = File::create(to)?;
-    let mut buffer = Pool::new(0).take(PACKET_BYTES);
-    loop {
-        let read = fill(&mut socket, buffer.as_mut())?;
-        if read == 0 {
-            break;
-        }
-        crc.pass(&buffer.as_ref()[..read]);
-        file.write_all(&buffer.as_ref()[..read])?;
-    }
+    copy(&mut socket, &mut File::create(to)?, &Pool::new(0), crc)?;
     sender.join().expect("a sender thread does not panic")
 }
 
@@ -165,7 +147,17 @@ pub(crate) fn make_cold(path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn fill(from: &mut impl Read, buffer: &mut [u8]) -> Result<usize> {
+/// Copies all of `from`, a packet at a time.
+fn copy(from: &mut dyn Read, to: &mut dyn Write, pool: &Pool, crc: Crc) -> Result<()> {
+    let mut buffer = pool.take(PACKET_BYTES);
+    while let read @ 1.. = fill(from, buffer.as_mut())? {
+        crc.pass(&buffer.as_ref()[..read]);
+        to.write_all(&buffer.as_ref()[..read])?;
+    }
+    Ok(())
+}
+
+fn fill(from: &mut dyn Read, buffer: &mut [u8]) -> Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
         match from.read(&mut buffer[filled..])? {
