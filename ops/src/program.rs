@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use gabion_client::terminal::{Failure, Format};
-use gabion_client::{Client, Config, FsPath, Settings};
+use gabion_client::{Client, Config, Settings};
 use gabion_protocol::config::Span;
 use gabion_protocol::process;
 
@@ -62,29 +62,9 @@ struct Common {
 #[derive(Debug, Subcommand)]
 enum Check {
     /// Compare a local file or tree with one on the cluster, both ways, by content
-    Tree {
-        /// The local file or directory
-        #[arg(value_name = "LOCAL")]
-        local: PathBuf,
-        /// The remote file or directory
-        #[arg(value_name = "REMOTE", value_parser = remote_path)]
-        remote: FsPath,
-        /// Compare lengths and checksums only: do not fetch the cluster's bytes
-        #[arg(long)]
-        quick: bool,
-        /// Files compared at the same time
-        #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
-        jobs: u8,
-    },
+    Tree(tree::Arguments),
     /// Have every server read its replicas again, and compare them with what the masters hold
-    Replicas {
-        /// The file or directory to check with all below it
-        #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
-        path: FsPath,
-        /// Files checked at the same time
-        #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
-        jobs: u8,
-    },
+    Replicas(replicas::Arguments),
     /// Compare the masters' states with each other, at one index of their log
     Masters,
     /// Check the directory of a stopped master or chunkserver with its own checksums
@@ -93,10 +73,6 @@ enum Check {
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
-}
-
-fn remote_path(text: &str) -> Result<FsPath, String> {
-    FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text)).map_err(|error| error.to_string())
 }
 
 /// Returns the definition of the command line, from which man pages and completions are made.
@@ -155,28 +131,8 @@ async fn ask(common: Common, check: Check) -> Result<(), Failure> {
     let client = Client::connect(config).await?;
     let (format, quiet) = (common.output, common.quiet);
     match check {
-        Check::Tree {
-            local,
-            remote,
-            quick,
-            jobs,
-        } => {
-            let options = tree::Options {
-                quick,
-                jobs,
-                format,
-                quiet,
-            };
-            tree::run(&client, &local, &remote, &options).await
-        }
-        Check::Replicas { path, jobs } => {
-            let options = replicas::Options {
-                jobs: usize::from(jobs),
-                format,
-                quiet,
-            };
-            replicas::run(&client, &path, &options).await
-        }
+        Check::Tree(arguments) => tree::run(&client, &arguments, format, quiet).await,
+        Check::Replicas(arguments) => replicas::run(&client, &arguments, format, quiet).await,
         Check::Masters => masters::run(&client, wait, format, quiet).await,
         Check::Offline { directory } => offline::run(&directory, format, quiet),
     }

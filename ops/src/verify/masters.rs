@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use gabion_cli::tree::print;
 use gabion_client::terminal::{Column, Failure, Format, Table, text};
 use gabion_client::{Client, MasterId};
 use gabion_protocol::keys::hex;
@@ -101,7 +102,7 @@ pub async fn run(client: &Client, wait: Duration, format: Format, quiet: bool) -
         .iter()
         .map(|master| ask(client, master.id, &master.client_address, index, deadline));
     let answers = Answers::new(index, join_all(asked).await);
-    super::print(format, &answers.table(), &answers, &answers.masters)?;
+    print(format, &answers, &answers.masters, || answers.table())?;
     if !quiet {
         eprintln!("{}", answers.summary());
     }

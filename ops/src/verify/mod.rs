@@ -16,8 +16,8 @@ pub mod offline;
 pub mod replicas;
 pub mod tree;
 
-use gabion_client::terminal::{Failure, Format, Output, Table, failure};
-use serde::Serialize;
+use gabion_client::terminal::{Failure, failure, text};
+use gabion_client::{FsPath, PathError};
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,15 +39,14 @@ impl Severity {
     }
 }
 
-/// Prints the results of a check in `format`: as `table`, as the document `report`, or each of `findings` in a line.
-fn print(format: Format, table: &Table, report: &impl Serialize, findings: &[impl Serialize]) -> Result<(), Failure> {
-    let mut output = Output::stdout();
-    match format {
-        Format::Table => output.table(table)?,
-        Format::Json => output.object(format, report)?,
-        Format::Jsonl => findings.iter().try_for_each(|finding| output.object(format, finding))?,
-    }
-    output.flush()
+/// Parses a path of the cluster, which may begin with `gabion:`.
+fn remote_path(text: &str) -> Result<FsPath, PathError> {
+    FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text))
+}
+
+/// Returns the cell of a table for `value`: a dash if there is none.
+fn cell(value: Option<&str>) -> String {
+    text::printable(value.unwrap_or("-")).into_owned()
 }
 
 /// Ends a check with `findings`, all of which are printed already.

@@ -6,6 +6,7 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 
 use gabion_chunkserver::storage::DiskError;
+use gabion_cli::tree::print;
 use gabion_client::terminal::{Column, Failure, Format, Table, text};
 use gabion_master::state::rows::{MemoryRows, RowsError};
 use gabion_master::state::{Command, check};
@@ -13,7 +14,7 @@ use gabion_master::store::offline::{self, OfflineError};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
-use super::Severity;
+use super::{Severity, cell};
 
 /// Most findings that a report lists; a disk that is lost has millions.
 const FINDINGS_MAX: usize = 1000;
@@ -106,10 +107,7 @@ impl Report {
         for finding in &self.findings {
             table.row([
                 finding.place.clone(),
-                finding
-                    .object
-                    .as_deref()
-                    .map_or_else(|| "-".to_owned(), |object| text::printable(object).into_owned()),
+                cell(finding.object.as_deref()),
                 text::printable(&finding.what).into_owned(),
             ]);
         }
@@ -122,31 +120,22 @@ impl Report {
 /// # Errors
 /// [`Failure`] if `directory` is no server's directory or in use; with exit code 7 if it is damaged.
 pub fn run(directory: &Path, format: Format, quiet: bool) -> Result<(), Failure> {
-    let report = match role_of(directory)? {
-        Role::Master => verify_master(directory)?,
-        Role::Chunkserver => verify_chunkserver(directory)?,
-    };
-    super::print(format, &report.table(), &report, &report.findings)?;
+    let report = verify(directory)?;
+    print(format, &report, &report.findings, || report.table())?;
     if !quiet {
         eprintln!("{}", report.summary());
     }
     super::end((report.damaged > 0).then_some(Severity::Damaged))
 }
 
-/// The role of the server that a directory belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Role {
-    Master,
-    Chunkserver,
-}
-
-fn role_of(directory: &Path) -> Result<Role, Failure> {
+/// Checks `directory` as that of a chunkserver or of a master, by what it holds. Fails with `NotFound` if it is neither.
+fn verify(directory: &Path) -> Result<Report, Failure> {
     let has = |name: &str| directory.join(name).exists();
     if has("disk.id") || (has("index") && has("data")) {
-        return Ok(Role::Chunkserver);
+        return verify_chunkserver(directory);
     }
     if has("raft") || has("identity") {
-        return Ok(Role::Master);
+        return verify_master(directory);
     }
     std::fs::metadata(directory).map_err(|error| Failure::local("read", directory.display(), &error))?;
     Err(Failure::code(

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, HashSet};
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use gabion_cli::tree::print;
 use gabion_client::terminal::{Column, Failure, FileProgress, Format, Progress, Table, text};
 use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, Walk};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
-use super::Severity;
 use super::away::Verifier;
+use super::{Severity, cell, remote_path};
 
 /// How often the extents of a file are located again because their tokens expired or their replicas moved during a long
 /// check.
@@ -84,6 +85,20 @@ pub struct Finding {
     pub reported: bool,
 }
 
+impl Finding {
+    /// Returns a finding about the file `path`, or about the chunk of its `extent`.
+    fn new(path: &FsPath, extent: Option<&Extent>, kind: Kind, what: String) -> Self {
+        Self {
+            path: path.to_string(),
+            chunk: extent.map(|extent| extent.chunk.to_string()),
+            server: None,
+            kind,
+            what,
+            reported: false,
+        }
+    }
+}
+
 /// Totals of what was checked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Checked {
@@ -124,6 +139,15 @@ impl Found {
         }
     }
 
+    /// Adds the finding for a path that the masters could not be asked about, unless it was removed meanwhile.
+    fn with_unreadable(mut self, path: &FsPath, error: &Error) -> Self {
+        if error.code() != ErrorCode::NotFound {
+            self.findings
+                .push(Finding::new(path, None, Kind::Unchecked, error.to_string()));
+        }
+        self
+    }
+
     /// Adds the findings about one chunk, of which `good` replicas are intact and `wanted` are needed.
     fn add_chunk(&mut self, findings: Vec<Finding>, good: usize, wanted: usize) {
         for finding in findings {
@@ -143,38 +167,29 @@ struct Report<'a> {
     findings: &'a [Finding],
 }
 
-/// How to check, and how to print the results.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// Number of files checked at the same time.
-    pub jobs: usize,
-    /// The output format.
-    pub format: Format,
-    /// Whether to print findings and errors only.
-    pub quiet: bool,
+/// What is checked.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// The file or directory to check with all below it
+    #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
+    path: FsPath,
+    /// Files checked at the same time
+    #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
+    jobs: u8,
 }
 
-/// Checks every replica of every chunk of `root` and of all files below it, and prints the findings.
+/// Checks every replica of every chunk of a path and of all files below it, and prints the findings.
 ///
 /// # Errors
 /// [`Failure`] with exit code 7 if a replica is damaged; 8 if replicas are missing, or are needed and could not be checked.
-pub async fn run(client: &Client, root: &FsPath, options: &Options) -> Result<(), Failure> {
-    let (_, entry) = client.resolve(root).await?;
-    let progress = Progress::new(
-        options.quiet,
-        if entry.is_file() { 1 } else { entry.children },
-        entry.length,
-    );
-    let found = check(client, root, entry, options.jobs, &progress).await;
+pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Failure> {
+    let (_, entry) = client.resolve(&arguments.path).await?;
+    let progress = Progress::new(quiet, if entry.is_file() { 1 } else { entry.children }, entry.length);
+    let found = check(client, &arguments.path, entry, arguments.jobs.into(), &progress).await;
     let took = progress.finish();
     let (checked, findings) = (found.checked, &found.findings);
-    super::print(
-        options.format,
-        &table(findings),
-        &Report { checked, findings },
-        findings,
-    )?;
-    if !options.quiet {
+    print(format, &Report { checked, findings }, findings, || table(findings))?;
+    if !quiet {
         let took = format!(
             "{} in {} ({})",
             text::size(checked.bytes),
@@ -204,10 +219,7 @@ async fn check(client: &Client, root: &FsPath, entry: Entry, jobs: usize, progre
                     check_file(client, verifier, &path, &bar).await
                 }
                 Ok(_) => Found::default(),
-                Err(error) => Found {
-                    findings: unreadable(root, &error).into_iter().collect(),
-                    ..Found::default()
-                },
+                Err(error) => Found::default().with_unreadable(root, &error),
             }
         })
         .buffer_unordered(jobs);
@@ -224,10 +236,7 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
     let mut found = Found::default();
     let (entry, mut extents) = match client.locate(path).await {
         Ok(located) => located,
-        Err(error) => {
-            found.findings.extend(unreadable(path, &error));
-            return found;
-        }
+        Err(error) => return found.with_unreadable(path, &error),
     };
     found.checked.files = 1;
     let (mut next, mut relocations) = (0, 0);
@@ -251,10 +260,7 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
                     continue;
                 }
                 Ok(_) => return found,
-                Err(error) => {
-                    found.findings.extend(unreadable(path, &error));
-                    return found;
-                }
+                Err(error) => return found.with_unreadable(path, &error),
             }
         }
         let mut findings: Vec<_> = too_few(path, &entry, extent).into_iter().collect();
@@ -298,14 +304,8 @@ async fn has_moved(client: &Client, extent: &Extent, verdicts: &[Result<ReplicaC
 
 fn too_few(path: &FsPath, entry: &Entry, extent: &Extent) -> Option<Finding> {
     let known = extent.replicas.len();
-    (known < usize::from(entry.replicas)).then(|| Finding {
-        path: path.to_string(),
-        chunk: Some(extent.chunk.to_string()),
-        server: None,
-        kind: Kind::TooFew,
-        what: format!("{known} of {} replicas", entry.replicas),
-        reported: false,
-    })
+    let what = || format!("{known} of {} replicas", entry.replicas);
+    (known < usize::from(entry.replicas)).then(|| Finding::new(path, Some(extent), Kind::TooFew, what()))
 }
 
 async fn check_replica(
@@ -319,14 +319,8 @@ async fn check_replica(
         Ok(verdict) => classify(verdict, extent.chunk_length, extent.chunk_crc)?,
         Err(error) => (Kind::Unchecked, error.to_string()),
     };
-    let mut finding = Finding {
-        path: path.to_string(),
-        chunk: Some(extent.chunk.to_string()),
-        server: Some(text::server_name(&client.server_label(replica.server)).to_owned()),
-        kind,
-        what,
-        reported: false,
-    };
+    let mut finding = Finding::new(path, Some(extent), kind, what);
+    finding.server = Some(text::server_name(&client.server_label(replica.server)).to_owned());
     if kind.is_reported() {
         let sent = client
             .operator()
@@ -355,36 +349,13 @@ fn classify(verdict: &ReplicaCheck, length: u64, crc: u32) -> Option<(Kind, Stri
     }
 }
 
-/// Returns the finding for a path that the masters could not be asked about; `None` if it was removed meanwhile.
-fn unreadable(path: &FsPath, error: &Error) -> Option<Finding> {
-    (error.code() != ErrorCode::NotFound).then(|| Finding {
-        path: path.to_string(),
-        chunk: None,
-        server: None,
-        kind: Kind::Unchecked,
-        what: error.to_string(),
-        reported: false,
-    })
-}
-
 fn table(findings: &[Finding]) -> Table {
-    use Column::Words;
-    let mut table = Table::new(&[
-        Words("kind"),
-        Words("server"),
-        Words("chunk"),
-        Words("file"),
-        Words("found"),
-    ]);
-    let or_dash = |text: &Option<String>| {
-        text.as_deref()
-            .map_or_else(|| "-".to_owned(), |text| text::printable(text).into_owned())
-    };
+    let mut table = Table::new(&["kind", "server", "chunk", "file", "found"].map(Column::Words));
     for finding in findings {
         table.row([
             finding.kind.word().to_owned(),
-            or_dash(&finding.server),
-            or_dash(&finding.chunk),
+            cell(finding.server.as_deref()),
+            cell(finding.chunk.as_deref()),
             text::printable(&finding.path).into_owned(),
             text::printable(&finding.what).into_owned(),
         ]);
@@ -393,24 +364,16 @@ fn table(findings: &[Finding]) -> Table {
 }
 
 fn summary(found: &Found, took: &str) -> String {
-    let Found {
-        checked,
-        findings,
-        spare,
-    } = found;
+    let (checked, spare) = (found.checked, &found.spare);
     let looked_at = format!(
         "verified {} of {} in {}, {took}",
-        replicas(checked.copies),
+        text::count(checked.copies, "replica"),
         text::count(checked.chunks, "chunk"),
         text::count(checked.files, "file"),
     );
-    let number = |severity| {
-        findings
-            .iter()
-            .filter(|finding| finding.kind.severity() == severity)
-            .count()
-    };
-    let verdict = match (number(Severity::Damaged), number(Severity::Incomplete)) {
+    let is_damage = |finding: &&Finding| finding.kind.severity() == Severity::Damaged;
+    let damaged = found.findings.iter().filter(is_damage).count();
+    let verdict = match (damaged, found.findings.len() - damaged) {
         (0, 0) => "all good".to_owned(),
         (damaged, 0) => format!("{damaged} DAMAGED"),
         (0, missing) => format!("none damaged, {missing} missing or unchecked"),
@@ -422,16 +385,9 @@ fn summary(found: &Found, took: &str) -> String {
     let servers: Vec<_> = spare.keys().map(|server| text::printable(server)).collect();
     format!(
         "{looked_at}: {verdict} (not checked: {} on {}, beyond those wanted)",
-        replicas(spare.values().sum()),
+        text::count(spare.values().sum(), "replica"),
         servers.join(", ")
     )
-}
-
-fn replicas(number: u64) -> String {
-    match number {
-        1 => "1 replica".to_owned(),
-        _ => format!("{number} replicas"),
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Compares a local tree with one on the cluster, in both directions and by content: every byte is fetched and
 //! compared, and the local file's checksum with the one that the masters have.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use gabion_cli::tree::{Comparing, Counts, Depth, Difference, Selection, compare_trees, print};
 use gabion_client::terminal::{Column, Failure, Format, Table, text};
@@ -9,7 +9,7 @@ use gabion_client::{Client, FsPath};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
-use super::Severity;
+use super::{Severity, remote_path};
 
 /// A difference between the two trees.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -28,35 +28,39 @@ struct Report<'a> {
     findings: &'a [Finding],
 }
 
-/// How to compare, and how to print the results.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// Whether to compare lengths and checksums only, without fetching the cluster's bytes.
-    pub quick: bool,
-    /// Number of files compared at the same time.
-    pub jobs: u8,
-    /// The output format.
-    pub format: Format,
-    /// Whether to print findings and errors only.
-    pub quiet: bool,
+/// What is compared, and how.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// The local file or directory
+    #[arg(value_name = "LOCAL")]
+    local: PathBuf,
+    /// The remote file or directory
+    #[arg(value_name = "REMOTE", value_parser = remote_path)]
+    remote: FsPath,
+    /// Compare lengths and checksums only: do not fetch the cluster's bytes
+    #[arg(long)]
+    quick: bool,
+    /// Files compared at the same time
+    #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
+    jobs: u8,
 }
 
-/// Compares the file or tree `local` with `remote`, and prints the differences.
+/// Compares the local file or tree with the remote one, and prints the differences.
 ///
 /// # Errors
 /// [`Failure`] with exit code 7 if something differs, 8 if something is on one side only or could not be read.
-pub async fn run(client: &Client, local: &Path, remote: &FsPath, options: &Options) -> Result<(), Failure> {
-    let (depth, how) = match options.quick {
+pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Failure> {
+    let (depth, how) = match arguments.quick {
         true => (Depth::Checksums, "by length and crc32"),
         false => (Depth::Bytes, "byte by byte"),
     };
     let comparing = Comparing {
         depth,
-        jobs: Some(options.jobs),
-        quiet: options.quiet,
+        jobs: Some(arguments.jobs),
+        quiet,
         selection: Selection::default(),
     };
-    let comparison = compare_trees(client, local, remote, &comparing).await?;
+    let comparison = compare_trees(client, &arguments.local, &arguments.remote, &comparing).await?;
     let (compared, took) = (comparison.counts, comparison.took);
     let unlisted = comparison
         .unlisted
@@ -81,8 +85,8 @@ pub async fn run(client: &Client, local: &Path, remote: &FsPath, options: &Optio
         compared,
         findings: &findings,
     };
-    print(options.format, &report, &findings, || table(&findings))?;
-    if !options.quiet {
+    print(format, &report, &findings, || table(&findings))?;
+    if !quiet {
         let took = format!("{} ({})", text::span(took), text::rate(compared.bytes, took));
         eprintln!("{}", summary(compared, &findings, how, &took));
     }
