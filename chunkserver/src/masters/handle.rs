@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,13 +11,13 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{AppendBatch, RecordPosition, Request, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer};
-use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, StateTime, WireError};
+use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, WireError};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::clock::StateClock;
-use super::recheck_orders::RecheckOrders;
+use super::pending::PendingReplicas;
 use crate::counters::RequestCounters;
 use crate::repair::RepairOrders;
 use crate::scrub::ScrubTracker;
@@ -27,6 +28,8 @@ pub(super) const ANSWER: Duration = Duration::from_secs(2);
 
 /// Timeout for appending records: the writers find a new leader sooner, and ask it themselves.
 const APPENDED: Duration = Duration::from_secs(1);
+/// Most replicas that wait to be re-read, and most that wait to be reported as intact.
+const RECHECKS_MAX: usize = 256;
 
 /// The settings for reaching the masters.
 #[derive(Debug, Clone)]
@@ -65,12 +68,16 @@ pub(super) struct Inner {
     /// When it was last logged that heartbeats are refused, by the reason.
     pub(super) refusals: Mutex<HashMap<ErrorCode, Instant>>,
     /// Number of replies that were ignored because a deposed leader sent them.
-    pub(super) refused: std::sync::atomic::AtomicU64,
+    pub(super) refused: AtomicU64,
     /// Drops executed that no leader has acknowledged yet; no more than the masters send in one batch.
-    pub(super) done: Mutex<BTreeSet<(ChunkId, ReplicaNumber)>>,
+    pub(super) dropped: PendingReplicas,
     pub(super) repairs: RepairOrders,
-    pub(super) streams: Arc<std::sync::atomic::AtomicU32>,
-    pub(super) recheck: RecheckOrders,
+    pub(super) streams: Arc<AtomicU32>,
+    /// Replicas that the masters want re-read.
+    pub(super) rechecks: PendingReplicas,
+    pub(super) recheck_ordered: Notify,
+    /// Replicas that were re-read and are whole, until a leader has logged that.
+    pub(super) intact: PendingReplicas,
     pub(super) scrub: ScrubTracker,
     pub(super) counters: Arc<RequestCounters>,
 }
@@ -80,11 +87,7 @@ impl Masters {
     ///
     /// # Errors
     /// [`WireError`] if no disk can read the epoch.
-    pub async fn new(
-        options: MastersOptions,
-        store: Store,
-        streams: Arc<std::sync::atomic::AtomicU32>,
-    ) -> Result<Self, WireError> {
+    pub async fn new(options: MastersOptions, store: Store, streams: Arc<AtomicU32>) -> Result<Self, WireError> {
         let epoch = store.epoch().await?;
         Ok(Self(Arc::new(Inner {
             options,
@@ -97,11 +100,13 @@ impl Masters {
             epoch: Mutex::new(epoch),
             accepting: tokio::sync::Mutex::default(),
             refusals: Mutex::default(),
-            refused: std::sync::atomic::AtomicU64::new(0),
-            done: Mutex::default(),
+            refused: AtomicU64::new(0),
+            dropped: PendingReplicas::new(BATCH_ROWS_MAX),
             repairs: RepairOrders::default(),
             streams,
-            recheck: RecheckOrders::default(),
+            rechecks: PendingReplicas::new(RECHECKS_MAX),
+            recheck_ordered: Notify::new(),
+            intact: PendingReplicas::new(RECHECKS_MAX),
             scrub: ScrubTracker::default(),
             counters: Arc::default(),
         })))
@@ -213,17 +218,6 @@ impl Masters {
             }
         }
         Err(failed)
-    }
-
-    /// Keeps the results of drops until a leader has acknowledged them.
-    pub(super) fn confirm(&self, done: impl IntoIterator<Item = (ChunkId, ReplicaNumber)>) {
-        let mut kept = self.0.done.lock();
-        for one in done {
-            // Results beyond the limit can be omitted: the master repeats orders that were not confirmed.
-            if kept.len() < BATCH_ROWS_MAX {
-                kept.insert(one);
-            }
-        }
     }
 }
 

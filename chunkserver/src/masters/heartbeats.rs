@@ -48,17 +48,15 @@ impl Masters {
     /// incarnation of its directory under its number.
     pub(crate) async fn run(&self, stop: CancellationToken, dropping: Throttle) -> Result<(), WireError> {
         let (orders, waiting) = mpsc::channel(1);
-        let stopped = stop.clone();
         let talk = async {
             let mut tasks = JoinSet::new();
             tasks.spawn(run_drop_orders(self.clone(), dropping, waiting));
-            let rechecking = self.clone();
-            tasks.spawn(async move { rechecking.0.recheck.run(&rechecking).await });
+            tasks.spawn(self.clone().run_rechecks());
             let server = self.register().await?;
             self.heartbeat_all_masters(server, &orders, &mut tasks).await;
             Ok(())
         };
-        stopped.run_until_cancelled(talk).await.unwrap_or(Ok(()))
+        stop.run_until_cancelled(talk).await.unwrap_or(Ok(()))
     }
 
     /// Runs one task for each known master. It never returns.
@@ -168,9 +166,14 @@ impl Masters {
         orders: &mpsc::Sender<Orders>,
     ) -> Result<bool, WireError> {
         let inner = &self.0;
-        let done: Vec<_> = inner.done.lock().iter().copied().collect();
+        let dropped = inner.dropped.list();
         let replicated = inner.repairs.reports();
-        let intact = inner.recheck.answers();
+        let intact = inner.intact.list();
+        let as_dropped = |&(chunk, replica)| OrderResult::Dropped { chunk, replica };
+        let as_intact = |&(chunk, replica)| OrderResult::Intact { chunk, replica };
+        let mut done: Vec<_> = dropped.iter().map(as_dropped).collect();
+        done.extend_from_slice(&replicated);
+        done.extend(intact.iter().map(as_intact));
         let damaged = inner.store.damage();
         let mut load = inner.store.load();
         load.streams = inner.streams.load(Ordering::Relaxed);
@@ -179,15 +182,7 @@ impl Masters {
             incarnation: inner.store.identity()?.incarnation,
             epoch: *inner.epoch.lock(),
             load,
-            done: done
-                .iter()
-                .map(|(chunk, replica)| OrderResult::Dropped {
-                    chunk: *chunk,
-                    replica: *replica,
-                })
-                .chain(replicated.iter().cloned())
-                .chain(intact.iter().cloned())
-                .collect(),
+            done,
             damaged: damaged.clone(),
         });
         let Response::HeartbeatReply {
@@ -212,8 +207,8 @@ impl Masters {
         }
         if self.accept(epoch).await? {
             self.update_masters(masters, true);
-            inner.done.lock().retain(|one| !done.contains(one));
-            inner.recheck.answered(&intact);
+            inner.dropped.remove(&dropped);
+            inner.intact.remove(&intact);
             inner.store.damage_taken(&damaged);
             inner.repairs.confirmed(&replicated);
             self.take_orders(ordered, orders);
@@ -235,7 +230,9 @@ impl Masters {
             }
         }
         self.0.repairs.replace(replications, compactions);
-        self.0.recheck.order(verifications.into_iter());
+        if self.0.rechecks.add(&verifications) {
+            self.0.recheck_ordered.notify_one();
+        }
         if !drops.is_empty() {
             // While a batch is in progress the next one is ignored: the master repeats it.
             let _ = dropping.try_send(drops);
@@ -318,7 +315,8 @@ async fn send_heartbeats(
     led: &Notify,
 ) -> WireError {
     let mut leads = false;
-    let mut ticks = ticks(LEADER_INTERVAL);
+    let mut ticks = interval(LEADER_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut skipped = false;
     let mut sent = Instant::now();
     loop {
@@ -349,13 +347,6 @@ async fn send_heartbeats(
     }
 }
 
-/// Returns a timer that does not make up for missed ticks.
-fn ticks(period: Duration) -> tokio::time::Interval {
-    let mut ticks = interval(period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
-}
-
 /// Executes drop orders batch by batch, and each batch in parts, because clients must not wait while a tree of many files is
 /// removed.
 async fn run_drop_orders(masters: Masters, pace: Throttle, mut orders: mpsc::Receiver<Orders>) {
@@ -366,6 +357,6 @@ async fn run_drop_orders(masters: Masters, pace: Throttle, mut orders: mpsc::Rec
             done.extend(masters.0.store.drop_replicas(some).await);
             drop(turn);
         }
-        masters.confirm(done);
+        masters.0.dropped.add(&done);
     }
 }

@@ -5,28 +5,26 @@ use gabion_protocol::ids::ReplicaId;
 use gabion_protocol::messages::data::ReplicaCheck;
 
 use super::handle::Masters;
-use super::recheck_orders::RecheckOrders;
 
-impl RecheckOrders {
+impl Masters {
     /// Reads the replicas that are ordered. It never returns.
-    pub(super) async fn run(&self, masters: &Masters) {
+    pub(super) async fn run_rechecks(self) {
         loop {
-            let more = self.more.notified();
+            let ordered = self.0.recheck_ordered.notified();
             // It stays in the set while it is read, because the order is repeated meanwhile.
-            let next = self.waiting.lock().first().copied();
-            let Some(id) = next else {
-                more.await;
+            let Some(id) = self.0.rechecks.list().first().copied() else {
+                ordered.await;
                 continue;
             };
-            self.read(masters, id).await;
-            self.waiting.lock().remove(&id);
+            self.recheck(id).await;
+            self.0.rechecks.remove(&[id]);
         }
     }
 
     /// Re-reads one replica and keeps or reports the result.
-    async fn read(&self, masters: &Masters, id: ReplicaId) {
+    async fn recheck(&self, id: ReplicaId) {
         let (chunk, replica) = id;
-        let store = &masters.0.store;
+        let store = &self.0.store;
         let verdict = match store.verify(chunk, replica).await {
             Ok(verdict) => verdict,
             // The result is unknown: the masters repeat the order.
@@ -37,10 +35,10 @@ impl RecheckOrders {
         };
         match verdict {
             // The client compared it with the checksum that the masters have, which may differ from the one stored here.
-            ReplicaCheck::Good { length, crc } => match masters.differs(chunk, replica, (length, crc)).await {
+            ReplicaCheck::Good { length, crc } => match self.differs(chunk, replica, (length, crc)).await {
                 Ok(None) => {
                     tracing::info!(%chunk, %replica, "a reported replica was read again and is whole");
-                    self.is_intact(id);
+                    self.0.intact.add(&[id]);
                 }
                 Ok(Some(what)) => store.set_aside(chunk, replica, &what).await,
                 Err(error) => tracing::debug!(%chunk, %error, "a reported replica waits for the masters"),

@@ -10,21 +10,20 @@ use tokio::sync::Notify;
 use super::disks::DiskReports;
 use super::handle::Masters;
 use super::inventory::Round;
-use super::scrub::ScrubReports;
 
 impl Masters {
     /// Sends the reports that are due each time that `led` signals a heartbeat answered by the leader on this
     /// connection. It never returns.
     pub(super) async fn send_reports(&self, server: ServerId, connection: &Connection, led: &Notify) {
-        let (mut round, mut disks, mut scrubs) = (Round::default(), DiskReports::default(), ScrubReports::default());
         let mut traffic = None;
+        let (mut round, mut disks, mut last_scrub) = (Round::default(), DiskReports::default(), None);
         loop {
             led.notified().await;
             let sent = tokio::join!(
                 self.report_inventory(connection, server, &mut round),
                 self.report_disks(connection, server, &mut disks),
-                self.report_scrub(connection, server, &mut scrubs),
                 self.report_traffic(connection, server, &mut traffic),
+                self.report_scrub(connection, server, &mut last_scrub),
             );
             for error in [sent.0, sent.1, sent.2, sent.3].into_iter().filter_map(Result::err) {
                 // If the connection is broken, the heartbeats notice it.

@@ -14,12 +14,6 @@ use crate::scrub::ScrubTracker;
 /// Time between two reports to the leader.
 const REPORT: Duration = Duration::from_secs(1);
 
-/// When the last report was sent on one connection.
-#[derive(Debug, Default)]
-pub(super) struct ScrubReports {
-    last: Option<Instant>,
-}
-
 impl Masters {
     /// Returns the tracker through which the scrub reports progress and gets requests.
     pub(crate) fn scrub(&self) -> &ScrubTracker {
@@ -27,19 +21,20 @@ impl Masters {
     }
 
     /// Reports the progress of the scrub to the leader, if a report is due, and accepts an operator's request from the reply.
+    /// `last` is when the last report was sent on this connection.
     pub(super) async fn report_scrub(
         &self,
         connection: &Connection,
         server: ServerId,
-        reports: &mut ScrubReports,
+        last: &mut Option<Instant>,
     ) -> Result<(), WireError> {
-        if reports.last.is_some_and(|last| last.elapsed() < REPORT) {
+        if last.is_some_and(|last| last.elapsed() < REPORT) {
             return Ok(());
         }
         let Some((obeyed, progress)) = self.0.scrub.report() else {
             return Ok(());
         };
-        reports.last = Some(Instant::now());
+        *last = Some(Instant::now());
         let request = Request::ScrubReport(ScrubReport {
             server,
             incarnation: self.0.store.identity()?.incarnation,
