@@ -11,7 +11,7 @@ use gabion_protocol::keys::{Key, KeyFile, Role, connection_key};
 use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, accept_limited};
 use gabion_protocol::{ErrorCode, Incarnation, WireError};
 use gabion_status::HttpPort;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -35,8 +35,6 @@ const STOP: Duration = Duration::from_secs(5);
 pub struct Server {
     listener: TcpListener,
     http: HttpPort,
-    store: Store,
-    masters: Masters,
     pipeline: Pipeline,
     acceptor: Acceptor,
     scrub: Limits,
@@ -113,12 +111,10 @@ impl Server {
             incarnation,
             admit: Arc::new(move |hello: &Hello| admit(&admitting, hello)),
         };
-        let pipeline = Pipeline::new(store.clone(), masters.clone(), config.write_memory.0, streams);
+        let pipeline = Pipeline::new(store, masters, config.write_memory.0, streams);
         Ok(Self {
             listener,
             http,
-            store,
-            masters,
             pipeline,
             acceptor,
             scrub: Limits {
@@ -139,13 +135,13 @@ impl Server {
     /// Returns the server's connection to the masters.
     #[must_use]
     pub fn masters(&self) -> Masters {
-        self.masters.clone()
+        self.pipeline.masters.clone()
     }
 
     /// Returns the store with the server's disks.
     #[must_use]
     pub fn store(&self) -> Store {
-        self.store.clone()
+        self.pipeline.store.clone()
     }
 
     /// Serves until `stop` is cancelled, lets writes in progress end, and closes the disks.
@@ -157,14 +153,16 @@ impl Server {
     }
 
     async fn serve(self, stop: CancellationToken) -> Result<(), WireError> {
+        let (store, masters) = (self.store(), self.masters());
+        let throttle = || Throttle::new(&self.pipeline.clients, Duration::ZERO);
         let tasks = TaskTracker::new();
-        let talking = self.masters.clone();
-        let dropping = Throttle::new(&self.pipeline.clients, Duration::ZERO);
+        let talking = masters.clone();
+        let dropping = throttle();
         let stopping = stop.clone();
         // Heartbeats go on while writes end, so that the masters do not take a stopping server for a dead one too early.
         let silent = CancellationToken::new();
         let hush = silent.clone();
-        let watched = self.store.clone();
+        let watched = store.clone();
         let watching = tokio::spawn(
             silent
                 .clone()
@@ -177,14 +175,10 @@ impl Server {
             }
             result
         });
-        let context = RepairContext::new(
-            self.store.clone(),
-            self.pipeline.peers.clone(),
-            Throttle::new(&self.pipeline.clients, Duration::ZERO),
-        );
-        let repairing = repair::run(self.masters.repair_orders(), context);
+        let context = RepairContext::new(store.clone(), self.pipeline.peers.clone(), throttle());
+        let repairing = repair::run(masters.repair_orders(), context);
         let repairing = tokio::spawn(stop.clone().run_until_cancelled_owned(repairing));
-        let scrubbing = scrub::run(self.store.clone(), self.masters.clone(), self.scrub, stop.clone());
+        let scrubbing = scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone());
         let scrubbing = tokio::spawn(scrubbing);
         let connections = CancellationToken::new();
         self.listen(&stop, &connections, &tasks).await;
@@ -202,7 +196,7 @@ impl Server {
         let _ = watching.await;
         self.http.close().await;
         drop(self.pipeline);
-        self.store.close().await;
+        store.close().await;
         talked
     }
 
@@ -230,46 +224,21 @@ impl Server {
                 }
             };
             let handshake = handshakes.begin();
-            let guest = SocketHandler {
-                seats: seats.clone(),
-                acceptor: self.acceptor.clone(),
-                pipeline: self.pipeline.clone(),
-                stop: stop.clone(),
-                tasks: tasks.clone(),
+            let (seats, acceptor) = (seats.clone(), self.acceptor.clone());
+            let (pipeline, stop, tasks) = (self.pipeline.clone(), stop.clone(), tasks.clone());
+            let handle = async move {
+                let accepted = accept_limited(socket, &acceptor, &seats);
+                let greeted = handshake.run_until_cancelled(accepted).await;
+                // Frees its place for another handshake.
+                handshake.cancel();
+                match greeted {
+                    Some(Ok((connection, incoming, _seat))) => serve(pipeline, connection, incoming, stop, tasks).await,
+                    Some(Err(error)) => tracing::debug!(%error, "a peer was not admitted"),
+                    None => tracing::debug!("a handshake made room for a newer one"),
+                }
             };
-            let ended = connections.clone();
             // Not tracked: a connection lives as long as its peer likes. What must end in order are the requests on it.
-            tokio::spawn(async move {
-                ended.run_until_cancelled(guest.handle(socket, handshake)).await;
-            });
-        }
-    }
-}
-
-/// Handles one accepted socket.
-struct SocketHandler {
-    seats: ConnectionLimiter,
-    acceptor: Acceptor,
-    pipeline: Pipeline,
-    stop: CancellationToken,
-    tasks: TaskTracker,
-}
-
-impl SocketHandler {
-    async fn handle(self, socket: TcpStream, handshake: CancellationToken) {
-        let accepted = accept_limited(socket, &self.acceptor, &self.seats);
-        let greeted = handshake.run_until_cancelled(accepted).await;
-        // Frees its place for another handshake.
-        handshake.cancel();
-        let Some(greeted) = greeted else {
-            tracing::debug!("a handshake made room for a newer one");
-            return;
-        };
-        match greeted {
-            Ok((connection, incoming, _seat)) => {
-                serve(self.pipeline, connection, incoming, self.stop, self.tasks).await;
-            }
-            Err(error) => tracing::debug!(%error, "a peer was not admitted"),
+            tokio::spawn(connections.clone().run_until_cancelled_owned(handle));
         }
     }
 }

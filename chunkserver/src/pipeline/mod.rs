@@ -33,8 +33,9 @@ use crate::peers::Peers;
 use crate::storage::{NewChunk, Store};
 use crate::throttle::Throttle;
 
-pub(crate) use open::{Inbox, Writer};
+pub(crate) use open::Inbox;
 pub(crate) use shared::AppendRequest;
+pub(crate) use stream::Writer;
 
 /// Memory is counted in units of this many bytes, because a semaphore's permits are 32-bit numbers.
 const UNIT_BYTES: u64 = 1 << 10;

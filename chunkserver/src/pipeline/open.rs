@@ -9,13 +9,14 @@ use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
 use gabion_protocol::messages::data::{Request, Response, ToServer, WriteSpec};
 use gabion_protocol::messages::{Answer, decode};
-use gabion_protocol::net::{Connection, Stream};
+use gabion_protocol::net::Stream;
 use gabion_protocol::{ErrorCode, ServerId, WireError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use super::stream::{Upstream, WriteStream};
-use super::{MemoryShare, Pipeline, from_below, new_chunk, rest_of};
+use super::progress::Progress;
+use super::stream::{WriteStream, Writer};
+use super::{Pipeline, from_below, new_chunk, rest_of};
 use crate::counters::Operation;
 use crate::peers::unexpected;
 
@@ -27,14 +28,6 @@ const WINDOW_BYTES_MIN: u64 = PACKET_BYTES as u64;
 const OPEN: Duration = Duration::from_secs(5);
 /// Most acks of the next hop that may wait: more than a window of the smallest packets can cause.
 const ACKS_MAX: usize = 1024;
-
-/// The writer's side of a new stream: the connection, the id of the stream on it, and the memory share of the connection.
-#[derive(Debug)]
-pub(crate) struct Writer {
-    pub(crate) connection: Connection,
-    pub(crate) stream: u64,
-    pub(crate) share: MemoryShare,
-}
 
 /// The queue in which a connection's reader puts the frames of one stream. It is bounded in frames and bytes and never blocks.
 #[derive(Debug, Clone)]
@@ -88,14 +81,8 @@ impl InboxReader {
 impl Pipeline {
     /// Opens a write stream, replies to the writer, and runs the stream to its end.
     pub(crate) async fn write(self, spec: WriteSpec, writer: Writer, inbox: InboxReader) {
-        let Writer {
-            connection,
-            stream,
-            share,
-        } = writer;
-        let upstream = Upstream { connection, stream };
         let began = Instant::now();
-        let opened = Box::pin(self.open(&spec, upstream.clone(), inbox, &share)).await;
+        let opened = Box::pin(self.open(&spec, writer.clone(), inbox)).await;
         self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
         let answer = opened.as_ref().map(|(_, window)| Response::Opened {
             window_bytes: *window as u32,
@@ -104,9 +91,9 @@ impl Pipeline {
         if let Err(error) = &answer {
             tracing::debug!(chunk = %spec.chunk, %error, "a write was not opened");
         }
-        let sent = upstream
+        let sent = writer
             .connection
-            .answer(Kind::DataResponse, stream, &answer, Bytes::new())
+            .answer(Kind::DataResponse, writer.stream, &answer, Bytes::new())
             .await;
         if let (Ok(()), Ok((running, _))) = (sent, opened) {
             self.streams.fetch_add(1, Ordering::Relaxed);
@@ -120,14 +107,13 @@ impl Pipeline {
     async fn open(
         &self,
         spec: &WriteSpec,
-        upstream: Upstream,
+        writer: Writer,
         inbox: InboxReader,
-        share: &MemoryShare,
     ) -> Result<(WriteStream, u64), WireError> {
         let (_, grant) = self.admit(spec)?;
         // When memory is short, windows get smaller before writers are refused.
-        let window = (self.memory_free(share) / 4).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
-        let memory = self.reserve(share, window)?;
+        let window = (self.memory_free(&writer.share) / 4).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
+        let memory = self.reserve(&writer.share, window)?;
         let own = async {
             // A disk that hangs must not hold the stream's memory. What the disk does later is undone when the replica is
             // dropped; until then the chunk stays locked.
@@ -137,7 +123,7 @@ impl Pipeline {
                     opened.map_or_else(|_| Err(disk_too_slow(spec)), |opened| Ok(opened?))
                 }
                 // The writer is gone and does not wait for the reply.
-                () = upstream.connection.closed() => {
+                () = writer.connection.closed() => {
                     Err(WireError::new(ErrorCode::Unreachable, "the writer went away before its stream was open"))
                 }
             }
@@ -160,24 +146,17 @@ impl Pipeline {
         let window = below.as_ref().map_or(window, |(_, theirs)| window.min(*theirs));
         let downstream = below.map(|(stream, _)| stream);
         let clients = Arc::clone(&self.clients);
-        let hops = spec.chain.len();
-        Ok((
-            WriteStream::new(
-                spec.chunk, chunk, upstream, inbox, downstream, hops, window, clients, memory,
-            ),
-            window,
-        ))
+        let progress = Progress::new(window, spec.chain.len());
+        let stream = WriteStream::new(spec.chunk, chunk, writer, inbox, downstream, progress, clients, memory);
+        Ok((stream, window))
     }
 
     /// Opens the stream on the next hop, and returns it with the window that this hop grants.
     async fn open_below(&self, server: ServerId, rest: WriteSpec) -> Result<(Stream, u64), WireError> {
         let deadline = Instant::now() + OPEN;
-        let late = || {
-            WireError::new(
-                ErrorCode::Timeout,
-                format!("server {server} did not open the stream within 5 s"),
-            )
-        };
+        let failed = |code, what: &str| WireError::new(code, format!("server {server} {what}"));
+        let late = || failed(ErrorCode::Timeout, "did not open the stream within 5 s");
+        let gone = || failed(ErrorCode::Unreachable, "went away before it opened the stream");
         let connected = timeout_at(deadline, self.peers.connection(server, None)).await;
         let connection = connected.unwrap_or_else(|_| Err(late()))?;
         let exchange = async {
@@ -185,12 +164,7 @@ impl Pipeline {
             stream
                 .send(Kind::DataRequest, &Request::OpenWrite(rest), Bytes::new())
                 .await?;
-            let answer = stream.receive().await.ok_or_else(|| {
-                WireError::new(
-                    ErrorCode::Unreachable,
-                    format!("server {server} went away before it opened the stream"),
-                )
-            })?;
+            let answer = stream.receive().await.ok_or_else(gone)?;
             match decode::<Answer<Response>>(&answer.message) {
                 Ok(Ok(Response::Opened { window_bytes })) => Ok((stream, u64::from(window_bytes))),
                 Ok(Err(error)) => Err(error),

@@ -18,9 +18,9 @@ use gabion_protocol::messages::{decode, encode};
 use gabion_protocol::net::{Connection, Outgoing, Stream};
 use gabion_protocol::{ChunkId, ErrorCode, WireError};
 
-use super::Reserved;
 use super::open::InboxReader;
 use super::progress::Progress;
+use super::{MemoryShare, Reserved};
 use crate::foreground::{Foreground, ForegroundGuard};
 use crate::storage::{DiskError, OpenChunk, Packet};
 
@@ -33,14 +33,16 @@ const IDLE: Duration = Duration::from_secs(600);
 /// Timeout for notifying the neighbours that the stream has ended.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The upstream side: the connection to the writer or the previous hop, and the stream's id on it.
+/// The upstream side of a stream, a client or the previous hop: the connection, the id of the stream on it, and the memory
+/// share of the connection.
 #[derive(Debug, Clone)]
-pub(super) struct Upstream {
-    pub(super) connection: Connection,
-    pub(super) stream: u64,
+pub(crate) struct Writer {
+    pub(crate) connection: Connection,
+    pub(crate) stream: u64,
+    pub(crate) share: MemoryShare,
 }
 
-impl Upstream {
+impl Writer {
     fn frame(&self, message: &FromServer) -> Outgoing {
         Outgoing::Frame {
             kind: Kind::FromServer,
@@ -109,7 +111,6 @@ enum Flow {
 #[derive(Debug, Default)]
 struct Sealing {
     asked: Option<(u64, u32)>,
-    own_begun: bool,
     own_done: bool,
     below_done: bool,
     answered: bool,
@@ -120,8 +121,9 @@ pub(super) struct WriteStream {
     id: ChunkId,
     /// Taken when the replica is sealed.
     chunk: Option<OpenChunk>,
-    upstream: Upstream,
+    upstream: Writer,
     inbox: InboxReader,
+    /// The next hop, until it has sealed the chunk; `None` at the end of the chain.
     downstream: Option<Stream>,
     progress: Progress,
     sealing: Sealing,
@@ -145,11 +147,10 @@ impl WriteStream {
     pub(super) fn new(
         id: ChunkId,
         chunk: OpenChunk,
-        upstream: Upstream,
+        upstream: Writer,
         inbox: InboxReader,
         downstream: Option<Stream>,
-        hops: usize,
-        window: u64,
+        progress: Progress,
         clients: Arc<Foreground>,
         memory: Reserved,
     ) -> Self {
@@ -158,7 +159,7 @@ impl WriteStream {
             chunk: Some(chunk),
             upstream,
             inbox,
-            progress: Progress::new(window, hops),
+            progress,
             sealing: Sealing {
                 below_done: downstream.is_none(),
                 ..Sealing::default()
@@ -198,27 +199,17 @@ impl WriteStream {
 
     /// Waits for the next event.
     async fn select(&mut self) -> Event {
-        let below = async {
-            match &mut self.downstream {
-                Some(stream) => stream.receive().await,
-                None => std::future::pending().await,
-            }
-        };
-        let cancelled = async {
-            match &self.chunk {
-                Some(chunk) => chunk.cancelled().await,
-                None => std::future::pending().await,
-            }
-        };
+        let below = OptionFuture::from(self.downstream.as_mut().map(Stream::receive));
+        let cancelled = OptionFuture::from(self.chunk.as_ref().map(OpenChunk::cancelled));
         tokio::select! {
             Some(stored) = self.storing.next(), if !self.storing.is_empty() => Event::Stored(stored),
             Some(forwarded) = OptionFuture::from(self.forwarding.as_mut()) => Event::Forwarded(forwarded),
             Some(replied) = OptionFuture::from(self.replying.as_mut()) => Event::Replied(replied),
             Some(sealed) = OptionFuture::from(self.own_seal.as_mut()) => Event::Sealed(sealed),
-            frame = below => Event::Below(frame),
+            Some(frame) = below => Event::Below(frame),
             frame = self.inbox.next() => Event::Above(frame),
             () = self.upstream.connection.closed() => Event::Above(None),
-            () = cancelled => Event::Cancelled,
+            Some(()) = cancelled => Event::Cancelled,
             () = tokio::time::sleep(IDLE) => Event::Idle,
         }
     }
@@ -351,9 +342,8 @@ impl WriteStream {
         }
         self.start_own_seal();
         if !self.sealing.answered {
-            if let (Some((length, crc)), true, true) =
-                (self.sealing.asked, self.sealing.own_done, self.sealing.below_done)
-            {
+            let is_sealed_everywhere = self.sealing.own_done && self.sealing.below_done;
+            if is_sealed_everywhere && let Some((length, crc)) = self.sealing.asked {
                 self.sealing.answered = true;
                 self.next_reply = Some(FromServer::Sealed { length, crc });
             } else if self.replying.is_none() {
@@ -407,11 +397,10 @@ impl WriteStream {
             return;
         };
         let all_stored = self.storing.is_empty() && self.to_store.is_empty();
-        if self.sealing.own_begun || !all_stored || self.progress.stored() != self.progress.received() {
+        if !all_stored || self.progress.stored() != self.progress.received() {
             return;
         }
         if let Some(chunk) = self.chunk.take() {
-            self.sealing.own_begun = true;
             self.own_seal = Some(Box::pin(chunk.seal(length, crc)));
         }
     }

@@ -4,63 +4,60 @@
 //!
 //! No known CRC covers all parts together; the masters compare the results of all servers that create the chunk.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use gabion_protocol::ServerId;
 use gabion_protocol::checksum::{self, RunningCrc, block_crcs};
 use gabion_protocol::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, READ_BYTES_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response};
-use gabion_protocol::messages::master::{CompactOrder, CompactionInput, ServerAccess};
+use gabion_protocol::messages::master::{CompactOrder, CompactionInput};
 use gabion_protocol::net::Connection;
 use gabion_protocol::token::Token;
 use tokio::sync::watch;
 
 use super::context::{PacketSource, RepairContext};
 use super::orders::ReplicaOrder as _;
-use super::sources::{Attempts, Failure, SuspectSource, ask};
+use super::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
 use crate::peers::unexpected;
 use crate::storage::{NewChunk, Packet};
 use crate::throttle::Priority;
 
-/// One chunk that is to be created.
-pub(super) struct Build<'a> {
-    context: &'a RepairContext,
-    order: watch::Receiver<CompactOrder>,
-}
-
-impl<'a> Build<'a> {
-    pub(super) fn new(context: &'a RepairContext, order: watch::Receiver<CompactOrder>) -> Self {
-        Self { context, order }
+/// Creates the chunk of the order in `latest` and returns its length and CRC. Sources that sent wrong bytes are added to
+/// `suspects`.
+pub(super) async fn run(
+    context: &RepairContext,
+    latest: &watch::Receiver<CompactOrder>,
+    suspects: &mut Vec<SuspectSource>,
+) -> Result<(u64, u32), Failure> {
+    let order = latest.borrow().clone();
+    check(&order).map_err(Failure::Wrong)?;
+    let CompactOrder { chunk, replica, .. } = order;
+    let length = order.length();
+    if let Some(there) = context.store.sealed(chunk, replica).await?
+        && there.0 == length
+    {
+        // Created before a restart, which may also have lost the report.
+        return Ok(there);
     }
-
-    /// Creates the chunk and returns its length and CRC. Sources that sent wrong bytes are added to `suspects`.
-    pub(super) async fn run(&self, suspects: &mut Vec<SuspectSource>) -> Result<(u64, u32), Failure> {
-        let order = self.order.borrow().clone();
-        check(&order).map_err(Failure::Wrong)?;
-        let CompactOrder { chunk, replica, .. } = order;
-        let length = order.length();
-        if let Some(there) = self.context.store.sealed(chunk, replica).await?
-            && there.0 == length
-        {
-            // Created before a restart, which may also have lost the report.
-            return Ok(there);
-        }
-        let new = NewChunk {
-            chunk,
-            generation: order.generation,
-            replica,
-            owner: order.owner,
-            file_offset: order.file_offset,
-            bytes_max: length,
-        };
-        let mut pieces = Pieces::new(self, &order, suspects);
-        // Compactions are never urgent.
-        let sealed = self.context.create(Priority::Normal, new, None, &mut pieces).await?;
-        tracing::info!(%chunk, %replica, pieces = order.pieces.len(), length, "chunk made of others");
-        Ok(sealed)
-    }
+    let new = NewChunk {
+        chunk,
+        generation: order.generation,
+        replica,
+        owner: order.owner,
+        file_offset: order.file_offset,
+        bytes_max: length,
+    };
+    let mut pieces = Pieces {
+        context,
+        order: &order,
+        latest,
+        at: 0,
+        read: RunningCrc::default(),
+        suspects,
+    };
+    // Compactions are never urgent.
+    let sealed = context.create(Priority::Normal, new, None, &mut pieces).await?;
+    tracing::info!(%chunk, %replica, pieces = order.pieces.len(), length, "chunk made of others");
+    Ok(sealed)
 }
 
 /// Checks that an order can be executed at all; an error says why not.
@@ -81,32 +78,21 @@ fn check(order: &CompactOrder) -> Result<(), String> {
 
 /// The parts of an order as one stream of bytes.
 struct Pieces<'a> {
-    build: &'a Build<'a>,
+    context: &'a RepairContext,
     order: &'a CompactOrder,
-    accesses: BTreeMap<ServerId, &'a ServerAccess>,
+    /// The same order with the tokens that the masters sent last.
+    latest: &'a watch::Receiver<CompactOrder>,
     /// The index of the part that is being read, and the CRC of what was read of it.
     at: usize,
     read: RunningCrc,
     suspects: &'a mut Vec<SuspectSource>,
 }
 
-impl<'a> Pieces<'a> {
-    fn new(build: &'a Build<'a>, order: &'a CompactOrder, suspects: &'a mut Vec<SuspectSource>) -> Self {
-        let accesses = order.accesses.iter().map(|access| (access.server, access));
-        Self {
-            build,
-            order,
-            accesses: accesses.collect(),
-            at: 0,
-            read: RunningCrc::default(),
-            suspects,
-        }
-    }
-
+impl Pieces<'_> {
     /// Returns the next packet of the new chunk, which begins at `offset` and consists of whole blocks, except at the
     /// end of the chunk.
     async fn next(&mut self, offset: u64) -> Result<Packet, Failure> {
-        let most = (self.build.context.throttle.piece_bytes() as u64).max(SMALL_CHUNK_BYTES);
+        let most = (self.context.throttle.piece_bytes() as u64).max(SMALL_CHUNK_BYTES);
         let wanted = (self.order.length() - offset).min(most) as usize;
         let mut bytes = Vec::with_capacity(wanted);
         while bytes.len() < wanted {
@@ -147,9 +133,10 @@ impl<'a> Pieces<'a> {
     async fn fetch(&mut self, piece: &CompactionInput, offset: u64, length: u64) -> Result<Bytes, Failure> {
         let sources = self.sources(piece);
         let known = (piece.chunk_length, piece.chunk_crc);
-        let mut attempts = Attempts::new(&self.build.context.peers, piece.chunk, known, self.suspects);
+        let mut attempts = Attempts::new(&self.context.peers, piece.chunk, known, self.suspects);
         for source in sources {
-            let Some(access) = self.accesses.get(&source.grant.server) else {
+            let mut accesses = self.order.accesses.iter();
+            let Some(access) = accesses.rfind(|access| access.server == source.grant.server) else {
                 continue;
             };
             let Some(connection) = attempts.connect(access).await else {
@@ -165,7 +152,7 @@ impl<'a> Pieces<'a> {
 
     /// Returns the latest tokens for reading a part.
     fn sources(&self, piece: &CompactionInput) -> Vec<Token> {
-        let newest = self.build.order.borrow();
+        let newest = self.latest.borrow();
         let same = newest.pieces.get(self.at).filter(|newest| newest.chunk == piece.chunk);
         same.unwrap_or(piece).sources.clone()
     }
@@ -190,25 +177,17 @@ async fn read(
         offset,
         length: length as u32,
     };
-    let answer = ask(connection, &request).await?;
-    let (
-        Response::Blocks {
-            offset: from,
-            crcs,
-            chunk_length,
-            chunk_crc,
-        },
-        payload,
-    ) = answer
+    let (answer, payload) = ask(connection, &request).await?;
+    let Response::Blocks {
+        offset: from,
+        crcs,
+        chunk_length,
+        chunk_crc,
+    } = answer
     else {
         return Err(unexpected(source.grant.server).into());
     };
-    if (chunk_length, chunk_crc) != (piece.chunk_length, piece.chunk_crc) {
-        return Err(Failure::Wrong(format!(
-            "its index has {chunk_length} bytes with CRC {chunk_crc:08x}, the masters have {} with {:08x}",
-            piece.chunk_length, piece.chunk_crc
-        )));
-    }
+    check_indexed((chunk_length, chunk_crc), (piece.chunk_length, piece.chunk_crc))?;
     let end = from.saturating_add(payload.len() as u64);
     if from > offset || offset + length > end {
         return Err(Failure::Wrong(format!(

@@ -27,9 +27,7 @@ use tokio::task::JoinSet;
 pub(crate) use context::RepairContext;
 pub(crate) use shared_orders::RepairOrders;
 
-use build::Build;
 use orders::Key;
-use pull::Pull;
 use sources::SuspectSource;
 
 /// The result of a task of the worker.
@@ -48,7 +46,7 @@ pub(crate) async fn run(orders: RepairOrders, context: RepairContext) {
             let context = context.clone();
             tasks.spawn(async move {
                 let mut suspects = Vec::new();
-                let created = Box::pin(Pull::new(&context, order).run(&mut suspects)).await;
+                let created = Box::pin(pull::run(&context, &order, &mut suspects)).await;
                 Ended::Order(key, context.result(key, created), suspects)
             });
         }
@@ -56,7 +54,7 @@ pub(crate) async fn run(orders: RepairOrders, context: RepairContext) {
             let context = context.clone();
             tasks.spawn(async move {
                 let mut suspects = Vec::new();
-                let created = Box::pin(Build::new(&context, order).run(&mut suspects)).await;
+                let created = Box::pin(build::run(&context, &order, &mut suspects)).await;
                 Ended::Order(key, context.result(key, created), suspects)
             });
         }

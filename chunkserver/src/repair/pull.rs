@@ -3,7 +3,6 @@
 //!
 //! The whole replica comes from one source: if that fails or is wrong, the replica is begun anew with the next one.
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use gabion_protocol::limits::CHUNK_BYTES_MAX;
 use gabion_protocol::messages::data::{Request, Response};
@@ -13,79 +12,57 @@ use gabion_protocol::token::Token;
 use tokio::sync::watch;
 
 use super::context::{PacketSource, RepairContext};
-use super::sources::{Attempts, Failure, SuspectSource, ask};
+use super::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
 use crate::peers::unexpected;
 use crate::storage::{NewChunk, Packet};
 use crate::throttle::Priority;
 
-/// One replica that is to be created.
-pub(super) struct Pull<'a> {
-    context: &'a RepairContext,
-    priority: Priority,
-    order: watch::Receiver<ReplicateOrder>,
-}
-
-impl<'a> Pull<'a> {
-    pub(super) fn new(context: &'a RepairContext, order: watch::Receiver<ReplicateOrder>) -> Self {
-        let is_last = order.borrow().sources.len() < 2;
-        let priority = if is_last {
-            Priority::LastReplica
-        } else {
-            Priority::Normal
+/// Tries the sources of the order in `latest` in turn until one has given the whole replica, and returns its length and CRC.
+/// Sources that sent wrong bytes are added to `suspects`.
+pub(super) async fn run(
+    context: &RepairContext,
+    latest: &watch::Receiver<ReplicateOrder>,
+    suspects: &mut Vec<SuspectSource>,
+) -> Result<(u64, u32), Failure> {
+    let order = latest.borrow().clone();
+    let (chunk, replica, length) = (order.chunk, order.replica, order.length);
+    if length == 0 || length > CHUNK_BYTES_MAX {
+        return Err(Failure::Wrong(format!("a chunk has no {length} bytes")));
+    }
+    let known = (length, order.crc);
+    if context.store.sealed(chunk, replica).await? == Some(known) {
+        // Created before a restart, which may also have lost the report.
+        return Ok(known);
+    }
+    let mut attempts = Attempts::new(&context.peers, chunk, known, suspects);
+    for source in &order.sources {
+        let Some(connection) = attempts.connect(&source.access).await else {
+            continue;
         };
-        Self {
+        let mut reader = Reader {
             context,
-            priority,
-            order,
-        }
-    }
-
-    /// Tries the sources in turn until one has given the whole replica, and returns its length and CRC. Sources that
-    /// sent wrong bytes are added to `suspects`.
-    pub(super) async fn run(&self, suspects: &mut Vec<SuspectSource>) -> Result<(u64, u32), Failure> {
-        let order = self.order.borrow().clone();
-        let ReplicateOrder {
-            chunk,
-            replica,
-            length,
-            crc,
-            ..
-        } = order;
-        if length == 0 || length > CHUNK_BYTES_MAX {
-            return Err(Failure::Wrong(format!("a chunk has no {length} bytes")));
-        }
-        let known = (length, crc);
-        if self.context.store.sealed(chunk, replica).await? == Some(known) {
-            // Created before a restart, which may also have lost the report.
-            return Ok(known);
-        }
-        let mut attempts = Attempts::new(&self.context.peers, chunk, known, suspects);
-        for source in &order.sources {
-            let Some(connection) = attempts.connect(&source.access).await else {
-                continue;
-            };
-            let mut reader = Reader {
-                pull: self,
-                order: &order,
-                source,
-                connection: &connection,
-            };
-            match reader.create().await {
-                Ok(()) => {
-                    tracing::info!(%chunk, %replica, from = %source.access.server, length, "replica created");
-                    return Ok(known);
-                }
-                Err(failure) => attempts.failed(connection, source.token, failure)?,
+            order: &order,
+            latest,
+            source,
+            connection: &connection,
+        };
+        match reader.create().await {
+            Ok(()) => {
+                tracing::info!(%chunk, %replica, from = %source.access.server, length, "replica created");
+                return Ok(known);
             }
+            Err(failure) => attempts.failed(connection, source.token, failure)?,
         }
-        Err(attempts.into_failure())
     }
+    Err(attempts.into_failure())
 }
 
 /// Reads the replica from one source.
 struct Reader<'a> {
-    pull: &'a Pull<'a>,
+    context: &'a RepairContext,
     order: &'a ReplicateOrder,
+    /// The same order with the tokens that the masters sent last.
+    latest: &'a watch::Receiver<ReplicateOrder>,
     source: &'a ReplicaSource,
     connection: &'a Connection,
 }
@@ -94,8 +71,12 @@ impl Reader<'_> {
     /// Creates the replica from this source.
     async fn create(&mut self) -> Result<(), Failure> {
         let new = self.describe().await?;
-        let (pull, known) = (self.pull, (self.order.length, self.order.crc));
-        pull.context.create(pull.priority, new, Some(known), self).await?;
+        let known = (self.order.length, self.order.crc);
+        let priority = match self.order.sources.len() {
+            0 | 1 => Priority::LastReplica,
+            _ => Priority::Normal,
+        };
+        self.context.create(priority, new, Some(known), self).await?;
         Ok(())
     }
 
@@ -113,12 +94,7 @@ impl Reader<'_> {
         else {
             return Err(unexpected(self.source.access.server).into());
         };
-        if (length, crc) != (order.length, order.crc) {
-            return Err(Failure::Wrong(format!(
-                "its index has {length} bytes with CRC {crc:08x}, the masters have {} with {:08x}",
-                order.length, order.crc
-            )));
-        }
+        check_indexed((length, crc), (order.length, order.crc))?;
         Ok(NewChunk {
             chunk: order.chunk,
             generation: order.generation,
@@ -131,15 +107,14 @@ impl Reader<'_> {
 
     /// Reads one packet from `offset` on and checks it against the CRCs of its blocks.
     async fn read(&self, offset: u64) -> Result<Packet, Failure> {
-        let most = self.pull.context.throttle.piece_bytes() as u64;
+        let most = self.context.throttle.piece_bytes() as u64;
         let wanted = (self.order.length - offset).min(most);
         let request = Request::Read {
             token: self.token(),
             offset,
             length: wanted as u32,
         };
-        let (Response::Blocks { offset: from, crcs, .. }, payload): (_, Bytes) = ask(self.connection, &request).await?
-        else {
+        let (Response::Blocks { offset: from, crcs, .. }, payload) = ask(self.connection, &request).await? else {
             return Err(unexpected(self.source.access.server).into());
         };
         if (from, payload.len() as u64) != (offset, wanted) {
@@ -154,7 +129,7 @@ impl Reader<'_> {
 
     /// Returns the latest token for reading from this source.
     fn token(&self) -> Token {
-        let newest = self.pull.order.borrow();
+        let newest = self.latest.borrow();
         let is_this = |other: &&ReplicaSource| other.access.server == self.source.access.server;
         newest.sources.iter().find(is_this).unwrap_or(self.source).token
     }

@@ -53,6 +53,19 @@ pub(super) async fn ask(connection: &Connection, request: &Request) -> Result<(R
     connection.call(Kind::DataRequest, request, Bytes::new(), ANSWER).await
 }
 
+/// Checks that a source's index has the length and CRC that the masters know.
+///
+/// # Errors
+/// [`Failure::Wrong`] if it has others.
+pub(super) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc): (u64, u32)) -> Result<(), Failure> {
+    if (length, crc) == (known_length, known_crc) {
+        return Ok(());
+    }
+    Err(Failure::Wrong(format!(
+        "its index has {length} bytes with CRC {crc:08x}, the masters have {known_length} with {known_crc:08x}"
+    )))
+}
+
 /// The attempts to read one chunk from its sources.
 #[derive(Debug)]
 pub(super) struct Attempts<'a> {

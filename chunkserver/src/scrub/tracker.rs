@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::mark::{Kind, ScrubCursor};
 
 /// The progress of each disk, and the latest request.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ScrubTracker {
     /// By the number of the disk; `None` until its cursor is read.
     disks: Mutex<BTreeMap<usize, Option<Shown>>>,
@@ -25,16 +25,6 @@ struct Shown {
     stored: u64,
     /// The latest request whose pass is stored in the disk's cursor.
     obeyed: u64,
-}
-
-impl Default for ScrubTracker {
-    fn default() -> Self {
-        Self {
-            disks: Mutex::default(),
-            gave_way: AtomicU64::new(0),
-            asked: watch::Sender::new(0),
-        }
-    }
 }
 
 impl ScrubTracker {
@@ -81,11 +71,8 @@ impl ScrubTracker {
     /// each is known, as just after a start, or if no disk is in service.
     pub(crate) fn report(&self) -> Option<(u64, ScrubProgress)> {
         let disks: Vec<Shown> = self.disks.lock().values().copied().collect::<Option<_>>()?;
-        if disks.is_empty() {
-            return None;
-        }
         let mut obeyed = disks.iter().map(|shown| shown.obeyed);
-        let first = obeyed.next().unwrap_or(0);
+        let first = obeyed.next()?;
         let all = if obeyed.all(|other| other == first) { first } else { 0 };
         let mut progress = ScrubProgress {
             yields: self.gave_way.load(Ordering::Relaxed),
