@@ -184,7 +184,8 @@ pub struct Tried {
 }
 
 /// An error as it travels between processes and as it is shown to people.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("[{code}]: {message}")]
 pub struct WireError {
     /// The condition.
     pub code: ErrorCode,
@@ -270,15 +271,6 @@ fn clip(mut text: String) -> String {
     text.truncate(crate::text::cut(&text, ERROR_TEXT_BYTES_MAX).len());
     text
 }
-
-impl fmt::Display for WireError {
-    /// Writes one line; [`WireError::report`] returns the whole error.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "[{}]: {}", self.code, self.message)
-    }
-}
-
-impl std::error::Error for WireError {}
 
 impl WireError {
     /// Returns the whole error as a terminal shows it, in several lines.

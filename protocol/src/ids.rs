@@ -246,6 +246,10 @@ random_id!(
     /// original.
     Incarnation, 16, "an incarnation of 32 hexadecimal digits"
 );
+random_id!(
+    /// The id of one disk of a chunkserver, drawn when its directory is first used.
+    DiskId, 16, "a disk id of 32 hexadecimal digits"
+);
 
 /// The identity of one client for exactly-once commands: the state time at which it opened the session, and a random
 /// part. So masters recognize an expired session without keeping a record of it.

@@ -35,11 +35,7 @@ pub(crate) fn for_each_file(
 ) -> Result<(), DiskError> {
     for low in 0..=u8::MAX {
         let sub = dir.join(DATA).join(format!("{low:02x}"));
-        let entries = match std::fs::read_dir(&sub) {
-            Ok(entries) => entries,
-            Err(e) => return Err(DiskError::io("list", &sub, e)),
-        };
-        for entry in entries {
+        for entry in std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))? {
             let path = entry.map_err(|e| DiskError::io("list", &sub, e))?.path();
             let chunk = path.file_name().and_then(|name| name.to_str()?.parse::<ChunkId>().ok());
             see(chunk.filter(|chunk| chunk.counter as u8 == low), &path)?;

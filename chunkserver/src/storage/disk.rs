@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::buffer::Pool;
-use gabion_protocol::{ChunkId, ServerId};
+use gabion_protocol::{ChunkId, DiskId, ServerId};
 use parking_lot::Mutex;
 
 use super::change::Change;
@@ -17,7 +17,7 @@ use super::drain::{is_draining, store_draining};
 use super::durable::{remove_leftover, sync_dir};
 use super::error::DiskError;
 use super::file::ChunkFile;
-use super::identity::{DiskId, DiskIdentity, FILE_NAME};
+use super::identity::{DiskIdentity, FILE_NAME};
 use super::index::Index;
 use super::lock::DirLock;
 use super::open_files::OpenFiles;

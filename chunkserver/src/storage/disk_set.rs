@@ -18,10 +18,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use gabion_protocol::{ClusterId, Incarnation};
+use gabion_protocol::{ClusterId, DiskId, Incarnation};
 
 use super::error::DiskError;
-use super::identity::{DiskId, DiskIdentity, FILE_NAME};
+use super::identity::{DiskIdentity, FILE_NAME};
 
 /// What a start finds in a configured directory.
 #[derive(Debug, Clone, Copy)]

@@ -45,15 +45,11 @@ impl ChunkFile {
         let open = |flags: OFlags| new_file().custom_flags(flags.bits() as i32).open(&path);
         let first = if direct_io { OFlags::DIRECT } else { OFlags::empty() };
         let (file, direct) = match open(first) {
-            Ok(file) => (file, direct_io),
-            Err(e) if e.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => (
-                open(OFlags::empty()).map_err(|e| DiskError::io("create", &path, e))?,
-                false,
-            ),
-            Err(e) => return Err(DiskError::io("create", &path, e)),
+            Err(e) if e.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => (open(OFlags::empty()), false),
+            opened => (opened, direct_io),
         };
         Ok(Self {
-            file,
+            file: file.map_err(|e| DiskError::io("create", &path, e))?,
             path,
             direct: AtomicBool::new(direct),
             allocated: AtomicU64::new(0),
@@ -113,27 +109,25 @@ impl ChunkFile {
     pub(crate) fn write(&self, pool: &Pool, offset: u64, parts: &[Bytes]) -> Result<(), DiskError> {
         debug_assert!(offset.is_multiple_of(ALIGNMENT as u64));
         let aligned = parts.iter().all(|part| part.as_ptr().align_offset(ALIGNMENT) == 0);
-        if !self.direct.load(Ordering::Relaxed) {
-            return self.write_slices(offset, parts.iter().map(|part| &part[..]).collect());
-        }
-        let result = if aligned {
-            self.write_direct(pool, offset, parts)
-        } else {
-            self.write_copied(pool, offset, parts)
-        };
-        match result {
-            Err(Refused::Direct) => {
-                tracing::info!(path = %self.path.display(), "O_DIRECT is refused here, writing through the page cache");
-                self.leave_direct()?;
-                self.write_slices(offset, parts.iter().map(|part| &part[..]).collect())
+        let failed = |e| DiskError::io("write", &self.path, e);
+        if self.direct.load(Ordering::Relaxed) {
+            let written = if aligned {
+                self.write_direct(pool, offset, parts)
+            } else {
+                self.write_copied(pool, offset, parts)
+            };
+            // With this error, the file system does not take direct writes of this alignment.
+            if written != Err(Errno::INVAL) {
+                return written.map_err(failed);
             }
-            Err(Refused::Failed(error)) => Err(error),
-            Ok(()) => Ok(()),
+            tracing::info!(path = %self.path.display(), "O_DIRECT is refused here, writing through the page cache");
+            self.leave_direct()?;
         }
+        write_all(&self.file, offset, parts.iter().map(|part| &part[..]).collect()).map_err(failed)
     }
 
     /// Writes from the parts themselves; only the last part's unaligned tail is copied.
-    fn write_direct(&self, pool: &Pool, offset: u64, parts: &[Bytes]) -> Result<(), Refused> {
+    fn write_direct(&self, pool: &Pool, offset: u64, parts: &[Bytes]) -> Result<(), Errno> {
         let Some((last, whole)) = parts.split_last() else {
             return Ok(());
         };
@@ -142,29 +136,17 @@ impl ChunkFile {
         slices.push(body);
         let padded = (!tail.is_empty()).then(|| padded(pool, tail));
         slices.extend(padded.as_ref().map(AsRef::<[u8]>::as_ref));
-        self.write_checked(offset, slices)
+        write_all(&self.file, offset, slices)
     }
 
     /// Copies the parts to aligned memory first: they did not come from a connection of this server, whose buffers are aligned.
-    fn write_copied(&self, pool: &Pool, mut offset: u64, parts: &[Bytes]) -> Result<(), Refused> {
+    fn write_copied(&self, pool: &Pool, mut offset: u64, parts: &[Bytes]) -> Result<(), Errno> {
         for part in parts {
             let copy = padded(pool, part);
-            self.write_checked(offset, vec![copy.as_ref()])?;
+            write_all(&self.file, offset, vec![copy.as_ref()])?;
             offset += part.len() as u64;
         }
         Ok(())
-    }
-
-    fn write_checked(&self, offset: u64, slices: Vec<&[u8]>) -> Result<(), Refused> {
-        match write_all(&self.file, offset, slices) {
-            Ok(()) => Ok(()),
-            Err(Errno::INVAL) => Err(Refused::Direct),
-            Err(e) => Err(Refused::Failed(DiskError::io("write", &self.path, e))),
-        }
-    }
-
-    fn write_slices(&self, offset: u64, slices: Vec<&[u8]>) -> Result<(), DiskError> {
-        write_all(&self.file, offset, slices).map_err(|e| DiskError::io("write", &self.path, e))
     }
 
     /// Turns direct writes off for this file.
@@ -184,13 +166,6 @@ impl ChunkFile {
     }
 }
 
-/// Why a direct write failed.
-enum Refused {
-    /// The file system does not take direct writes of this alignment.
-    Direct,
-    Failed(DiskError),
-}
-
 /// Copies `bytes` to an aligned buffer and pads them with zeros to whole blocks.
 fn padded(pool: &Pool, bytes: &[u8]) -> gabion_protocol::buffer::Buffer {
     let mut copy = pool.take(bytes.len().next_multiple_of(ALIGNMENT));
@@ -206,26 +181,16 @@ const SLICES_MAX: usize = 1024;
 /// Writes all of `slices` to `file` at `offset`, and continues after short writes.
 pub(super) fn write_all(file: &File, mut offset: u64, mut slices: Vec<&[u8]>) -> Result<(), Errno> {
     slices.retain(|slice| !slice.is_empty());
-    let mut slices = &mut slices[..];
-    while !slices.is_empty() {
-        let next = slices.iter().take(SLICES_MAX);
-        let vectors: Vec<IoSlice<'_>> = next.map(|slice| IoSlice::new(slice)).collect();
-        let mut written = match rustix::io::pwritev(file, &vectors, offset) {
-            Ok(0) => return Err(Errno::IO),
-            Ok(written) => written,
-            Err(Errno::INTR) => continue,
-            Err(e) => return Err(e),
-        };
-        offset += written as u64;
-        while let Some(first) = slices.first_mut() {
-            let taken = written.min(first.len());
-            *first = &first[taken..];
-            written -= taken;
-            if !first.is_empty() {
-                break;
-            }
-            slices = &mut slices[1..];
+    let mut vectors: Vec<_> = slices.into_iter().map(IoSlice::new).collect();
+    let mut left = &mut vectors[..];
+    while !left.is_empty() {
+        let next = &left[..left.len().min(SLICES_MAX)];
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, next, offset))?;
+        if written == 0 {
+            return Err(Errno::IO);
         }
+        offset += written as u64;
+        IoSlice::advance_slices(&mut left, written);
     }
     Ok(())
 }

@@ -21,10 +21,9 @@
 //! else changes: an older program would not see what is in the log.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::path::Path;
 
-use gabion_protocol::{ClusterId, Incarnation, ServerId};
+use gabion_protocol::{ClusterId, DiskId, Incarnation, ServerId};
 
 use super::durable::publish;
 use super::error::DiskError;
@@ -35,33 +34,6 @@ pub(crate) const FILE_NAME: &str = "disk.id";
 const FORMAT: u32 = 3;
 const FIRST_LINE: &str = "gabion disk 3";
 const FORMER_FIRST_LINE: &str = "gabion disk 2";
-
-/// The id of one disk: random bytes, drawn when its directory is first used.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DiskId(pub [u8; 16]);
-
-impl DiskId {
-    /// Returns a new random id.
-    pub(crate) fn random() -> Self {
-        Self(Incarnation::random().0)
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        gabion_protocol::keys::unhex(text).map(Self)
-    }
-}
-
-impl fmt::Display for DiskId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&gabion_protocol::keys::hex(&self.0))
-    }
-}
-
-impl fmt::Debug for DiskId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 /// The content of `disk.id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -138,8 +110,11 @@ impl DiskIdentity {
         Some(Self {
             cluster: field("cluster")?.parse().ok()?,
             incarnation: field("incarnation")?.parse().ok()?,
-            disk: DiskId::parse(field("disk")?)?,
-            disks: field("disks")?.split(' ').map(DiskId::parse).collect::<Option<_>>()?,
+            disk: field("disk")?.parse().ok()?,
+            disks: field("disks")?
+                .split(' ')
+                .map(|id| id.parse().ok())
+                .collect::<Option<_>>()?,
             server: match field("server")? {
                 "none" => None,
                 number => Some(number.parse().ok()?),

@@ -55,7 +55,7 @@ impl Store {
     fn has_all_disks(&self) -> bool {
         let serving: BTreeSet<_> = self.serving().map(|disk| disk.identity().disk).collect();
         let all = self.disks().iter().flat_map(|disk| disk.identity().disks);
-        self.all_opened() && all.collect::<BTreeSet<_>>().is_subset(&serving)
+        self.absent().is_empty() && all.collect::<BTreeSet<_>>().is_subset(&serving)
     }
 
     /// Returns the digest of the replicas of `bucket` on all disks in service.

@@ -72,7 +72,7 @@ mod write_small;
 mod writer;
 
 pub use error::DiskError;
-pub use identity::{DiskId, DiskIdentity};
+pub use identity::DiskIdentity;
 pub use options::StoreOptions;
 pub use read::{Blocks, Data};
 pub use record::{Place, Record, State};

@@ -4,9 +4,7 @@
 //! It is weighted rendezvous hashing: each disk has a score computed from the ids of chunk and disk and from its free space, and
 //! the highest gets the chunk. No state is kept.
 
-use gabion_protocol::ChunkId;
-
-use super::identity::DiskId;
+use gabion_protocol::{ChunkId, DiskId};
 
 /// Returns the score of `disk`, which has `free` bytes free, for `chunk`. The disk with the highest score gets the chunk.
 pub(super) fn rendezvous_score(chunk: ChunkId, disk: DiskId, free: u64) -> u64 {

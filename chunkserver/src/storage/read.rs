@@ -170,7 +170,7 @@ impl Store {
         record: &Record,
         result: Result<T, DiskError>,
     ) -> Result<T, DiskError> {
-        if result.is_err() && self.0.dropped.lock().contains((chunk, record.replica)) {
+        if result.is_err() && self.was_dropped(chunk, record.replica) {
             return Err(DiskError::Missing { chunk });
         }
         if let Err(DiskError::Damaged { what, .. } | DiskError::SetAside { what, .. }) = &result {
@@ -248,12 +248,6 @@ impl Store {
                 Err(DiskError::SetAside { chunk, what })
             }
         }
-    }
-
-    /// Returns whether the masters have recently ordered the replica dropped.
-    #[must_use]
-    pub fn was_dropped(&self, chunk: ChunkId, replica: ReplicaNumber) -> bool {
-        self.0.dropped.lock().contains((chunk, replica))
     }
 }
 

@@ -43,24 +43,13 @@ pub(super) fn recover(
     pulse: &ProgressCounter,
 ) -> Result<Recovered, DiskError> {
     let mut found = Recovered::default();
-    let mut undecodable = None;
-    index.for_each_record(|chunk, record| {
+    index.records_from(None, |chunk, record| {
         found.chunks += 1;
         pulse.tick();
-        match record {
-            Ok(record) => {
-                holdings.found(chunk, &record);
-                see_record(dir, chunk, record, &mut found);
-            }
-            Err(why) => undecodable = Some(format!("chunk {chunk}: {why}")),
-        }
+        holdings.found(chunk, &record);
+        see_record(dir, chunk, record, &mut found);
+        true
     })?;
-    if let Some(why) = undecodable {
-        return Err(DiskError::Index {
-            dir: dir.to_owned(),
-            why,
-        });
-    }
     for_each_file(dir, |chunk, name| {
         pulse.tick();
         match chunk {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use gabion_protocol::{ChunkId, ReplicaNumber};
 
 use super::change::Change;
@@ -25,12 +25,8 @@ impl Store {
     /// All orders run in parallel: the caller limits their number.
     pub async fn drop_replicas(&self, orders: &[(ChunkId, ReplicaNumber)]) -> Vec<(ChunkId, ReplicaNumber)> {
         // They share the syncs of the index. The results are in order, so that replies are deterministic.
-        futures_util::stream::iter(orders.to_vec())
-            .map(|(chunk, replica)| self.obey_drop(chunk, replica))
-            .buffered(orders.len().max(1))
-            .filter_map(std::future::ready)
-            .collect()
-            .await
+        let drops = orders.iter().map(|&(chunk, replica)| self.obey_drop(chunk, replica));
+        join_all(drops).await.into_iter().flatten().collect()
     }
 
     /// Executes one drop order and returns its replica if that is done.

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use gabion_protocol::ClusterId;
+use gabion_protocol::{ClusterId, DiskId};
 
 use super::disk::Claimed;
 use super::disk_set::{self, DirectoryInfo, DirectoryRole, DiskSet};
 use super::error::DiskError;
-use super::identity::{DiskId, DiskIdentity};
+use super::identity::DiskIdentity;
 use super::parallel;
 use super::threads::DISK_TIMEOUT;
 

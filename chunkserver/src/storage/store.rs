@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Damage, Load};
 use gabion_protocol::{ChunkId, Epoch, ReplicaNumber, ServerId};
@@ -266,14 +266,8 @@ impl Store {
     pub(crate) fn report(&self, chunk: ChunkId, replica: ReplicaNumber, what: &str) {
         let mut damage = self.0.damage.lock();
         if damage.len() < DAMAGE_MAX {
-            damage.insert(
-                chunk,
-                Damage {
-                    chunk,
-                    replica,
-                    what: what.to_owned(),
-                },
-            );
+            let what = what.to_owned();
+            damage.insert(chunk, Damage { chunk, replica, what });
         }
     }
 
@@ -282,9 +276,10 @@ impl Store {
         &self.0.absent
     }
 
-    /// Returns whether every directory of the configuration was opened.
-    pub(super) fn all_opened(&self) -> bool {
-        self.0.absent.is_empty()
+    /// Returns whether the masters have recently ordered the replica dropped.
+    #[must_use]
+    pub fn was_dropped(&self, chunk: ChunkId, replica: ReplicaNumber) -> bool {
+        self.0.dropped.lock().contains((chunk, replica))
     }
 
     /// Returns the disks that are in service.
@@ -300,7 +295,7 @@ impl Store {
     pub(super) fn claim_to_write(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Arc<ChunkLock>, DiskError> {
         let claim = self.claim(chunk, replica)?;
         // After the lock is taken: a drop that comes later finds the lock.
-        if self.0.dropped.lock().contains((chunk, replica)) {
+        if self.was_dropped(chunk, replica) {
             let why = format!("replica {replica} was dropped");
             return Err(DiskError::Fenced { chunk, why });
         }
@@ -408,7 +403,7 @@ impl Store {
         &self,
         work: impl Future<Output = Result<T, DiskError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, DiskError>> + Send {
-        let task = self.0.tasks.spawn(Box::pin(work));
+        let task = self.0.tasks.spawn(work.boxed());
         async {
             let done = timeout(self.0.patience, task).await;
             done.map_or(Err(DiskError::Timeout), |done| done.map_err(|_| DiskError::Stopping)?)

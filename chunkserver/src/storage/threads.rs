@@ -69,7 +69,6 @@ struct Queue {
 #[derive(Default)]
 struct Jobs {
     waiting: VecDeque<Job>,
-    idle: usize,
     closed: bool,
 }
 
@@ -81,13 +80,9 @@ impl std::fmt::Debug for Queue {
 
 impl Queue {
     fn push(&self, job: Job) {
-        let mut jobs = self.state.lock();
-        jobs.waiting.push_back(job);
-        let idle = jobs.idle > 0;
-        drop(jobs);
-        if idle {
-            self.more.notify_one();
-        }
+        self.state.lock().waiting.push_back(job);
+        // It makes no system call while no thread waits.
+        self.more.notify_one();
     }
 
     /// Waits for the next job; returns `None` once the queue is closed and empty.
@@ -100,9 +95,7 @@ impl Queue {
             if jobs.closed {
                 return None;
             }
-            jobs.idle += 1;
             self.more.wait(&mut jobs);
-            jobs.idle -= 1;
         }
     }
 }
@@ -163,6 +156,14 @@ impl ThreadPool {
         T: Send + 'static,
         F: FnOnce() -> Result<T, DiskError> + Send + 'static,
     {
+        self.run_boxed(Box::new(job)).await
+    }
+
+    /// Does the work of [`Self::run`]. It is compiled once for each type of result instead of once for each caller.
+    async fn run_boxed<T: Send + 'static>(
+        &self,
+        job: Box<dyn FnOnce() -> Result<T, DiskError> + Send>,
+    ) -> Result<T, DiskError> {
         let run_to_end = async {
             let working = self.foreground.as_ref().map(Foreground::begin);
             let permit = Arc::clone(&self.room).acquire_owned().await;

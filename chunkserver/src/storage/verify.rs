@@ -90,42 +90,28 @@ impl Store {
     ) -> Result<(ReplicaCheck, u64), DiskError> {
         let Found { disk, record } = found;
         let mut waits = u64::from(disk.foreground.wait_until_idle(patience).await);
-        let verdict = match record.place {
-            Place::Blob => {
-                let record = Arc::clone(record);
-                let check = move |index: &Index| check_blob(index.blob(chunk), &record);
-                disk.read_index(&disk.scrubs, check).await?
-            }
-            Place::File => {
-                let (path, opened) = (chunk_path(&disk.dir, chunk), Arc::clone(record));
-                match disk.scrubs.run(move || Reread::open(&path, &opened)).await? {
-                    Ok(reread) => self.reread(found, reread, patience, &mut waits).await?,
-                    Err(verdict) => verdict,
-                }
-            }
+        let owned = Arc::clone(record);
+        if record.place == Place::Blob {
+            let check = move |index: &Index| check_blob(index.blob(chunk), &owned);
+            return Ok((disk.read_index(&disk.scrubs, check).await?, waits));
+        }
+        let path = chunk_path(&disk.dir, chunk);
+        let mut reread = match disk.scrubs.run(move || Reread::open(&path, &owned)).await? {
+            Ok(reread) => reread,
+            Err(verdict) => return Ok((verdict, waits)),
         };
-        Ok((verdict, waits))
-    }
-
-    async fn reread(
-        &self,
-        found: &Found,
-        mut reread: Reread,
-        patience: Duration,
-        waits: &mut u64,
-    ) -> Result<ReplicaCheck, DiskError> {
         loop {
-            let Found { disk, record } = found.clone();
+            let found = found.clone();
             // With the last step the file is closed, on the thread that has read it.
             let step = move || {
-                let verdict = reread.step(&record, &disk.pool)?;
+                let verdict = reread.step(&found.record, &found.disk.pool)?;
                 Ok(verdict.map_or(ControlFlow::Continue(reread), ControlFlow::Break))
             };
-            match found.disk.scrubs.run(step).await? {
-                ControlFlow::Break(verdict) => return Ok(verdict),
+            match disk.scrubs.run(step).await? {
+                ControlFlow::Break(verdict) => return Ok((verdict, waits)),
                 ControlFlow::Continue(rest) => reread = rest,
             }
-            *waits += u64::from(found.disk.foreground.wait_until_idle(patience).await);
+            waits += u64::from(disk.foreground.wait_until_idle(patience).await);
         }
     }
 }
