@@ -3,7 +3,7 @@
 use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::{AttributeChange, Attributes, Entry, Op, Query, Response};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Client, Error};
 
 impl Client {
@@ -13,12 +13,10 @@ impl Client {
     /// # Errors
     /// `ErrorCode::NotFound` if there is nothing at `path`, and any error of reaching the masters ([`Error`]).
     pub async fn attributes(&self, path: &FsPath) -> Result<Attributes, Error> {
-        let what = || format!("cannot read the attributes of {path}");
         let query = Query::Attributes { path: path.clone() };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::Attributes(attributes) => Ok(attributes),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::Attributes(attributes) => attributes)
+            .context(|| format!("cannot read the attributes of {path}"))
     }
 
     /// Changes owner, group or an extended attribute of the file or directory that `path` leads to, and returns its
@@ -29,14 +27,11 @@ impl Client {
     /// for a name that is not allowed, `ErrorCode::LimitExceeded` if all attributes together are too large,
     /// `ErrorCode::ReadOnly` in a snapshot, and any error of reaching the masters ([`Error`]).
     pub async fn change_attributes(&self, path: &FsPath, change: AttributeChange) -> Result<Entry, Error> {
-        let what = || format!("cannot change {path}");
         let op = Op::ChangeAttributes {
             path: path.clone(),
             change,
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot change {path}"))
     }
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 #[cfg(doc)]
 use gabion_protocol::ErrorCode;
-use gabion_protocol::FsPath;
 use gabion_protocol::hello::Target;
 use gabion_protocol::ids::{Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{Defaults, Entry, Extent, Op, Page, Query, Response};
 use gabion_protocol::net::Dialer;
+use gabion_protocol::{FsPath, WireError};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::inner::Inner;
 use crate::read::{FileReader, keep_readable};
 use crate::write::{CreateOptions, FileWriter, ResumedUpload};
@@ -34,6 +34,13 @@ pub struct Removed {
     pub directories: u64,
     /// Length of the files in bytes.
     pub bytes: u64,
+}
+
+impl Removed {
+    /// Returns the counts in the answer to a deletion. Fails if that has failed, or the answer is of another kind.
+    pub(crate) fn of(answer: Result<Response, WireError>) -> Result<Self, WireError> {
+        unpack!(answer, Response::Removed { files, directories, bytes } => Self { files, directories, bytes })
+    }
 }
 
 impl Client {
@@ -155,11 +162,8 @@ impl Client {
             parents: options.parents,
             mode: options.mode,
         };
-        let what = || format!("cannot make the directory {path}");
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot make the directory {path}"))
     }
 
     /// Returns the entry of the file, directory or symlink at `path`. A symlink at the end of `path` is not followed;
@@ -168,12 +172,9 @@ impl Client {
     /// # Errors
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, and any error of reaching the masters ([`Error`]).
     pub async fn stat(&self, path: &FsPath) -> Result<Entry, Error> {
-        let what = || format!("cannot stat {path}");
         let query = Query::Stat { path: path.clone() };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot stat {path}"))
     }
 
     /// Returns a page of the directory `path` in name order: at most `limit` entries, and never more than 1000, whose
@@ -183,16 +184,13 @@ impl Client {
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::NotDirectory`] if it is a file, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn list(&self, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, Error> {
-        let what = || format!("cannot list {path}");
         let query = Query::List {
             path: path.clone(),
             after: after.map(str::to_owned),
             limit,
         };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::Page(page) => Ok(page),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::Page(page) => page).context(|| format!("cannot list {path}"))
     }
 
     /// Returns all entries of the directory `path` in name order. Each page of up to 1000 entries is consistent in
@@ -238,16 +236,13 @@ impl Client {
     }
 
     pub(crate) async fn rename_at(&self, from: &FsPath, to: &FsPath, replace: bool) -> Result<Entry, Error> {
-        let what = || format!("cannot rename {from} to {to}");
         let op = Op::Rename {
             from: from.clone(),
             to: to.clone(),
             replace,
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot rename {from} to {to}"))
     }
 
     /// Deletes the file, symlink or empty directory at `path` for good and returns what was deleted.
@@ -277,18 +272,7 @@ impl Client {
             path: path.clone(),
             recursive,
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Removed {
-                files,
-                directories,
-                bytes,
-            } => Ok(Removed {
-                files,
-                directories,
-                bytes,
-            }),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        Removed::of(self.inner.masters.command(op).await).context(what)
     }
 
     /// Changes the permission bits (`mode`) and the modification time (`modified_ms`, milliseconds since 1970) of the
@@ -303,16 +287,13 @@ impl Client {
         mode: Option<u32>,
         modified_ms: Option<i64>,
     ) -> Result<Entry, Error> {
-        let what = || format!("cannot change {path}");
         let op = Op::SetAttributes {
             path: path.clone(),
             mode,
             modified_ms,
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot change {path}"))
     }
 
     /// Begins to write a file and returns its writer. The file appears at `path` when [`FileWriter::finish`] succeeds,

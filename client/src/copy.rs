@@ -75,9 +75,8 @@ impl Client {
     /// As [`Self::copy`] and [`Self::require_change_options`]; [`ErrorCode::PreconditionFailed`].
     pub async fn compose(&self, sources: &[FsPath], to: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
         let copy = CopyOptions::default().replace(true).parents(true);
-        Ok(edit::metadata(
-            self.copy_with(sources, to, copy, Some(&options)).await?,
-        )?)
+        let answer = self.copy_with(sources, to, copy, Some(&options)).await?;
+        Ok(edit::metadata(answer)?)
     }
 
     /// Copies the file `source` as [`Self::compose`] does, but only if it is still the version that `found` describes. This
@@ -198,45 +197,31 @@ impl Client {
             length: 0,
             crc: Some(0),
         };
-        let built = self.build(&mut draft, sources, originals, version, to, change).await;
+        let building = async {
+            for (source, original) in sources.iter().zip(originals) {
+                let copied = self.take_over(&mut draft, source, version).await?;
+                // Only the file that was looked up is known to be reached without a symlink.
+                if copied != original.ino && change.is_some_and(|change| change.no_symlinks) {
+                    let message = format!("{source} was replaced meanwhile");
+                    return Err(WireError::new(ErrorCode::Conflict, message));
+                }
+            }
+            let commit = Op::Commit {
+                upload,
+                generation,
+                seals: Vec::new(),
+                length: draft.length,
+                crc: draft.crc.unwrap_or(0),
+            };
+            masters.command_in(&draft.session, publishing(commit, to, change)).await
+        };
+        let built = building.await;
         if built.is_err() {
             // Best effort: the upload ends by itself when its lease does.
             let abort = Op::AbortUpload { upload, generation };
             let _ = masters.command_in(&draft.session, abort).await;
         }
         built
-    }
-
-    async fn build(
-        &self,
-        draft: &mut Draft,
-        sources: &[FsPath],
-        originals: &[Entry],
-        version: Option<FileVersion>,
-        to: &FsPath,
-        change: Option<&ChangeOptions>,
-    ) -> Result<Response, WireError> {
-        for (source, original) in sources.iter().zip(originals) {
-            let copied = self.take_over(draft, source, version).await?;
-            // Only the file that was looked up is known to be reached without a symlink.
-            if copied != original.ino && change.is_some_and(|change| change.no_symlinks) {
-                return Err(WireError::new(
-                    ErrorCode::Conflict,
-                    format!("{source} was replaced meanwhile"),
-                ));
-            }
-        }
-        let commit = Op::Commit {
-            upload: draft.upload,
-            generation: draft.generation,
-            seals: Vec::new(),
-            length: draft.length,
-            crc: draft.crc.unwrap_or(0),
-        };
-        self.inner
-            .masters
-            .command_in(&draft.session, publishing(commit, to, change))
-            .await
     }
 
     /// Appends the file `source` to the draft, and returns its inode.

@@ -275,6 +275,19 @@ pub(crate) fn unexpected_from_master() -> WireError {
     unexpected("a master")
 }
 
+/// Takes a value out of the result of a request to the masters: `unpack!(answer, Response::Page(page) => page)`. Returns
+/// the error of the request, or [`unexpected_from_master`] if the answer does not match the pattern.
+macro_rules! unpack {
+    ($answer:expr, $expected:pat => $value:expr) => {
+        match $answer {
+            Ok($expected) => Ok($value),
+            Ok(_) => Err($crate::error::unexpected_from_master()),
+            Err(error) => Err(error),
+        }
+    };
+}
+pub(crate) use unpack;
+
 /// Returns the error for a chunkserver's answer that does not fit the request.
 pub(crate) fn unexpected_from_chunkserver() -> WireError {
     unexpected("a chunkserver")

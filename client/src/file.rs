@@ -5,11 +5,11 @@ use std::sync::atomic::AtomicU8;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_protocol::limits::{FILE_BYTES_MAX, SMALL_CHUNK_BYTES, WRITE_LEASE_MS_MAX};
+use gabion_protocol::limits::{FILE_BYTES_MAX, NAME_BYTES_MAX, SMALL_CHUNK_BYTES, WRITE_LEASE_MS_MAX};
 use gabion_protocol::messages::master::{Change, ChangeOptions, Entry, Metadata, Op, Response, SpliceAt};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 
-use crate::error::{retold, unexpected_from_master};
+use crate::error::{retold, unexpected_from_master, unpack};
 use crate::inner::Inner;
 use crate::write::{Appender, CachedUploads, RangeWrite, Target};
 use crate::{Client, Error, KeptOpen};
@@ -193,10 +193,8 @@ impl File {
         options: ChangeOptions,
         turn: impl Future<Output = Result<(), Error>> + Send,
     ) -> Result<Metadata, Error> {
-        let written = self
-            .0
-            .target
-            .write_ranges(&self.0.upload, ranges, length, options, Box::pin(turn));
+        let Shared { target, upload } = &*self.0;
+        let written = target.write_ranges(upload, ranges, length, options, Box::pin(turn));
         written
             .await
             .map_err(|error| self.cannot(format!("write to {}", self.path()), error))
@@ -209,7 +207,7 @@ impl File {
 
     async fn put(&self, bytes: Bytes, at: SpliceAt) -> Result<u64, Error> {
         let Shared { target, upload } = &*self.0;
-        Ok(target.put(upload, bytes, at).await?.offset)
+        target.put(upload, bytes, at).await
     }
 
     /// Sets the length of the file in bytes. Bytes that are added read as zeros. A file with very many extents becomes
@@ -298,26 +296,19 @@ async fn take_lease(target: &Target) -> Result<u64, WireError> {
         ms: LEASE_MS,
         holder: holder(&target.inner),
     });
-    match target.inner.masters.command(op).await? {
-        Response::WriteLease { lease, .. } => Ok(lease),
-        _ => Err(unexpected_from_master()),
-    }
+    let answer = target.inner.masters.command(op).await;
+    unpack!(answer, Response::WriteLease { lease, .. } => lease)
 }
 
 /// Describes this client for others that find the file leased: identity, host and process.
 fn holder(inner: &Inner) -> String {
     let host = rustix::system::uname();
     let id = inner.config.identity().map(|identity| identity.id).unwrap_or_default();
-    let mut text = format!(
-        "{id} on {}, process {}",
-        host.nodename().to_string_lossy(),
-        std::process::id()
-    );
-    let fits = |at: &usize| text.is_char_boundary(*at);
-    let end = (0..=text.len().min(gabion_protocol::limits::NAME_BYTES_MAX))
-        .rev()
-        .find(fits);
-    text.truncate(end.unwrap_or(0));
+    let (host, process) = (host.nodename().to_string_lossy(), std::process::id());
+    let mut text = format!("{id} on {host}, process {process}");
+    while text.len() > NAME_BYTES_MAX {
+        text.pop();
+    }
     text
 }
 

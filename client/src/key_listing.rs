@@ -6,7 +6,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{KeyPage, KeyQuery, Query, Response};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Client, Error};
 
 impl Client {
@@ -29,9 +29,8 @@ impl Client {
                 path: directory.clone(),
                 keys: query.clone(),
             };
-            let Response::Keys(page) = self.inner.masters.query(request).await.context(what)? else {
-                return Err(unexpected_from_master()).context(what);
-            };
+            let answer = self.inner.masters.query(request).await;
+            let page = unpack!(answer, Response::Keys(page) => page).context(what)?;
             query.limit = query.limit.saturating_sub(page.keys.len() as u32);
             keys.extend(page.keys);
             if page.next.is_none() || query.limit == 0 {

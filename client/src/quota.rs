@@ -3,7 +3,7 @@
 use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::{Op, Query, QuotaChange, QuotaReport, Response};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Client, Error};
 
 impl Client {
@@ -15,15 +15,12 @@ impl Client {
     /// `change` sets a quota without any limit, `ErrorCode::ReadOnly` in a snapshot, `ErrorCode::WrongRole` without the
     /// key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn set_quota(&self, directory: &FsPath, change: QuotaChange) -> Result<(), Error> {
-        let what = || format!("cannot change the quota of {directory}");
         let op = Op::SetQuota {
             path: directory.clone(),
             change,
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Done => Ok(()),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot change the quota of {directory}"))
     }
 
     /// Returns the quota of a directory, how much of it is used and reserved, and the quotas of the directories above,
@@ -33,13 +30,10 @@ impl Client {
     /// `ErrorCode::NotFound` or `ErrorCode::NotDirectory` if `directory` is none, `ErrorCode::ReadOnly` in a snapshot,
     /// and any error of reaching the masters ([`Error`]).
     pub async fn quota(&self, directory: &FsPath) -> Result<QuotaReport, Error> {
-        let what = || format!("cannot get the quota of {directory}");
         let query = Query::Quota {
             path: directory.clone(),
         };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::Quota(report) => Ok(report),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot get the quota of {directory}"))
     }
 }

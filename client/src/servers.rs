@@ -90,6 +90,11 @@ impl Servers {
         self.known.lock().get(&id).cloned()
     }
 
+    /// Calls `access` with the statistics of a chunkserver and returns its result, or `None` if the server is not known.
+    fn with_stats<T>(&self, id: ServerId, access: impl FnOnce(&mut ServerStats) -> T) -> Option<T> {
+        Some(access(&mut self.get(id)?.record.lock()))
+    }
+
     /// Returns a name for messages: `c1 127.0.0.1:7101`.
     pub(crate) fn label(&self, id: ServerId) -> String {
         self.get(id).map_or_else(
@@ -179,55 +184,36 @@ impl Servers {
 
     /// Records that a chunkserver has answered a read after `took`.
     pub(crate) fn served(&self, id: ServerId, took: Duration) {
-        if let Some(server) = self.get(id) {
-            let mut record = server.record.lock();
-            record.latency.record(took);
-            record.avoided_until = None;
-            record.given_up_until = None;
-        }
+        self.with_stats(id, |stats| {
+            stats.latency.record(took);
+            (stats.avoided_until, stats.given_up_until) = (None, None);
+        });
     }
 
     /// Records that a chunkserver did not answer a caller that can wait. Returns for how long that has been so.
     pub(crate) fn away(&self, id: ServerId) -> Duration {
-        self.get(id).map_or(Duration::MAX, |server| {
-            server
-                .record
-                .lock()
-                .away_since
-                .get_or_insert_with(Instant::now)
-                .elapsed()
-        })
+        let since = self.with_stats(id, |stats| *stats.away_since.get_or_insert_with(Instant::now));
+        since.map_or(Duration::MAX, |since| since.elapsed())
     }
 
     /// Makes callers stop waiting for a chunkserver for a while.
     pub(crate) fn give_up(&self, id: ServerId) {
-        if let Some(server) = self.get(id) {
-            server.record.lock().given_up_until = Some(Instant::now() + AVOID_FOR);
-        }
+        self.with_stats(id, |stats| stats.given_up_until = Some(Instant::now() + AVOID_FOR));
     }
 
     /// Whether a chunkserver was given up recently.
     pub(crate) fn is_given_up(&self, id: ServerId) -> bool {
-        self.get(id).is_some_and(|server| {
-            let record = server.record.lock();
-            record.given_up_until.is_some_and(|until| Instant::now() < until)
-        })
+        self.with_stats(id, |stats| is_ahead(stats.given_up_until)) == Some(true)
     }
 
     /// Records that a chunkserver answers, which may have been absent.
     pub(crate) fn is_back(&self, id: ServerId) {
-        if let Some(server) = self.get(id) {
-            let mut record = server.record.lock();
-            record.away_since = None;
-            record.given_up_until = None;
-        }
+        self.with_stats(id, |stats| (stats.away_since, stats.given_up_until) = (None, None));
     }
 
     /// Records that a chunkserver has failed: it is asked last for a while.
     pub(crate) fn failed(&self, id: ServerId) {
-        if let Some(server) = self.get(id) {
-            server.record.lock().avoided_until = Some(Instant::now() + AVOID_FOR);
-        }
+        self.with_stats(id, |stats| stats.avoided_until = Some(Instant::now() + AVOID_FOR));
     }
 
     /// Records that `receiver` got damaged bytes from `sender` (`None`: from this client), and returns which of the two
@@ -251,50 +237,36 @@ impl Servers {
 
     /// Returns the chunkservers that have failed recently.
     pub(crate) fn troubled(&self) -> Vec<ServerId> {
-        let known = self.known.lock();
-        let mut troubled: Vec<_> = known
-            .iter()
-            .filter(|(_, server)| server.is_troubled())
-            .map(|(id, _)| *id)
-            .collect();
-        troubled.sort_unstable();
-        troubled
+        self.avoided_servers().into_keys().collect()
     }
 
     /// As [`Self::troubled`], with the time at which each chunkserver will not be avoided any more. The later it
     /// failed, the later that is.
     pub(crate) fn avoided_servers(&self) -> BTreeMap<ServerId, Instant> {
-        let known = self.known.lock();
-        let trouble = |server: &Server| server.record.lock().avoided_until;
-        let troubled = known.iter().filter(|(_, server)| server.is_troubled());
-        troubled
-            .filter_map(|(id, server)| Some((*id, trouble(server)?)))
-            .collect()
+        let mut avoided = BTreeMap::new();
+        for (id, server) in &*self.known.lock() {
+            let until = server.record.lock().avoided_until;
+            if let Some(until) = until.filter(|until| Instant::now() < *until) {
+                avoided.insert(*id, until);
+            }
+        }
+        avoided
     }
 
     /// Returns whether a chunkserver has failed recently, and how long most of its reads take.
     pub(crate) fn record(&self, id: ServerId) -> (bool, Option<Duration>) {
-        self.get(id).map_or((false, None), |server| {
-            (server.is_troubled(), server.record.lock().latency.p95())
-        })
+        self.with_stats(id, |stats| (is_ahead(stats.avoided_until), stats.latency.p95()))
+            .unwrap_or_default()
     }
 
     /// Returns the hedge delay of a chunkserver: how long to wait for its answer before another one is asked too.
     pub(crate) fn patience(&self, id: ServerId) -> Duration {
-        self.get(id).map_or(crate::policy::latency::HEDGE_DELAY_MAX, |server| {
-            server.record.lock().latency.hedge_delay()
-        })
+        self.with_stats(id, |stats| stats.latency.hedge_delay())
+            .unwrap_or(crate::policy::latency::HEDGE_DELAY_MAX)
     }
 }
 
 impl Server {
-    fn is_troubled(&self) -> bool {
-        self.record
-            .lock()
-            .avoided_until
-            .is_some_and(|until| Instant::now() < until)
-    }
-
     fn renew(&self, access: ServerAccess) {
         let mut known = self.access.lock();
         if known.address != access.address {
@@ -302,4 +274,9 @@ impl Server {
         }
         *known = Arc::new(access);
     }
+}
+
+/// Whether there is a `time`, and it has not come yet.
+fn is_ahead(time: Option<Instant>) -> bool {
+    time.is_some_and(|time| Instant::now() < time)
 }

@@ -4,7 +4,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{Op, Query, Response, SnapshotAfter, SnapshotInfo};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Client, Error};
 
 impl Client {
@@ -17,15 +17,13 @@ impl Client {
     /// `ErrorCode::NotDirectory` if `directory` is none, `ErrorCode::ReadOnly` in a snapshot, and any error of reaching
     /// the masters ([`Error`]).
     pub async fn create_snapshot(&self, directory: &FsPath, name: &str) -> Result<SnapshotInfo, Error> {
-        let what = || format!("cannot make the snapshot {directory}@{name}");
         let op = Op::CreateSnapshot {
             path: directory.clone(),
             name: name.to_owned(),
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Snapshot(info) => Ok(info),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Snapshot(info) => info)
+            .context(|| format!("cannot make the snapshot {directory}@{name}"))
     }
 
     /// Removes the snapshot `name` of a directory. The space that only this snapshot took is freed in the background.
@@ -34,15 +32,12 @@ impl Client {
     /// `ErrorCode::NotFound` if there is no such directory or snapshot, and any error of reaching the masters
     /// ([`Error`]).
     pub async fn remove_snapshot(&self, directory: &FsPath, name: &str) -> Result<(), Error> {
-        let what = || format!("cannot remove the snapshot {directory}@{name}");
         let op = Op::RemoveSnapshot {
             path: directory.clone(),
             name: name.to_owned(),
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Done => Ok(()),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot remove the snapshot {directory}@{name}"))
     }
 
     /// Returns all snapshots of `directory`, or of all directories if that is `None`.
@@ -64,9 +59,8 @@ impl Client {
                 }),
                 limit: LIST_PAGE_MAX as u32,
             };
-            let Response::Snapshots(mut page) = self.inner.masters.query(query).await.context(what)? else {
-                return Err(unexpected_from_master()).context(what);
-            };
+            let answer = self.inner.masters.query(query).await;
+            let mut page = unpack!(answer, Response::Snapshots(page) => page).context(what)?;
             let more = page.more && !page.snapshots.is_empty();
             all.append(&mut page.snapshots);
             if !more {

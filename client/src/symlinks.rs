@@ -7,7 +7,7 @@ use gabion_protocol::limits::LINKS_MAX;
 use gabion_protocol::messages::master::{AttributeChange, Entry, LinkChange, Op, Query, Response};
 use gabion_protocol::{ErrorCode, WireError};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unexpected_from_master, unpack};
 use crate::options::setters;
 use crate::{Client, CreateOptions, Error};
 
@@ -52,7 +52,6 @@ impl Client {
     /// [`ErrorCode::InvalidPath`] if `target` is empty or too long, [`ErrorCode::ReadOnly`] in a snapshot,
     /// [`ErrorCode::QuotaExceeded`], and any error of reaching the masters ([`Error`]).
     pub async fn link(&self, target: &str, path: &FsPath, options: LinkOptions) -> Result<Entry, Error> {
-        let what = || format!("cannot make the link {path}");
         let change = LinkChange::Make {
             path: path.clone(),
             target: target.to_owned(),
@@ -60,10 +59,8 @@ impl Client {
             parents: options.parents,
             modified_ms: options.modified_ms,
         };
-        match self.inner.masters.command(Op::Link(change)).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(Op::Link(change)).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot make the link {path}"))
     }
 
     /// Returns the target of the symlink at `path`, as it was written.
@@ -86,12 +83,9 @@ impl Client {
     /// [`ErrorCode::NotFound`] if `path` or a symlink on the way leads to nothing, and any error of reaching the
     /// masters ([`Error`]).
     pub async fn resolve(&self, path: &FsPath) -> Result<(FsPath, Entry), Error> {
-        let what = || format!("cannot find {path}");
         let query = Query::Resolve { path: path.clone() };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::Resolved { path, entry } => Ok((path, entry)),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::Resolved { path, entry } => (path, entry)).context(|| format!("cannot find {path}"))
     }
 
     /// Creates an empty file where `path` leads, unless something is there already, which is left as it is. A symlink
@@ -160,10 +154,7 @@ impl Client {
     }
 
     async fn change_link(&self, path: &FsPath, change: LinkChange) -> Result<Entry, Error> {
-        let what = || format!("cannot change {path}");
-        match self.inner.masters.command(Op::Link(change)).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(Op::Link(change)).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot change {path}"))
     }
 }

@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::{FsPath, Ino};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Client, Error, Removed};
 
 /// What a removal moved to the trash, and how it can be restored.
@@ -47,14 +47,14 @@ impl Client {
             path: path.clone(),
             recursive,
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Trashed {
+        match self.inner.masters.command(op).await {
+            Ok(Response::Trashed {
                 ino,
                 files,
                 directories,
                 bytes,
                 keep_ms,
-            } => Ok(Trashed {
+            }) => Ok(Trashed {
                 removed: Removed {
                     files,
                     directories,
@@ -63,20 +63,11 @@ impl Client {
                 id: Some(ino),
                 keep: Duration::from_millis(keep_ms),
             }),
-            Response::Removed {
-                files,
-                directories,
-                bytes,
-            } => Ok(Trashed {
-                removed: Removed {
-                    files,
-                    directories,
-                    bytes,
-                },
+            answer => Ok(Trashed {
+                removed: Removed::of(answer).context(what)?,
                 id: None,
                 keep: Duration::ZERO,
             }),
-            _ => Err(unexpected_from_master()).context(what),
         }
     }
 
@@ -88,15 +79,12 @@ impl Client {
     /// `ErrorCode::Exists` if the path is taken, `ErrorCode::ReadOnly` in a snapshot, `ErrorCode::QuotaExceeded`, and
     /// any error of reaching the masters ([`Error`]).
     pub async fn restore(&self, from: &TrashRef, to: Option<&FsPath>) -> Result<Entry, Error> {
-        let what = || format!("cannot restore {from}");
         let op = Op::Restore {
             what: from.clone(),
             to: to.cloned(),
         };
-        match self.inner.masters.command(op).await.context(what)? {
-            Response::Entry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command(op).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot restore {from}"))
     }
 
     /// Returns a page of the trash, beginning with what will be deleted first: at most `limit` entries that follow
@@ -105,12 +93,9 @@ impl Client {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn trash_page(&self, after: Option<TrashAfter>, limit: u32) -> Result<TrashPage, Error> {
-        let what = || "cannot list the trash".to_owned();
         let query = Query::Trash { after, limit };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::Trash(page) => Ok(page),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::Trash(page) => page).context(|| "cannot list the trash")
     }
 
     /// Returns the whole trash. Settings and totals are those of the last page. Each page is consistent in itself;
@@ -140,12 +125,9 @@ impl Client {
     /// # Errors
     /// `ErrorCode::NotFound` if it is not in the trash, and any error of reaching the masters ([`Error`]).
     pub async fn trash_entry(&self, of: &TrashRef) -> Result<TrashEntry, Error> {
-        let what = || format!("cannot find {of} in the trash");
         let query = Query::Trashed { what: of.clone() };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::TrashEntry(entry) => Ok(entry),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::TrashEntry(entry) => entry).context(|| format!("cannot find {of} in the trash"))
     }
 
     /// Deletes entries of the trash for good and returns what was deleted. Entries that are not in the trash any more
@@ -154,24 +136,16 @@ impl Client {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]). Some of the entries may be deleted by then.
     pub async fn empty_trash(&self, entries: &[TrashId]) -> Result<Removed, Error> {
-        let what = || "cannot empty the trash".to_owned();
+        let what = || "cannot empty the trash";
         let mut removed = Removed::default();
         for batch in entries.chunks(BATCH_ROWS_MAX) {
             let op = Op::EmptyTrash {
                 entries: batch.to_vec(),
             };
-            match self.inner.masters.command(op).await.context(what)? {
-                Response::Removed {
-                    files,
-                    directories,
-                    bytes,
-                } => {
-                    removed.files += files;
-                    removed.directories += directories;
-                    removed.bytes += bytes;
-                }
-                _ => return Err(unexpected_from_master()).context(what),
-            }
+            let more = Removed::of(self.inner.masters.command(op).await).context(what)?;
+            removed.files += more.files;
+            removed.directories += more.directories;
+            removed.bytes += more.bytes;
         }
         Ok(removed)
     }

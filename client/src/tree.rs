@@ -6,7 +6,7 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Entry, Op, Response, TreeCopy, TreeProgress};
 use gabion_protocol::{FsPath, WireError};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::inner::Inner;
 use crate::masters::Session;
 use crate::{Client, CopyOptions, Error};
@@ -69,20 +69,17 @@ impl Client {
             parents: options.parents,
             keep_times: options.keep_time,
         });
-        match self.inner.masters.command_in(&session, begin).await.context(what)? {
-            Response::TreeCopied(progress) => {
-                self.inner.leases.keep(progress.copy, progress.generation, &session);
-                Ok(TreeCopier {
-                    inner: Arc::clone(&self.inner),
-                    session,
-                    source: source.clone(),
-                    to: to.clone(),
-                    progress,
-                    is_finished: false,
-                })
-            }
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command_in(&session, begin).await;
+        let progress = unpack!(answer, Response::TreeCopied(progress) => progress).context(what)?;
+        self.inner.leases.keep(progress.copy, progress.generation, &session);
+        Ok(TreeCopier {
+            inner: Arc::clone(&self.inner),
+            session,
+            source: source.clone(),
+            to: to.clone(),
+            progress,
+            is_finished: false,
+        })
     }
 }
 
@@ -107,13 +104,9 @@ impl TreeCopier {
             generation: self.progress.generation,
             limit: BATCH_ROWS_MAX as u32,
         });
-        match self.inner.masters.command_in(&self.session, op).await.context(what)? {
-            Response::TreeCopied(progress) => {
-                self.is_finished = progress.entry.is_some();
-                self.progress = progress;
-            }
-            _ => return Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.command_in(&self.session, op).await;
+        self.progress = unpack!(answer, Response::TreeCopied(progress) => progress).context(what)?;
+        self.is_finished = self.progress.entry.is_some();
         Ok(self.progress.entry.clone())
     }
 
@@ -124,17 +117,17 @@ impl TreeCopier {
     pub async fn abort(mut self) -> Result<(), Error> {
         self.is_finished = true;
         self.inner.leases.close(self.progress.copy);
-        let aborted = abort(&self.inner, &self.session, &self.progress).await;
+        let aborted = self.send_abort().await;
         aborted.context(|| format!("cannot give up the copy of {}", self.source))
     }
-}
 
-async fn abort(inner: &Inner, session: &Arc<Session>, progress: &TreeProgress) -> Result<(), WireError> {
-    let op = Op::AbortUpload {
-        upload: progress.copy,
-        generation: progress.generation,
-    };
-    inner.masters.command_in(session, op).await.map(drop)
+    /// Returns a future that has the masters delete the copy, and that may outlive the copier.
+    fn send_abort(&self) -> impl Future<Output = Result<(), WireError>> + use<> {
+        let (inner, session) = (Arc::clone(&self.inner), Arc::clone(&self.session));
+        let (upload, generation) = (self.progress.copy, self.progress.generation);
+        let op = Op::AbortUpload { upload, generation };
+        async move { inner.masters.command_in(&session, op).await.map(drop) }
+    }
 }
 
 impl Drop for TreeCopier {
@@ -145,12 +138,7 @@ impl Drop for TreeCopier {
         }
         // Best effort: the lease ends the copy anyway.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let (inner, session, progress) = (
-                Arc::clone(&self.inner),
-                Arc::clone(&self.session),
-                self.progress.clone(),
-            );
-            runtime.spawn(async move { abort(&inner, &session, &progress).await });
+            runtime.spawn(self.send_abort());
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use gabion_protocol::messages::master::Entry;
-use gabion_protocol::{ErrorCode, FsPath, WireError};
+use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::{Client, Error};
 
@@ -57,7 +57,14 @@ impl Walk {
         loop {
             let directory = self.open.last_mut()?;
             if let Some(entry) = directory.page.pop_front() {
-                return Some(self.enter(entry));
+                let path = directory.path_of(&entry);
+                if let Ok(path) = &path
+                    && entry.is_directory()
+                    && self.open.len() < self.deepest
+                {
+                    self.open.push(Directory::new(path.clone()));
+                }
+                return Some(path.map(|path| (path, entry)));
             }
             if !directory.more {
                 self.open.pop();
@@ -72,28 +79,6 @@ impl Walk {
                 }
             }
         }
-    }
-
-    fn enter(&mut self, entry: Entry) -> Result<(FsPath, Entry), Error> {
-        let Some(directory) = self.open.last() else {
-            return Err(Error::new(
-                ErrorCode::Internal,
-                "a walk found an entry outside of any directory",
-            ));
-        };
-        let path = directory.path.join(&entry.name).map_err(|why| {
-            WireError::new(
-                ErrorCode::InvalidPath,
-                format!(
-                    "{} holds the name {:?}, which cannot be part of a path: {why}",
-                    directory.path, entry.name
-                ),
-            )
-        })?;
-        if entry.is_directory() && self.open.len() < self.deepest {
-            self.open.push(Directory::new(path.clone()));
-        }
-        Ok((path, entry))
     }
 }
 
@@ -114,6 +99,15 @@ impl Directory {
             self.after = Some(last.name.clone());
         }
         self.page = entries.into();
+    }
+
+    /// Returns the path of an entry of this directory. Fails if its name cannot be part of one.
+    fn path_of(&self, entry: &Entry) -> Result<FsPath, Error> {
+        let (path, name) = (&self.path, &entry.name);
+        path.join(name).map_err(|why| {
+            let message = format!("{path} holds the name {name:?}, which cannot be part of a path: {why}");
+            Error::new(ErrorCode::InvalidPath, message)
+        })
     }
 }
 

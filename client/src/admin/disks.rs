@@ -3,7 +3,7 @@
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{Admin, ChunkInfo, ChunkReport, Query, Response, ServerDisks};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
 
 impl Operator {
@@ -12,11 +12,8 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn disks(&self) -> Result<Vec<ServerDisks>, Error> {
-        let what = || "cannot list the disks";
-        match self.inner.masters.admin(Admin::DiskStatus).await.context(what)? {
-            Response::Disks(servers) => Ok(servers),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(Admin::DiskStatus).await;
+        unpack!(answer, Response::Disks(servers) => servers).context(|| "cannot list the disks")
     }
 
     /// Makes the chunkserver `server` drain the disk with the id `disk`: its replicas are made elsewhere, and then
@@ -60,11 +57,9 @@ impl Operator {
             drain,
             force,
         };
-        let what = || format!("cannot change what a disk of chunkserver c{server} is there for");
-        match self.inner.masters.admin(request).await.context(what)? {
-            Response::Done => Ok(()),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(request).await;
+        unpack!(answer, Response::Done => ())
+            .context(|| format!("cannot change what a disk of chunkserver c{server} is there for"))
     }
 
     /// Returns what the masters have recorded about one chunk.
@@ -72,11 +67,8 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::NotFound` if there is no such chunk, and any error of reaching the masters ([`Error`]).
     pub async fn chunk(&self, chunk: ChunkId) -> Result<ChunkInfo, Error> {
-        let what = || format!("cannot look up chunk {chunk}");
-        match self.inner.masters.query(Query::Chunk { chunk }).await.context(what)? {
-            Response::Chunk(info) => Ok(info),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(Query::Chunk { chunk }).await;
+        unpack!(answer, Response::Chunk(info) => info).context(|| format!("cannot look up chunk {chunk}"))
     }
 
     /// Returns a chunk with all that the leader knows about its replicas.
@@ -85,17 +77,8 @@ impl Operator {
     /// `ErrorCode::NotFound` if there is no such chunk, `ErrorCode::WrongRole` without the key of an operator, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn inspect_chunk(&self, chunk: ChunkId) -> Result<ChunkReport, Error> {
-        let what = || format!("cannot look at chunk {chunk}");
-        match self
-            .inner
-            .masters
-            .admin(Admin::InspectChunk { chunk })
-            .await
-            .context(what)?
-        {
-            Response::ChunkReport(report) => Ok(*report),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(Admin::InspectChunk { chunk }).await;
+        unpack!(answer, Response::ChunkReport(report) => *report).context(|| format!("cannot look at chunk {chunk}"))
     }
 
     /// Makes the chunkservers of a chunk read their replicas again, and gives the chunk priority over all others in
@@ -105,16 +88,7 @@ impl Operator {
     /// `ErrorCode::NotFound` if there is no such chunk, `ErrorCode::Conflict` if it is not sealed,
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn repair_chunk(&self, chunk: ChunkId) -> Result<ChunkReport, Error> {
-        let what = || format!("cannot repair chunk {chunk}");
-        match self
-            .inner
-            .masters
-            .admin(Admin::RepairChunk { chunk })
-            .await
-            .context(what)?
-        {
-            Response::ChunkReport(report) => Ok(*report),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(Admin::RepairChunk { chunk }).await;
+        unpack!(answer, Response::ChunkReport(report) => *report).context(|| format!("cannot repair chunk {chunk}"))
     }
 }

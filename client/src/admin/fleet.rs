@@ -4,7 +4,7 @@ use gabion_protocol::StateTime;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminStateChange, BalancePlan, Op, Query, Response, ServerPlan, ServerState};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
 
 impl Operator {
@@ -13,11 +13,8 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn servers(&self) -> Result<(StateTime, Vec<ServerState>), Error> {
-        let what = || "cannot list the chunkservers";
-        match self.inner.masters.query(Query::Servers).await.context(what)? {
-            Response::Servers { now, servers } => Ok((now, servers)),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(Query::Servers).await;
+        unpack!(answer, Response::Servers { now, servers } => (now, servers)).context(|| "cannot list the chunkservers")
     }
 
     /// Returns what a chunkserver holds and what would happen to it if the server were drained or removed. The leader
@@ -26,12 +23,9 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::NotFound` if there is no such chunkserver, and any error of reaching the masters ([`Error`]).
     pub async fn server_plan(&self, server: ServerId) -> Result<ServerPlan, Error> {
-        let what = || format!("cannot look at chunkserver c{server}");
         let query = Query::ServerPlan { server };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::ServerPlan(plan) => Ok(*plan),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::ServerPlan(plan) => *plan).context(|| format!("cannot look at chunkserver c{server}"))
     }
 
     /// Changes the admin state of a chunkserver: in service, draining, in maintenance, or removed.
@@ -75,11 +69,8 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn balance_plan(&self) -> Result<BalancePlan, Error> {
-        let what = || "cannot look how full the chunkservers are";
-        match self.inner.masters.query(Query::BalancePlan).await.context(what)? {
-            Response::BalancePlan(plan) => Ok(*plan),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(Query::BalancePlan).await;
+        unpack!(answer, Response::BalancePlan(plan) => *plan).context(|| "cannot look how full the chunkservers are")
     }
 
     /// Starts balance, which moves replicas from full chunkservers to emptier ones.
@@ -100,11 +91,7 @@ impl Operator {
 
     pub(crate) async fn set_balance(&self, runs: bool) -> Result<(), Error> {
         let answer = self.inner.masters.command(Op::SetBalance { runs }).await;
-        let what = if runs {
-            "cannot start balance"
-        } else {
-            "cannot stop balance"
-        };
-        answer.map(drop).context(|| what)
+        let verb = if runs { "start" } else { "stop" };
+        answer.map(drop).context(|| format!("cannot {verb} balance"))
     }
 }

@@ -9,7 +9,7 @@ use gabion_protocol::health::{EventPage, EventsFrom, Overview, assess_status};
 use gabion_protocol::messages::master::{Admin, Freshness, Query, Request, Response};
 use gabion_protocol::process::wall_ms;
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unexpected_from_master, unpack};
 use crate::{Error, Operator};
 
 /// Longest wait for the leader's answer, before that of another master is taken: longer than an election.
@@ -67,18 +67,9 @@ impl Operator {
     /// [`ErrorCode::WrongVersion`] or [`ErrorCode::Protocol`] until the upgrade from the first release is finished;
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn events(&self, from: EventsFrom) -> Result<EventPage, Error> {
-        let what = || "cannot list events";
         let request = |freshness: Freshness| Request::Admin(Admin::Events { from, freshness });
-        match self
-            .inner
-            .masters
-            .ask_leader_or_any(request, LEADER_MAX)
-            .await
-            .context(what)?
-        {
-            Response::Events(page) => Ok(page),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.ask_leader_or_any(request, LEADER_MAX).await;
+        unpack!(answer, Response::Events(page) => page).context(|| "cannot list events")
     }
 
     /// Mutes the finding `code` for `span`, or until it ends or gets worse: it does not count for the cluster's health
@@ -93,12 +84,7 @@ impl Operator {
             for_ms: Span(span).millis(),
         };
         let verb = if span.is_zero() { "unmute" } else { "mute" };
-        self.inner
-            .masters
-            .admin(request)
-            .await
-            .map(drop)
-            .context(|| format!("cannot {verb} {code}"))
+        self.request(request, &format!("cannot {verb} {code}")).await
     }
 
     /// Ends the mute of the finding `code`, if it has one.

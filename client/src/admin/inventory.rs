@@ -4,7 +4,7 @@
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{Admin, Response, ServerInventory};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
 
 impl Operator {
@@ -13,11 +13,8 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn inventories(&self) -> Result<Vec<ServerInventory>, Error> {
-        let what = || "cannot read what the chunkservers hold";
-        match self.inner.masters.admin(Admin::InventoryStatus).await.context(what)? {
-            Response::Inventories(servers) => Ok(servers),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(Admin::InventoryStatus).await;
+        unpack!(answer, Response::Inventories(servers) => servers).context(|| "cannot read what the chunkservers hold")
     }
 
     /// Accepts that a chunkserver holds so many replicas that no row of the masters names. The masters stop removing
@@ -28,8 +25,7 @@ impl Operator {
     /// `ErrorCode::Conflict` if nothing is stopped for `server`, `ErrorCode::WrongRole` without the key of an operator,
     /// and any error of reaching the masters ([`Error`]).
     pub async fn accept_unknown_replicas(&self, server: ServerId) -> Result<(), Error> {
-        let what = || format!("cannot accept the unknown replicas of c{server}");
-        let request = Admin::AcceptUnknown { server };
-        self.inner.masters.admin(request).await.context(what).map(drop)
+        let what = format!("cannot accept the unknown replicas of c{server}");
+        self.request(Admin::AcceptUnknown { server }, &what).await
     }
 }

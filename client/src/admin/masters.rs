@@ -3,7 +3,7 @@
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{Admin, Query, Response, Status};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
 
 impl Operator {
@@ -12,12 +12,8 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::NotFound` if this client knows no such master, and any error of reaching it ([`Error`]).
     pub async fn status_of(&self, master: MasterId) -> Result<Status, Error> {
-        let what = || format!("cannot read the status of m{master}");
         let answer = self.inner.masters.query_one(master, Query::Status).await;
-        match answer.context(what)? {
-            Response::Status(status) => Ok(*status),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        unpack!(answer, Response::Status(status) => *status).context(|| format!("cannot read the status of m{master}"))
     }
 
     /// Adds the master `id`, which listens to masters at `raft_address` and to clients at `client_address`. It copies
@@ -41,7 +37,7 @@ impl Operator {
             client_address: client_address.into(),
             replaces,
         };
-        self.change_masters(request, format!("cannot add master {id}")).await
+        self.request(request, &format!("cannot add master {id}")).await
     }
 
     /// Removes the master `id` for good: its id is never used again.
@@ -52,7 +48,7 @@ impl Operator {
     /// ([`Error`]).
     pub async fn remove_master(&self, id: MasterId) -> Result<(), Error> {
         let request = Admin::RemoveMaster { id };
-        self.change_masters(request, format!("cannot remove master {id}")).await
+        self.request(request, &format!("cannot remove master {id}")).await
     }
 
     /// Makes the master `to` the leader, or the most advanced follower if that is `None`.
@@ -62,8 +58,7 @@ impl Operator {
     /// reaching the masters ([`Error`]).
     pub async fn transfer_leader(&self, to: Option<MasterId>) -> Result<(), Error> {
         let request = Admin::TransferLeader { to };
-        self.change_masters(request, "cannot hand leadership over".to_owned())
-            .await
+        self.request(request, "cannot hand leadership over").await
     }
 
     /// Makes the leader build a snapshot of its state, which shortens its log.
@@ -71,12 +66,7 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn build_snapshot(&self) -> Result<(), Error> {
-        self.change_masters(Admin::Snapshot, "cannot build a snapshot".to_owned())
-            .await
-    }
-
-    async fn change_masters(&self, request: Admin, what: String) -> Result<(), Error> {
-        self.inner.masters.admin(request).await.context(|| what).map(drop)
+        self.request(Admin::Snapshot, "cannot build a snapshot").await
     }
 
     /// Makes every master hash its state at the same log index, and returns that index. [`Self::state_hash`] reads the
@@ -85,11 +75,8 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn mark_hash(&self) -> Result<u64, Error> {
-        let what = || "cannot order a state hash";
-        match self.inner.masters.admin(Admin::MarkHash).await.context(what)? {
-            Response::Marked { index } => Ok(index),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(Admin::MarkHash).await;
+        unpack!(answer, Response::Marked { index } => index).context(|| "cannot order a state hash")
     }
 
     /// Returns the hash of one master's state at the log index `index`, which [`Self::mark_hash`] has marked, and the
@@ -99,11 +86,8 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::NotFound` if this client knows no such master, and any error of reaching it ([`Error`]).
     pub async fn state_hash(&self, master: MasterId, index: u64) -> Result<(Option<[u8; 32]>, u64), Error> {
-        let what = || format!("cannot read the state hash of m{master}");
         let answer = self.inner.masters.query_one(master, Query::StateHash { index }).await;
-        match answer.context(what)? {
-            Response::StateHash { hash, applied } => Ok((hash, applied)),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        unpack!(answer, Response::StateHash { hash, applied } => (hash, applied))
+            .context(|| format!("cannot read the state hash of m{master}"))
     }
 }

@@ -20,7 +20,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::{Action, ErrorCode, WireError};
 
-use crate::error::{Context as _, unexpected_from_chunkserver, unexpected_from_master};
+use crate::error::{Context as _, unexpected_from_chunkserver, unpack};
 use crate::inner::Inner;
 use crate::policy::chain::ProbeResult;
 use crate::random;
@@ -71,8 +71,7 @@ impl Client {
     /// [`ErrorCode::WrongRole`] without the key of an operator, the reason why the leader refuses `request`, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn admin(&self, request: Admin) -> Result<(), Error> {
-        let answer = self.inner.masters.admin(request).await;
-        answer.map(drop).context(|| "cannot change the cluster")
+        self.operator().request(request, "cannot change the cluster").await
     }
 }
 
@@ -82,11 +81,13 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]). [`Self::status_of`] also works without a leader.
     pub async fn status(&self) -> Result<Status, Error> {
-        let what = || "cannot read the cluster's status";
-        match self.inner.masters.query(Query::Status).await.context(what)? {
-            Response::Status(status) => Ok(*status),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(Query::Status).await;
+        unpack!(answer, Response::Status(status) => *status).context(|| "cannot read the cluster's status")
+    }
+
+    /// Sends a request whose reply contains nothing but success. An error begins with `what`.
+    async fn request(&self, request: Admin, what: &str) -> Result<(), Error> {
+        self.inner.masters.admin(request).await.context(|| what).map(drop)
     }
 
     /// Returns a page of the unhealthy chunks that have the problem `trouble` and follow `after`, and the chunk after
@@ -99,12 +100,9 @@ impl Operator {
         trouble: ChunkProblem,
         after: Option<ChunkId>,
     ) -> Result<(Vec<UnhealthyChunk>, Option<ChunkId>), Error> {
-        let what = || "cannot list chunks";
         let query = Query::Troubled { trouble, after };
-        match self.inner.masters.query(query).await.context(what)? {
-            Response::ChunkPage { chunks, next } => Ok((chunks, next)),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(query).await;
+        unpack!(answer, Response::ChunkPage { chunks, next } => (chunks, next)).context(|| "cannot list chunks")
     }
 
     /// Returns how many replicas are being made because others were lost.
@@ -112,11 +110,8 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn replicas_in_progress(&self) -> Result<u64, Error> {
-        let what = || "cannot get the state of repair";
-        match self.inner.masters.query(Query::Repairs).await.context(what)? {
-            Response::Repairs { copying } => Ok(copying),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(Query::Repairs).await;
+        unpack!(answer, Response::Repairs { copying } => copying).context(|| "cannot get the state of repair")
     }
 
     /// Returns the state of compaction.
@@ -124,19 +119,9 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn compaction_status(&self) -> Result<CompactionStatus, Error> {
-        let what = || "cannot get the state of compaction";
-        match self.inner.masters.query(Query::Merges).await.context(what)? {
-            Response::Merges {
-                done,
-                under_way,
-                waiting,
-            } => Ok(CompactionStatus {
-                done,
-                under_way,
-                waiting,
-            }),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.query(Query::Merges).await;
+        unpack!(answer, Response::Merges { done, under_way, waiting } => CompactionStatus { done, under_way, waiting })
+            .context(|| "cannot get the state of compaction")
     }
 
     /// Returns how many bytes will soon be free on the chunkservers, approximately: replicas of removed and replaced
@@ -148,10 +133,8 @@ impl Operator {
     pub async fn reclaimable(&self) -> Result<Option<u64>, Error> {
         let what = || "cannot get how much space is being reclaimed";
         match self.inner.masters.query(Query::Reclaimable).await {
-            Ok(Response::Reclaimable { bytes }) => Ok(Some(bytes)),
-            Ok(_) => Err(unexpected_from_master()).context(what),
             Err(error) if error.code == ErrorCode::Protocol => Ok(None),
-            Err(error) => Err(error).context(what),
+            answer => unpack!(answer, Response::Reclaimable { bytes } => Some(bytes)).context(what),
         }
     }
 

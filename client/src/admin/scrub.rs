@@ -3,7 +3,7 @@
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{Admin, Response, ServerScrub};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::random;
 use crate::{Error, Operator};
 
@@ -24,16 +24,14 @@ impl Operator {
     /// and any error of reaching the masters ([`Error`]). Whether servers have begun then shows in
     /// [`Self::scrub_status`].
     pub async fn start_scrub(&self, servers: &[ServerId]) -> Result<ScrubStarted, Error> {
-        let what = || "cannot begin a scrub";
         let request = Admin::StartScrub {
             // Drawn once: asked of another leader it is still the same pass.
             request: random().max(1),
             servers: servers.to_vec(),
         };
-        match self.inner.masters.admin(request).await.context(what)? {
-            Response::ScrubStarted { begun, waiting } => Ok(ScrubStarted { begun, waiting }),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(request).await;
+        unpack!(answer, Response::ScrubStarted { begun, waiting } => ScrubStarted { begun, waiting })
+            .context(|| "cannot begin a scrub")
     }
 
     /// Returns how far the scrub pass of each chunkserver is.
@@ -41,10 +39,7 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn scrub_status(&self) -> Result<Vec<ServerScrub>, Error> {
-        let what = || "cannot read how far scrubs are";
-        match self.inner.masters.admin(Admin::ScrubStatus).await.context(what)? {
-            Response::ScrubStatus(servers) => Ok(servers),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.inner.masters.admin(Admin::ScrubStatus).await;
+        unpack!(answer, Response::ScrubStatus(servers) => servers).context(|| "cannot read how far scrubs are")
     }
 }

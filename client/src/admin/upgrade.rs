@@ -4,7 +4,7 @@ use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX};
 use gabion_protocol::messages::master::{Admin, MasterLevel, Request, Response, Status, UpgradeStatus};
 use gabion_protocol::{ErrorCode, WireError};
 
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
 
 impl Operator {
@@ -14,7 +14,6 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
-        let what = || "cannot read the masters' feature levels";
         let mut answer = self.inner.masters.admin(Admin::UpgradeStatus).await;
         if is_not_understood(&answer) {
             // If the leader takes its time, a follower is asked too, and one of the first release does not understand
@@ -28,10 +27,7 @@ impl Operator {
                 return Ok(status_of_first_release(&status));
             }
         }
-        match answer.context(what)? {
-            Response::UpgradeStatus(status) => Ok(status),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        unpack!(answer, Response::UpgradeStatus(status) => status).context(|| "cannot read the masters' feature levels")
     }
 
     /// Raises the cluster's feature level to `level`, for good. If the cluster has reached it already, nothing happens.
@@ -40,9 +36,8 @@ impl Operator {
     /// [`ErrorCode::Conflict`] if masters do not answer or do not know the level; the error names them.
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn finish_upgrade(&self, level: u32) -> Result<(), Error> {
-        let what = || format!("cannot raise the feature level to {level}");
-        let request = Admin::FinishUpgrade { level };
-        self.inner.masters.admin(request).await.context(what).map(drop)
+        let what = format!("cannot raise the feature level to {level}");
+        self.request(Admin::FinishUpgrade { level }, &what).await
     }
 }
 

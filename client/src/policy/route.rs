@@ -43,6 +43,12 @@ struct Master {
     hopeless: bool,
 }
 
+impl Master {
+    fn may_be_asked(&self) -> bool {
+        !(self.in_flight || self.tried || self.hopeless)
+    }
+}
+
 impl Route {
     /// Creates a route over `count` masters that begins at the leader if one is known, else at `start`.
     pub(crate) fn new(count: usize, leader: Option<usize>, start: usize) -> Self {
@@ -58,10 +64,8 @@ impl Route {
     pub(crate) fn pick(&mut self) -> Option<usize> {
         let count = self.masters.len();
         let from_cursor = (0..count).map(|step| (self.cursor + step) % count);
-        let chosen = self.leader.into_iter().chain(from_cursor).find(|position| {
-            let master = &self.masters[*position];
-            !(master.in_flight || master.tried || master.hopeless)
-        })?;
+        let is_free = |position: &usize| self.masters[*position].may_be_asked();
+        let chosen = self.leader.into_iter().chain(from_cursor).find(is_free)?;
         self.masters[chosen].in_flight = true;
         self.masters[chosen].tried = true;
         if self.leader != Some(chosen) {
@@ -101,9 +105,7 @@ impl Route {
 
     /// Whether there is a master that was not asked in this round.
     pub(crate) fn has_turn(&self) -> bool {
-        self.masters
-            .iter()
-            .any(|master| !(master.in_flight || master.tried || master.hopeless))
+        self.masters.iter().any(Master::may_be_asked)
     }
 
     /// Begins a new round, in which all masters may be asked again.
@@ -115,10 +117,7 @@ impl Route {
     /// Returns how long to wait for an answer before the next master is asked.
     pub(crate) fn pause(&self, random: u64) -> Duration {
         let waiting = self.masters.iter().any(|master| master.in_flight);
-        let round_over = self
-            .masters
-            .iter()
-            .all(|master| master.tried || master.hopeless || master.in_flight);
+        let round_over = !self.has_turn();
         let (low, high) = match (waiting, round_over) {
             (true, false) if self.rounds == 0 => return HEDGE,
             _ if self.rounds > EAGER_ROUNDS => (100, 250),

@@ -118,9 +118,7 @@ impl FileReader {
         })
         .await
     }
-}
 
-impl FileReader {
     /// Writes a small file that was read and verified as a whole, in one go: a program that fetches thousands waits for
     /// a disk thread only once for each.
     async fn place_small(

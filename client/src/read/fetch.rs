@@ -90,19 +90,12 @@ fn answer_bytes(piece: &Piece) -> u64 {
     blocks.end - blocks.start
 }
 
-/// Why one replica could not be read.
-struct Refusal {
-    error: WireError,
-    /// Whether the replica itself is damaged or missing, and not only its chunkserver slow or gone.
-    is_corrupt: bool,
-}
-
 /// One piece that is being fetched.
 pub(super) struct Fetch<'a> {
     reader: &'a FileReader,
     piece: Piece,
     deadline: Instant,
-    tried: Vec<(ServerId, Refusal)>,
+    tried: Vec<(ServerId, WireError)>,
 }
 
 impl<'a> Fetch<'a> {
@@ -132,7 +125,7 @@ impl<'a> Fetch<'a> {
             }
             round += 1;
             // If new locations after the first round did not help either, there is no undamaged replica.
-            let is_lost = round > 1 && self.tried.iter().all(|(_, refusal)| refusal.is_corrupt);
+            let is_lost = round > 1 && self.tried.iter().all(|(_, refusal)| is_corrupt(refusal));
             let is_away = is_given_up || Instant::now() > self.deadline;
             if is_away && !is_lost {
                 self.give_up();
@@ -188,7 +181,7 @@ impl<'a> Fetch<'a> {
                 ErrorCode::Timeout,
                 "gave no answer a short while ago, and gives none now",
             );
-            self.tried.push((server, refusal(error)));
+            self.tried.push((server, error));
         }
         None
     }
@@ -196,7 +189,7 @@ impl<'a> Fetch<'a> {
     /// Gives up the chunkservers that did not answer, so that no other reader waits long for them.
     fn give_up(&self) {
         for (server, refusal) in &self.tried {
-            if matches!(refusal.error.code, ErrorCode::Unreachable | ErrorCode::Timeout) {
+            if matches!(refusal.code, ErrorCode::Unreachable | ErrorCode::Timeout) {
                 self.reader.0.inner.servers.give_up(*server);
             }
         }
@@ -207,7 +200,7 @@ impl<'a> Fetch<'a> {
         let servers = &self.reader.0.inner.servers;
         let mut waiting = self.order();
         let mut asked = FuturesUnordered::new();
-        self.tried.retain(|(_, refusal)| refusal.is_corrupt);
+        self.tried.retain(|(_, refusal)| is_corrupt(refusal));
         let mut patience = Duration::ZERO;
         // No timer before the first request: the shortest one takes a millisecond.
         let mut asks_now = true;
@@ -278,12 +271,12 @@ impl<'a> Fetch<'a> {
             .collect()
     }
 
-    fn refused(&mut self, server: ServerId, refusal: Refusal) {
+    fn refused(&mut self, server: ServerId, refusal: WireError) {
         let servers = &self.reader.0.inner.servers;
-        if refusal.is_corrupt {
+        if is_corrupt(&refusal) {
             self.reader
-                .distrust(&self.piece.extent, server, refusal.error.message.clone());
-        } else if refusal.error.code != ErrorCode::BadToken {
+                .distrust(&self.piece.extent, server, refusal.message.clone());
+        } else if refusal.code != ErrorCode::BadToken {
             servers.failed(server);
         }
         self.tried.push((server, refusal));
@@ -293,10 +286,10 @@ impl<'a> Fetch<'a> {
         let extent = &self.piece.extent;
         let path = &self.reader.0.file.path;
         let servers = &self.reader.0.inner.servers;
-        let wrong = self.tried.iter().filter(|(_, refusal)| refusal.is_corrupt).count();
+        let wrong = self.tried.iter().filter(|(_, refusal)| is_corrupt(refusal)).count();
         let what = format!("cannot read {path} at offset {}", self.piece.offset);
         let error = if wrong > 0 && wrong == self.tried.len() {
-            let code = if self.tried.iter().any(|(_, r)| r.error.code == ErrorCode::Corrupt) {
+            let code = if self.tried.iter().any(|(_, r)| r.code == ErrorCode::Corrupt) {
                 ErrorCode::Corrupt
             } else {
                 ErrorCode::Missing
@@ -316,7 +309,7 @@ impl<'a> Fetch<'a> {
             .help("start the chunkservers that are down; see gabion admin status")
         };
         let error = self.tried.iter().fold(error, |error, (server, refusal)| {
-            error.tried(servers.label(*server), refusal.error.message.clone())
+            error.tried(servers.label(*server), refusal.message.clone())
         });
         error.into()
     }
@@ -336,7 +329,7 @@ impl FileReader {
 }
 
 /// Asks one replica, and verifies what it returns.
-async fn ask(reader: &FileReader, piece: Piece, replica: Replica) -> (ServerId, Result<Blocks, Refusal>) {
+async fn ask(reader: &FileReader, piece: Piece, replica: Replica) -> (ServerId, Result<Blocks, WireError>) {
     let server = replica.server;
     let servers = &reader.0.inner.servers;
     let asked = Instant::now();
@@ -348,30 +341,20 @@ async fn ask(reader: &FileReader, piece: Piece, replica: Replica) -> (ServerId, 
             length: u32::try_from(answer_bytes(&piece)).map_err(|_| unexpected_from_master())?,
         };
         let connection = servers.connection(&reader.0.inner.masters, server).await?;
-        let answer = connection
-            .call(Kind::DataRequest, &request, Bytes::new(), ANSWER)
-            .await?;
-        Ok((blocks, answer))
+        let call = connection.call(Kind::DataRequest, &request, Bytes::new(), ANSWER);
+        let (response, payload) = call.await?;
+        servers.served(server, asked.elapsed());
+        verify(&piece.extent, server, blocks, response, payload)
     };
-    let answer = match answer.await {
-        Ok((blocks, (response, payload))) => {
-            servers.served(server, asked.elapsed());
-            verify(&piece.extent, server, blocks, response, payload)
-        }
-        Err(error) => Err(refusal(error)),
-    };
-    (server, answer)
+    (server, answer.await)
 }
 
-fn refusal(error: WireError) -> Refusal {
-    let is_wrong = matches!(
+/// Whether `error` says that the replica itself is damaged or missing, and not only its chunkserver slow or gone.
+fn is_corrupt(error: &WireError) -> bool {
+    matches!(
         error.code,
         ErrorCode::Corrupt | ErrorCode::Missing | ErrorCode::NotFound | ErrorCode::ChecksumMismatch
-    );
-    Refusal {
-        error,
-        is_corrupt: is_wrong,
-    }
+    )
 }
 
 fn verify(
@@ -380,13 +363,8 @@ fn verify(
     wanted: Range<u64>,
     response: Response,
     bytes: Bytes,
-) -> Result<Blocks, Refusal> {
-    let wrong = |what: String| {
-        Err(Refusal {
-            error: WireError::new(ErrorCode::Corrupt, what),
-            is_corrupt: true,
-        })
-    };
+) -> Result<Blocks, WireError> {
+    let wrong = |what: String| Err(WireError::new(ErrorCode::Corrupt, what));
     let Response::Blocks {
         offset,
         crcs,
@@ -394,7 +372,7 @@ fn verify(
         chunk_crc,
     } = response
     else {
-        return Err(refusal(unexpected_from_chunkserver()));
+        return Err(unexpected_from_chunkserver());
     };
     if (chunk_length, chunk_crc) != (extent.chunk_length, extent.chunk_crc) {
         return wrong(format!(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use gabion_protocol::ids::{ChunkId, Generation, Timeline, VolumeId};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, TOKEN_MS};
 use gabion_protocol::messages::master::{Extent, FileHandle, Located, Query, Response};
-use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
+use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::error::unexpected_from_master;
 use crate::inner::{Inner, OpenReader};
@@ -88,53 +88,45 @@ impl Map {
     }
 }
 
-/// The file that the masters are asked for.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'a> {
-    /// The path by which it is, or was, opened.
-    pub(super) path: &'a FsPath,
-    /// Its inode, once it is open.
-    pub(super) ino: Option<Ino>,
-    /// The handle by which the masters find it, whatever its path is. Masters of older releases return none.
-    pub(super) handle: Option<&'a FileHandle>,
-}
-
-/// Requests at most `limit` extents from `offset` on. Returns it with the handle of the file, if the masters return one.
+/// Requests at most `limit` extents from `offset` on, of the file at `path` or of the `open` one that had this path.
+/// Returns them with the handle of the file, if the masters return one.
 ///
 /// Masters that know no handles are asked by the path. Then a file that was renamed is not found.
 pub(super) async fn ask(
     inner: &Inner,
-    wanted: Wanted<'_>,
+    path: &FsPath,
+    open: Option<&OpenReader>,
     offset: u64,
     limit: u32,
 ) -> Result<(Located, Option<FileHandle>), WireError> {
     let session = inner.masters.session().await?.id();
     let locate = |path: &FsPath| Query::Locate {
         path: path.clone(),
-        ino: wanted.ino,
+        ino: open.map(|file| file.ino),
         offset,
         limit,
         session,
     };
-    let (base, path) = match wanted.handle {
+    let handle = open.and_then(OpenReader::handle);
+    let (base, below) = match handle {
         Some(handle) => (Some(handle.base), &handle.path),
-        None => (None, wanted.path),
+        None => (None, path),
     };
-    let mut is_last = wanted.handle.is_none();
+    let mut is_last = handle.is_none();
     loop {
-        let error = match inner.masters.query_from(base, locate(path)).await {
+        let error = match inner.masters.query_from(base, locate(below)).await {
             Ok(Response::LocatedFile { located, handle }) => return Ok((located, Some(handle))),
             Ok(_) => return Err(unexpected_from_master()),
             Err(error) => error,
         };
         let is_old = error.code == ErrorCode::Protocol;
-        let is_gone = error.code == ErrorCode::NotFound && wanted.handle.is_some();
+        let is_gone = error.code == ErrorCode::NotFound && handle.is_some();
         // A file that was opened by its inode has no path to ask for.
-        if (!is_old && !is_gone) || (wanted.handle.is_some() && wanted.path.is_root()) {
+        if (!is_old && !is_gone) || (handle.is_some() && path.is_root()) {
             return Err(error);
         }
         // What is at its path shows best what has become of a file: whether it was replaced or removed.
-        let by_path = inner.masters.query(locate(wanted.path)).await;
+        let by_path = inner.masters.query(locate(path)).await;
         if is_old && !std::mem::replace(&mut is_last, true) {
             // While masters are being updated, the one that did not understand may not be the leader. The leader has
             // answered this query, is known after that, and may understand handles.
@@ -152,18 +144,14 @@ pub(super) async fn ask(
 
 /// Asks the masters for at most `limit` extents of an open file from `offset` on, whatever its path is by now.
 pub(super) async fn locate(inner: &Inner, file: &OpenReader, offset: u64, limit: u32) -> Result<Located, WireError> {
-    let wanted = Wanted {
-        path: &file.path,
-        ino: Some(file.ino),
-        handle: file.handle(),
-    };
-    let (located, handle) = ask(inner, wanted, offset, limit).await?;
+    let (located, handle) = ask(inner, &file.path, Some(file), offset, limit).await?;
     file.located(handle);
     Ok(located)
 }
 
 #[cfg(test)]
 mod tests {
+    use gabion_protocol::Ino;
     use gabion_protocol::messages::master::{Entry, EntryKind};
 
     use super::*;

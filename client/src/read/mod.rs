@@ -36,7 +36,7 @@ use crate::Error;
 use crate::error::{Context as _, retold};
 use crate::inner::{Inner, OpenReader};
 pub(crate) use keep::keep_readable;
-use locate::{Map, PAGE, Wanted};
+use locate::{Map, PAGE};
 pub use options::DownloadOptions;
 pub use resume::ResumedDownload;
 pub use stream::{FilePart, FileStream};
@@ -80,14 +80,8 @@ struct Piece {
 
 impl FileReader {
     pub(crate) async fn open(inner: &Arc<Inner>, path: &FsPath) -> Result<Self, Error> {
-        let wanted = Wanted {
-            path,
-            ino: None,
-            handle: None,
-        };
-        let (located, handle) = locate::ask(inner, wanted, 0, PAGE)
-            .await
-            .context(|| format!("cannot open {path}"))?;
+        let asked = locate::ask(inner, path, None, 0, PAGE).await;
+        let (located, handle) = asked.context(|| format!("cannot open {path}"))?;
         Ok(Self::new(inner, path, located, handle))
     }
 
@@ -163,13 +157,8 @@ impl FileReader {
         let mut map = shared.map.lock();
         map.learn(offset, located);
         map.at(offset).ok_or_else(|| {
-            Error::new(
-                ErrorCode::Protocol,
-                format!(
-                    "cannot read {}: the masters name no chunk for offset {offset}",
-                    shared.file.path
-                ),
-            )
+            let why = format!("the masters name no chunk for offset {offset}");
+            Error::new(ErrorCode::Protocol, format!("cannot read {}: {why}", self.path()))
         })
     }
 

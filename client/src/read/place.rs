@@ -122,12 +122,8 @@ pub(super) struct Unplaced {
 impl Unplaced {
     /// Creates an empty file in the directory of `target`, with the permission bits of `mode` that the umask leaves.
     pub(super) fn beside(target: &Path, mode: u32) -> io::Result<Self> {
-        match Self::nameless(target, mode) {
-            Ok(unplaced) => Ok(unplaced),
-            // The reason does not matter: if it is more than missing support for such files, a hidden one fails for it
-            // too.
-            Err(_) => Self::hidden(target, mode),
-        }
+        // The reason does not matter: if it is more than missing support for such files, a hidden one fails for it too.
+        Self::nameless(target, mode).or_else(|_| Self::hidden(target, mode))
     }
 
     fn nameless(target: &Path, mode: u32) -> io::Result<Self> {

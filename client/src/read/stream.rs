@@ -104,6 +104,12 @@ pub(super) enum StreamError {
     },
 }
 
+impl From<Error> for StreamError {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
 impl From<StreamError> for Error {
     fn from(error: StreamError) -> Self {
         match error {
@@ -245,15 +251,11 @@ impl FileStream {
             if ahead.is_none() && !self.fetching.is_empty() {
                 break;
             }
-            let piece = self
-                .reader
-                .piece_at(self.asked, self.end)
-                .await
-                .map_err(StreamError::Failed)?;
+            let piece = self.reader.piece_at(self.asked, self.end).await?;
             if self.fetching.is_empty() && self.asked + piece.length == self.end {
                 // A single read needs no task of its own. It counts as requested only when it is complete: if this
                 // future is dropped, the next call requests it again.
-                let fetched = self.reader.fetch(piece).await.map_err(StreamError::Failed)?;
+                let fetched = self.reader.fetch(piece).await?;
                 self.asked = self.end;
                 return self.give(fetched);
             }
@@ -265,14 +267,11 @@ impl FileStream {
         let Some(fetched) = self.fetching.next().await else {
             return Ok(None);
         };
-        let fetched = fetched.map_or_else(
-            |error| {
-                let what = format!("cannot read {}: a task of it ended: {error}", self.reader.0.file.path);
-                Err(Error::new(ErrorCode::Internal, what))
-            },
-            |(fetched, _)| fetched,
-        );
-        self.give(fetched.map_err(StreamError::Failed)?)
+        let fetched = fetched.map(|(fetched, _)| fetched).map_err(|error| {
+            let what = format!("cannot read {}: a task of it ended: {error}", self.reader.path());
+            Error::new(ErrorCode::Internal, what)
+        })?;
+        self.give(fetched?)
     }
 
     /// Returns a fetched piece after verifying it.
@@ -325,14 +324,10 @@ impl FileStream {
         if let Some(file) = &mut self.proof.file {
             file.append(piece_crc, len);
         }
-        match self.proof.chunk.take_if(|chunk| !follows(chunk)) {
-            Some(_) => {}
-            None => {
-                if let Some(chunk) = &mut self.proof.chunk {
-                    chunk.running.append(piece_crc, len);
-                    chunk.servers.insert(blocks.server);
-                }
-            }
+        self.proof.chunk.take_if(|chunk| !follows(chunk));
+        if let Some(chunk) = &mut self.proof.chunk {
+            chunk.running.append(piece_crc, len);
+            chunk.servers.insert(blocks.server);
         }
         self.check_chunk()?;
         self.check_file(piece.offset + len).map_err(StreamError::Failed)
@@ -373,16 +368,12 @@ impl FileStream {
     fn check_file(&self, end: u64) -> Result<(), Error> {
         let entry = &self.reader.0.entry;
         match (self.proof.file, entry.known_crc()) {
-            (Some(file), Some(crc)) if end == entry.length && file.crc() != crc => Err(WireError::new(
-                ErrorCode::ChecksumMismatch,
-                format!(
-                    "cannot read {}: its bytes have CRC {:08x}, the masters agreed on {:08x}",
-                    self.reader.0.file.path,
-                    file.crc(),
-                    crc
-                ),
-            )
-            .into()),
+            (Some(file), Some(crc)) if end == entry.length && file.crc() != crc => {
+                let (path, found) = (self.reader.path(), file.crc());
+                let what =
+                    format!("cannot read {path}: its bytes have CRC {found:08x}, the masters agreed on {crc:08x}");
+                Err(Error::new(ErrorCode::ChecksumMismatch, what))
+            }
             _ => Ok(()),
         }
     }

@@ -59,7 +59,6 @@ pub enum Column {
 #[derive(Debug)]
 pub struct Table {
     inner: comfy_table::Table,
-    empty: bool,
 }
 
 impl Table {
@@ -79,19 +78,18 @@ impl Table {
                 inner.set_cell_alignment(CellAlignment::Right);
             }
         }
-        Self { inner, empty: true }
+        Self { inner }
     }
 
     /// Adds a row with one cell per column.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.empty = false;
         self.inner.add_row(cells);
     }
 
     /// Whether the table has no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.empty
+        self.inner.is_empty()
     }
 }
 

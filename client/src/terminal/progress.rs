@@ -28,16 +28,7 @@ impl Progress {
     #[must_use]
     pub fn new(quiet: bool, files: u64, bytes: u64) -> Self {
         let bars = MultiProgress::with_draw_target(ProgressDrawTarget::hidden());
-        let total = if bytes == 0 {
-            ProgressBar::no_length()
-        } else {
-            ProgressBar::new(bytes)
-        };
-        let total = bars.add(
-            total
-                .with_style(style(bytes, true))
-                .with_prefix(text::count(files, "file")),
-        );
+        let total = bars.add(bar(bytes, true).with_prefix(text::count(files, "file")));
         let showing =
             (!quiet && rustix::termios::isatty(std::io::stderr())).then(|| show_later(bars.clone(), total.clone()));
         Self {
@@ -51,14 +42,7 @@ impl Progress {
     /// Adds a bar for one file. It disappears when it is dropped.
     #[must_use]
     pub fn file(&self, name: &str, bytes: u64) -> FileProgress {
-        let bar = if bytes == 0 {
-            ProgressBar::no_length()
-        } else {
-            ProgressBar::new(bytes)
-        };
-        let bar = bar
-            .with_style(style(bytes, false))
-            .with_prefix(clip(&text::printable(name)));
+        let bar = bar(bytes, false).with_prefix(clip(&text::printable(name)));
         FileProgress {
             bar: self.bars.insert_before(&self.total, bar),
             total: self.total.clone(),
@@ -83,6 +67,15 @@ fn show_later(bars: MultiProgress, total: ProgressBar) -> Arc<tokio::task::Abort
         total.enable_steady_tick(PATIENCE / 4);
     });
     Arc::new(task.abort_handle())
+}
+
+/// Returns a bar for `bytes`, which are 0 if they are not known.
+fn bar(bytes: u64, total: bool) -> ProgressBar {
+    let bar = match bytes {
+        0 => ProgressBar::no_length(),
+        _ => ProgressBar::new(bytes),
+    };
+    bar.with_style(style(bytes, total))
 }
 
 fn style(bytes: u64, total: bool) -> ProgressStyle {

@@ -4,7 +4,6 @@ use gabion_protocol::ErrorCode;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::record_batcher::interrupted;
-use super::target::Spliced;
 use crate::Error;
 
 /// How much of the bytes taken is in the file.
@@ -13,7 +12,7 @@ pub(super) struct AppendProgress {
     pub(super) bytes: u64,
     /// The number of bytes of the append in flight, and its task. With a task, the answer is not lost when the waiting
     /// future is dropped.
-    pub(super) on_its_way: Option<(u64, AbortOnDropHandle<Result<Spliced, Error>>)>,
+    pub(super) on_its_way: Option<(u64, AbortOnDropHandle<Result<u64, Error>>)>,
     /// Whether the outcome of the last append is not known.
     pub(super) is_in_doubt: bool,
 }
@@ -23,7 +22,7 @@ impl AppendProgress {
     pub(super) async fn put(
         &mut self,
         bytes: u64,
-        splice: impl Future<Output = Result<Spliced, Error>> + Send + 'static,
+        splice: impl Future<Output = Result<u64, Error>> + Send + 'static,
     ) -> Result<(), Error> {
         self.on_its_way = Some((bytes, AbortOnDropHandle::new(tokio::spawn(splice))));
         self.wait_pending_answer().await

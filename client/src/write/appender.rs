@@ -81,9 +81,7 @@ impl Appender {
     /// # Errors
     /// As [`File::append`](crate::File::append). Some of the bytes may be in the file.
     pub async fn sync(&mut self) -> Result<(), Error> {
-        if let Some(error) = &self.writer.failed {
-            return Err(error.clone());
-        }
+        self.writer.check_failed()?;
         self.writer.begin()?;
         let synced = self.writer.sync_appended().await;
         self.writer.has_call_in_progress = false;
@@ -116,12 +114,7 @@ impl FileWriter {
                 self.send_packet(packet).await?;
             }
         }
-        if let Some(chunk) = self.chunk.take() {
-            self.end_chunk(chunk).await?;
-        }
-        while !self.jobs.is_empty() {
-            self.collect_one().await?;
-        }
+        self.seal_all().await?;
         if let (Some(packet), Some(target)) = (last, &self.target) {
             let (bytes, target) = (packet.bytes.len() as u64, target.clone());
             let splice = async move { target.splice_small(&packet, SpliceAt::End).await };

@@ -28,9 +28,13 @@ pub(super) struct Failure {
 impl Failure {
     /// Returns a failure that blames no chunkserver. Another chain may do better.
     pub(super) fn of(error: WireError) -> Self {
+        Self::blaming(Vec::new(), error)
+    }
+
+    fn blaming(blame: Vec<ServerId>, error: WireError) -> Self {
         Self {
             error,
-            blame: Vec::new(),
+            blame,
             is_final: false,
         }
     }
@@ -132,27 +136,21 @@ impl<'a> Chain<'a> {
         let mut answer = std::pin::pin!(answer);
         let asked = Instant::now();
         let mut patience = self.patience();
-        loop {
-            let answered = match tokio::time::timeout(patience, &mut answer).await {
-                Ok(answered) => Some(answered),
-                Err(_) => {
-                    let pulses = self.probe().await;
-                    // An answer that came during the probe counts.
-                    match answer.as_mut().now_or_never() {
-                        Some(answered) => Some(answered),
-                        None => {
-                            self.conclude(&pulses, &vec![0; pulses.len()], asked.elapsed())?;
-                            patience = patience.max(asked.elapsed() / 2);
-                            None
-                        }
-                    }
-                }
-            };
-            match answered {
-                Some(Ok(value)) => return Ok(value),
-                Some(Err(error)) => return Err(self.blame(error).await),
-                None => {}
+        let answered = loop {
+            if let Ok(answered) = tokio::time::timeout(patience, &mut answer).await {
+                break answered;
             }
+            let pulses = self.probe().await;
+            // An answer that came during the probe counts.
+            if let Some(answered) = answer.as_mut().now_or_never() {
+                break answered;
+            }
+            self.conclude(&pulses, &vec![0; pulses.len()], asked.elapsed())?;
+            patience = patience.max(asked.elapsed() / 2);
+        };
+        match answered {
+            Ok(value) => Ok(value),
+            Err(error) => Err(self.blame(error).await),
         }
     }
 
@@ -179,13 +177,9 @@ impl<'a> Chain<'a> {
                 } else {
                     "stores nothing"
                 };
-                Err(Failure {
-                    blame: hops.into_iter().map(|hop| self.servers[hop]).collect(),
-                    ..Failure::of(WireError::new(
-                        ErrorCode::Timeout,
-                        format!("{what}, no progress for {millis} ms"),
-                    ))
-                })
+                let blame = hops.into_iter().map(|hop| self.servers[hop]).collect();
+                let error = WireError::new(ErrorCode::Timeout, format!("{what}, no progress for {millis} ms"));
+                Err(Failure::blaming(blame, error))
             }
         }
     }
@@ -203,19 +197,13 @@ impl<'a> Chain<'a> {
             // Each chunkserver that passed the error up the chain has added a line.
             blame.extend(self.culprit(error.tried.len(), error.code));
         }
-        Failure {
-            blame,
-            ..Failure::of(error)
-        }
+        Failure::blaming(blame, error)
     }
 
     /// Returns the failure that the chunkserver at position `hop` of the chain has reported.
     pub(super) async fn hop_failed(&self, hop: u8, error: WireError) -> Failure {
         match self.culprit(usize::from(hop), error.code) {
-            Some(server) if is_the_servers(error.code) => Failure {
-                blame: vec![server],
-                ..Failure::of(error)
-            },
+            Some(server) if is_the_servers(error.code) => Failure::blaming(vec![server], error),
             _ => self.blame(error).await,
         }
     }

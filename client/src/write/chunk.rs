@@ -37,36 +37,26 @@ const BUSY_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for a free place in a connection's queue before the chunkservers are probed.
 const QUEUE: Duration = Duration::from_secs(1);
 
-/// One chunk of an upload.
-#[derive(Debug)]
-pub(super) struct ChunkJob {
-    pub(super) upload: Arc<Upload>,
-    pub(super) file_offset: u64,
-    pub(super) feed: Feed,
-}
-
-impl ChunkJob {
-    /// Writes the chunk until it is sealed on a whole chain.
-    pub(super) async fn run(mut self) -> Result<Seal, Error> {
-        let mut attempts = Attempts::new(&self.upload.inner);
-        let mut credited = 0;
-        self.feed.wait_for_bytes().await?;
-        loop {
-            let grant = self.upload.grant().await?;
-            let chain = self.upload.chain(&grant);
-            let pushed = match Push::open(&self.upload, &chain, &mut self.feed, self.file_offset, &mut credited).await {
-                Ok(push) => push.run().await,
-                Err(failure) => Err(failure),
-            };
-            match pushed {
-                Ok(seal) => return Ok(seal),
-                Err(failure) => {
-                    self.upload.abandon(grant.chunk).await;
-                    attempts.failed(&chain, failure, credited).await?;
-                }
+/// Writes the packets of `feed` as one chunk, on one chain after another until one has sealed it.
+pub(super) async fn put_large(upload: Arc<Upload>, file_offset: u64, mut feed: Feed) -> Result<Seal, Error> {
+    let mut attempts = Attempts::new(&upload.inner);
+    let mut credited = 0;
+    feed.wait_for_bytes().await?;
+    loop {
+        let grant = upload.grant().await?;
+        let chain = upload.chain(&grant);
+        let pushed = match Push::open(&upload, &chain, &mut feed, file_offset, &mut credited).await {
+            Ok(push) => push.run().await,
+            Err(failure) => Err(failure),
+        };
+        match pushed {
+            Ok(seal) => return Ok(seal),
+            Err(failure) => {
+                upload.abandon(grant.chunk).await;
+                attempts.failed(&chain, failure, credited).await?;
             }
-            self.feed.rewind();
         }
+        feed.rewind();
     }
 }
 
@@ -109,15 +99,12 @@ impl Attempts {
                 servers.failed(*server);
             }
         }
-        let labels = |ids: &[gabion_protocol::ServerId]| {
-            let labels: Vec<_> = ids.iter().map(|id| servers.label(*id)).collect();
-            labels.join(", ")
+        let blamed = match failure.blame.is_empty() {
+            true => &chain.servers,
+            false => &failure.blame,
         };
-        let who = if failure.blame.is_empty() {
-            labels(&chain.servers)
-        } else {
-            labels(&failure.blame)
-        };
+        let labels: Vec<_> = blamed.iter().map(|id| servers.label(*id)).collect();
+        let who = labels.join(", ");
         tracing::debug!(chunk = %chain.grant.chunk, %who, error = %failure.error, "a chain failed");
         self.tried.retain(|(known, _)| *known != who);
         self.tried.push((who, failure.error.message.clone()));
@@ -264,6 +251,13 @@ impl<'a> Push<'a> {
         self.next_probe = self.progress + self.chain.patience();
     }
 
+    /// Reports as progress those of the first `stored` bytes that no attempt has reported yet.
+    fn credit(&mut self, stored: u64) {
+        let news = stored.saturating_sub(*self.credited);
+        *self.credited += news;
+        self.upload.advance(news);
+    }
+
     async fn push(&mut self, packet: Packet) -> Result<(), Failure> {
         let len = packet.bytes.len() as u64;
         self.crc.append_blocks(&packet.crcs, len);
@@ -310,9 +304,7 @@ impl<'a> Push<'a> {
                 let acked = self.acked();
                 if acked > before {
                     self.progressed();
-                    let news = acked.saturating_sub(*self.credited);
-                    *self.credited += news;
-                    self.upload.advance(news);
+                    self.credit(acked);
                 }
                 Ok(None)
             }
@@ -334,9 +326,7 @@ impl<'a> Push<'a> {
             );
             return Err(Failure::of(error));
         }
-        let news = length.saturating_sub(*self.credited);
-        *self.credited += news;
-        self.upload.advance(news);
+        self.credit(length);
         Ok(self.chain.sealed(self.file_offset, length, crc))
     }
 

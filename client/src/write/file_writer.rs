@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::append_progress::AppendProgress;
-use super::chunk::{self, ChunkJob};
+use super::chunk;
 use super::chunk_pool;
 use super::options::CreateOptions;
 use super::packet::{self, Feed, Packet, Piece, QUEUE_PACKETS, Replay, packet_len};
@@ -52,7 +52,7 @@ pub struct FileWriter {
     pub(super) chunk: Option<OpenChunk>,
     /// Bytes that were sent to chunks.
     pub(super) handed: u64,
-    pub(super) jobs: JoinSet<Result<Seal, Error>>,
+    jobs: JoinSet<Result<Seal, Error>>,
     pub(super) seals: Seals,
     /// The file from which bytes are read when they must be sent again. If `None`, they are kept in memory.
     pub(super) source: Option<Arc<File>>,
@@ -60,7 +60,7 @@ pub struct FileWriter {
     pub(super) target: Option<Target>,
     /// How much has been appended to it already.
     pub(super) appended: AppendProgress,
-    pub(super) failed: Option<Error>,
+    failed: Option<Error>,
     /// Whether a call has begun and not ended.
     pub(super) has_call_in_progress: bool,
     is_finished: bool,
@@ -250,9 +250,7 @@ impl FileWriter {
     /// compiled with this crate only, and not again with each program.
     pub(super) fn send_packet(&mut self, packet: Packet) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            if let Some(error) = &self.failed {
-                return Err(error.clone());
-            }
+            self.check_failed()?;
             let handed = self.send_to_chunk(packet).await;
             handed.map_err(|error| self.fail(error))
         })
@@ -314,6 +312,17 @@ impl FileWriter {
         Err(self.why_ended().await)
     }
 
+    /// Ends the chunk that takes packets, and waits until all chunks are sealed. Fails if one of them cannot be.
+    pub(super) async fn seal_all(&mut self) -> Result<(), Error> {
+        if let Some(chunk) = self.chunk.take() {
+            self.end_chunk(chunk).await?;
+        }
+        while !self.jobs.is_empty() {
+            self.collect_one().await?;
+        }
+        Ok(())
+    }
+
     async fn begin_chunk(&mut self) -> Result<OpenChunk, Error> {
         let upload = self.upload().await?;
         let chunk_bytes = self.chunk_bytes;
@@ -341,12 +350,7 @@ impl FileWriter {
                 (feed.until(early_end), Some(kept))
             }
         };
-        let job = ChunkJob {
-            upload,
-            file_offset: self.handed,
-            feed,
-        };
-        self.jobs.spawn(job.run());
+        self.jobs.spawn(chunk::put_large(upload, self.handed, feed));
         Ok(OpenChunk {
             pieces,
             length: 0,
@@ -354,7 +358,7 @@ impl FileWriter {
         })
     }
 
-    pub(super) async fn collect_one(&mut self) -> Result<(), Error> {
+    async fn collect_one(&mut self) -> Result<(), Error> {
         match self.jobs.join_next().await {
             Some(done) => self.collect(done).await,
             None => Ok(()),
@@ -367,7 +371,10 @@ impl FileWriter {
         self.seals.add(sealed?);
         match &self.upload {
             Some(_) if self.target.is_some() => self.append_sealed().await,
-            Some(upload) => log_seals(upload, &mut self.seals).await,
+            Some(upload) => match self.seals.batch() {
+                Some(batch) => upload.log_seals(batch).await.context(|| "cannot log sealed chunks"),
+                None => Ok(()),
+            },
             None => Ok(()),
         }
     }
@@ -405,6 +412,11 @@ impl FileWriter {
         error
     }
 
+    /// Fails as an earlier call has, if one has failed.
+    pub(super) fn check_failed(&self) -> Result<(), Error> {
+        self.failed.clone().map_or(Ok(()), Err)
+    }
+
     /// Stores what is left, makes the file appear, and returns its entry. After success every byte is on the disks of
     /// all chunkservers of its chain, and a majority of masters has logged the file.
     ///
@@ -425,9 +437,7 @@ impl FileWriter {
     }
 
     async fn publish(mut self, options: Option<&ChangeOptions>) -> Result<Response, Error> {
-        if let Some(error) = &self.failed {
-            return Err(error.clone());
-        }
+        self.check_failed()?;
         self.begin()?;
         match self.finish_all(options).await {
             Ok(answer) => {
@@ -458,12 +468,7 @@ impl FileWriter {
             let seal = chunk::put_small(&upload, first).await?;
             self.seals.add(seal);
         }
-        if let Some(chunk) = self.chunk.take() {
-            self.end_chunk(chunk).await?;
-        }
-        while !self.jobs.is_empty() {
-            self.collect_one().await?;
-        }
+        self.seal_all().await?;
         if let Some(batch) = self.seals.holes() {
             upload.log_seals(batch).await?;
         }
@@ -516,24 +521,13 @@ impl FileWriter {
 
 impl Drop for FileWriter {
     fn drop(&mut self) {
-        if self.is_finished {
-            return;
-        }
         // Best effort: the lease ends the upload anyway.
-        let Some(upload) = self.upload.take() else {
-            return;
-        };
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        if !self.is_finished
+            && let Some(upload) = self.upload.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
             runtime.spawn(async move { upload.give_up().await });
         }
-    }
-}
-
-/// Logs the ready seals of an upload, if there are enough of them.
-async fn log_seals(upload: &Upload, seals: &mut Seals) -> Result<(), Error> {
-    match seals.batch() {
-        Some(batch) => upload.log_seals(batch).await.context(|| "cannot log sealed chunks"),
-        None => Ok(()),
     }
 }
 

@@ -262,6 +262,7 @@ pub(super) fn read_packets(
     chunk_bytes: u64,
     packets: &mpsc::Sender<Cut>,
 ) -> Result<(), Error> {
+    let cannot_read = |error| Error::local("cannot read the local file", &error);
     let mut offset = range.start;
     // An upload is resumed where its last chunk ended, which need not be full.
     let mut chunk = offset;
@@ -270,11 +271,7 @@ pub(super) fn read_packets(
     while offset < range.end {
         if let Some(found) = hole.take_if(|hole| hole.start == offset) {
             // One at the end may be what another program cut off.
-            let length = file
-                .metadata()
-                .map_err(|error| Error::local("cannot read the local file", &error))?
-                .len();
-            if length < found.end {
+            if file.metadata().map_err(cannot_read)?.len() < found.end {
                 return Err(became_shorter());
             }
             offset = found.end;
@@ -288,8 +285,7 @@ pub(super) fn read_packets(
         let end = hole.as_ref().map_or(range.end, |hole| hole.start);
         let left = usize::try_from(end - offset).unwrap_or(usize::MAX);
         let len = packet_len(chunk_bytes, (offset - chunk) % chunk_bytes).min(left);
-        let packet =
-            Packet::read(file, offset, len).map_err(|error| Error::local("cannot read the local file", &error))?;
+        let packet = Packet::read(file, offset, len).map_err(cannot_read)?;
         if packet.bytes.len() < len {
             return Err(became_shorter());
         }

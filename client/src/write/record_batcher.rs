@@ -44,8 +44,7 @@ impl Target {
     }
 
     async fn append_batch(self, group: Vec<Record>) {
-        let put = self.append_packet(&Packet::new(joined(&group))).await;
-        let mut next = put.map(|spliced| spliced.offset);
+        let mut next = self.append_packet(&Packet::new(joined(&group))).await;
         let count = group.len();
         for Record { bytes, reply: told } in group {
             // A writer that has given up does not receive its answer.

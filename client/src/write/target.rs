@@ -15,12 +15,12 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 use tokio::sync::mpsc;
 
-use super::chunk::{self, ChunkJob};
+use super::chunk;
 use super::chunk_pool;
 use super::packet::{Feed, Packet, Piece, QUEUE_PACKETS, Replay};
-use super::upload::Upload;
+use super::upload::{Upload, stat_file};
 use crate::Error;
-use crate::error::unexpected_from_master;
+use crate::error::{unexpected_from_master, unpack};
 use crate::inner::Inner;
 
 /// A file that is written to, and how.
@@ -35,14 +35,6 @@ pub(crate) struct Target {
     /// Number of replicas that the file shall have, as far as this client knows.
     pub(crate) replicas: Arc<AtomicU8>,
     pub(crate) chunk_bytes: u64,
-}
-
-/// Where bytes were put.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Spliced {
-    pub(crate) offset: u64,
-    /// Length of the file after that.
-    pub(crate) length: u64,
 }
 
 impl Target {
@@ -62,15 +54,10 @@ impl Target {
     /// Sets the length of the file, in as many steps as the masters need.
     pub(crate) async fn truncate(&self, length: u64) -> Result<(), WireError> {
         loop {
-            match self
-                .inner
-                .masters
-                .command(self.change(Change::Truncate { length }))
-                .await?
-            {
-                Response::Truncated { length: now } if now == length => return Ok(()),
-                Response::Truncated { .. } => {}
-                _ => return Err(unexpected_from_master()),
+            let op = self.change(Change::Truncate { length });
+            let answer = self.inner.masters.command(op).await;
+            if unpack!(answer, Response::Truncated { length: now } => now)? == length {
+                return Ok(());
             }
         }
     }
@@ -81,16 +68,7 @@ impl Target {
         if error.code() != ErrorCode::InvalidArgument {
             return false;
         }
-        let masters = &self.inner.masters;
-        let path = FsPath::root();
-        let answer = match masters.query_from(Some(self.file), Query::Stat { path }).await {
-            Err(error) if error.code == ErrorCode::Protocol => {
-                let path = self.path.clone();
-                masters.query(Query::Stat { path }).await
-            }
-            answer => answer,
-        };
-        match answer {
+        match stat_file(&self.inner, self.file, &self.path).await {
             Ok(Response::Entry(entry)) if entry.ino == self.file => {
                 self.replicas.swap(entry.replicas, Ordering::Relaxed) != entry.replicas
             }
@@ -101,13 +79,8 @@ impl Target {
     /// Returns the path that leads to the file now. If the masters cannot tell, it is the one by which the file was
     /// opened.
     async fn current_path(&self) -> Result<FsPath, WireError> {
-        let path = FsPath::root();
-        match self
-            .inner
-            .masters
-            .query_from(Some(self.file), Query::Resolve { path })
-            .await
-        {
+        let itself = Query::Resolve { path: FsPath::root() };
+        match self.inner.masters.query_from(Some(self.file), itself).await {
             Ok(Response::Resolved { path, .. }) => Ok(path),
             Err(error) if error.code == ErrorCode::Protocol => Ok(self.path.clone()),
             Ok(_) => Err(unexpected_from_master()),
@@ -157,13 +130,8 @@ impl Target {
         Ok(upload.for_file(self.file))
     }
 
-    /// Puts sealed chunks, which follow each other, into the file with one command.
-    pub(super) async fn splice(
-        &self,
-        upload: &Upload,
-        mut seals: Vec<Seal>,
-        at: SpliceAt,
-    ) -> Result<Spliced, WireError> {
+    /// Puts sealed chunks, which follow each other, into the file with one command, and returns their offset.
+    pub(super) async fn splice(&self, upload: &Upload, mut seals: Vec<Seal>, at: SpliceAt) -> Result<u64, WireError> {
         let first = seals.first().map_or(0, |seal| seal.file_offset);
         for seal in &mut seals {
             seal.file_offset -= first;
@@ -180,7 +148,7 @@ impl Target {
 
     /// Puts one small packet into the file. Its chunk comes from a chunk pool, so that this costs one round trip of
     /// data and one log entry.
-    pub(super) async fn splice_small(&self, packet: &Packet, at: SpliceAt) -> Result<Spliced, Error> {
+    pub(super) async fn splice_small(&self, packet: &Packet, at: SpliceAt) -> Result<u64, Error> {
         let op = |upload, generation, seal| {
             self.change(Change::Splice {
                 upload,
@@ -193,8 +161,8 @@ impl Target {
         Ok(spliced(answer)?)
     }
 
-    /// Seals bytes in chunks and puts all of them into the file in one step.
-    pub(crate) async fn put(&self, upload: &CachedUploads, bytes: Bytes, at: SpliceAt) -> Result<Spliced, Error> {
+    /// Seals bytes in chunks and puts all of them into the file in one step. Returns their offset.
+    pub(crate) async fn put(&self, upload: &CachedUploads, bytes: Bytes, at: SpliceAt) -> Result<u64, Error> {
         if bytes.len() as u64 <= SMALL_CHUNK_BYTES {
             return self.put_small(&Packet::new(bytes), at).await;
         }
@@ -205,7 +173,7 @@ impl Target {
     }
 
     /// Does the same with a packet that fits a small chunk.
-    pub(super) async fn put_small(&self, packet: &Packet, at: SpliceAt) -> Result<Spliced, Error> {
+    pub(super) async fn put_small(&self, packet: &Packet, at: SpliceAt) -> Result<u64, Error> {
         match self.splice_small(packet, at).await {
             Err(error) if self.should_retry(&error).await => self.splice_small(packet, at).await,
             put => put,
@@ -213,7 +181,7 @@ impl Target {
     }
 
     /// Appends what fits a small chunk, together with what others append at the same time.
-    pub(super) async fn append_packet(&self, packet: &Packet) -> Result<Spliced, Error> {
+    pub(super) async fn append_packet(&self, packet: &Packet) -> Result<u64, Error> {
         let answer = chunk_pool::append(&self.inner, (self.file, self.lease), self.replicas(), packet).await;
         match answer {
             // Nothing was appended. The chunk may have been that of another writer, which has given it up: with a chunk
@@ -229,7 +197,7 @@ impl Target {
         error.code() == ErrorCode::Fenced || self.has_other_replicas(error).await
     }
 
-    async fn put_large(&self, cached: &CachedUploads, bytes: &Bytes, at: SpliceAt) -> Result<Spliced, Error> {
+    async fn put_large(&self, cached: &CachedUploads, bytes: &Bytes, at: SpliceAt) -> Result<u64, Error> {
         let chunk_bytes = usize::try_from(self.chunk_bytes).unwrap_or(usize::MAX).max(1);
         let chunks = bytes.len().div_ceil(chunk_bytes);
         if chunks > BATCH_ROWS_MAX {
@@ -280,12 +248,7 @@ pub(super) async fn seal_part(upload: Arc<Upload>, file_offset: u64, parts: Vec<
         return Ok(Seal { file_offset, ..seal });
     }
     let (pieces, live) = mpsc::channel(QUEUE_PACKETS);
-    let chunk_bytes = upload.chunk_bytes;
-    let job = ChunkJob {
-        upload,
-        file_offset,
-        feed: Feed::new(live, Replay::Kept(Vec::new()), chunk_bytes),
-    };
+    let feed = Feed::new(live, Replay::Kept(Vec::new()), upload.chunk_bytes);
     let feeding = async move {
         for packet in packets {
             if pieces.send(Piece::Packet(packet)).await.is_err() {
@@ -295,7 +258,7 @@ pub(super) async fn seal_part(upload: Arc<Upload>, file_offset: u64, parts: Vec<
         }
         let _ = pieces.send(Piece::End).await;
     };
-    tokio::join!(job.run(), feeding).0
+    tokio::join!(chunk::put_large(upload, file_offset, feed), feeding).0
 }
 
 /// Cuts `parts` into packets, all but the last of full length. Bytes are copied only where a packet spans parts.
@@ -324,10 +287,10 @@ pub(super) fn packets_of(parts: Vec<Bytes>) -> impl Iterator<Item = Packet> {
     })
 }
 
-/// Converts the answer to a splice.
-fn spliced(answer: Response) -> Result<Spliced, WireError> {
+/// Returns the offset at which a splice has put its bytes. Fails if `answer` is to something else.
+fn spliced(answer: Response) -> Result<u64, WireError> {
     match answer {
-        Response::Spliced { offset, length } => Ok(Spliced { offset, length }),
+        Response::Spliced { offset, .. } => Ok(offset),
         _ => Err(unexpected_from_master()),
     }
 }

@@ -51,12 +51,24 @@ pub(super) struct Upload {
 /// A function that is called with the number of bytes stored so far.
 pub(super) type Progress = Box<dyn Fn(u64) + Send + Sync>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Grants {
     ready: VecDeque<ChunkGrant>,
     /// Chunks that were granted and given up, and that the masters do not know about yet.
     abandoned: Vec<ChunkId>,
     granted: u64,
+}
+
+impl Grants {
+    fn add(&mut self, chunks: Vec<ChunkGrant>) {
+        self.granted += chunks.len() as u64;
+        self.ready.extend(chunks);
+    }
+
+    fn abandon(&mut self, chunk: ChunkId) {
+        self.abandoned.push(chunk);
+        self.granted = self.granted.saturating_sub(1);
+    }
 }
 
 impl std::fmt::Debug for Upload {
@@ -121,6 +133,16 @@ async fn why_not_placed(inner: &Inner, needs: Needs) -> Option<WireError> {
     placement::shortage(&status.servers, placement::needed(needs.replicas), needs.chunk_bytes)
 }
 
+/// Asks for the entry of the file `ino`. Masters of an older release know files by their paths only, and answer with
+/// whatever is at `path`.
+pub(super) async fn stat_file(inner: &Inner, ino: Ino, path: &FsPath) -> Result<Response, WireError> {
+    let stat = |path| Query::Stat { path };
+    match inner.masters.query_from(Some(ino), stat(FsPath::root())).await {
+        Err(error) if error.code == ErrorCode::Protocol => inner.masters.query(stat(path.clone())).await,
+        answer => answer,
+    }
+}
+
 /// Returns the file that the upload `ino` to `path` has become, or `None` if it has not become one or no master answers
 /// in time. The file may have another name by then. The answer is of the kind that a command with `options` gets.
 pub(super) async fn appeared(
@@ -130,16 +152,9 @@ pub(super) async fn appeared(
     options: Option<&ChangeOptions>,
 ) -> Option<Response> {
     let asked = async {
-        if options.is_some() {
-            return inner.masters.query(stat_inode(ino)).await;
-        }
-        let itself = Query::Stat { path: FsPath::root() };
-        match inner.masters.query_from(Some(ino), itself).await {
-            // Masters of an older release know files by their paths only.
-            Err(error) if error.code == ErrorCode::Protocol => {
-                inner.masters.query(Query::Stat { path: path.clone() }).await
-            }
-            answer => answer,
+        match options {
+            Some(_) => inner.masters.query(stat_inode(ino)).await,
+            None => stat_file(inner, ino, path).await,
         }
     };
     match tokio::time::timeout(SHUTDOWN_TIMEOUT, asked).await {
@@ -151,6 +166,32 @@ pub(super) async fn appeared(
 }
 
 impl Upload {
+    /// Returns an upload that the masters have opened, still without chunks. Its lease is renewed from now on.
+    fn new(
+        inner: &Arc<Inner>,
+        path: &FsPath,
+        session: Arc<Session>,
+        (ino, generation): (Ino, UploadGeneration),
+        needs: Needs,
+    ) -> Self {
+        inner.leases.keep(ino, generation, &session);
+        Self {
+            inner: Arc::clone(inner),
+            path: path.clone(),
+            ino,
+            file: ino,
+            generation,
+            session,
+            replicas: needs.replicas,
+            chunk_bytes: needs.chunk_bytes.max(1),
+            chunks_total: None,
+            is_resumable: false,
+            grants: tokio::sync::Mutex::default(),
+            stored: AtomicU64::new(0),
+            progress: Mutex::new(None),
+        }
+    }
+
     pub(super) async fn open(
         inner: &Arc<Inner>,
         path: &FsPath,
@@ -189,26 +230,11 @@ impl Upload {
             return Err(unexpected_from_master());
         };
         inner.servers.learn(servers);
-        inner.leases.keep(upload, generation, &session);
-        Ok(Self {
-            inner: Arc::clone(inner),
-            path: path.clone(),
-            ino: upload,
-            file: upload,
-            generation,
-            session,
-            replicas,
-            chunk_bytes: chunk_bytes.max(1),
-            chunks_total: length.map(|length| length.div_ceil(chunk_bytes.max(1))),
-            is_resumable: false,
-            grants: tokio::sync::Mutex::new(Grants {
-                granted: chunks.len() as u64,
-                ready: chunks.into(),
-                abandoned: Vec::new(),
-            }),
-            stored: AtomicU64::new(0),
-            progress: Mutex::new(None),
-        })
+        let needs = Needs { replicas, chunk_bytes };
+        let mut opened = Self::new(inner, path, session, (upload, generation), needs);
+        opened.chunks_total = length.map(|length| length.div_ceil(opened.chunk_bytes));
+        opened.grants.get_mut().add(chunks);
+        Ok(opened)
     }
 
     /// Takes over the upload that was left on its way to `path`, or begins one. Returns it with length and CRC of what
@@ -238,30 +264,12 @@ impl Upload {
         else {
             return Err(unexpected_from_master());
         };
-        inner.leases.keep(upload, generation, &session);
-        let mut beginning = RunningCrc::default();
-        beginning.append(crc, recorded);
-        let chunk_bytes = chunk_bytes.max(1);
-        let resumed = Self {
-            inner: Arc::clone(inner),
-            path: path.clone(),
-            ino: upload,
-            file: upload,
-            generation,
-            session,
-            replicas,
-            chunk_bytes,
-            chunks_total: Some(length.saturating_sub(recorded).div_ceil(chunk_bytes)),
-            is_resumable: true,
-            grants: tokio::sync::Mutex::new(Grants {
-                granted: 0,
-                ready: VecDeque::new(),
-                abandoned: Vec::new(),
-            }),
-            stored: AtomicU64::new(recorded),
-            progress: Mutex::new(None),
-        };
-        Ok((resumed, beginning))
+        let needs = Needs { replicas, chunk_bytes };
+        let mut resumed = Self::new(inner, path, session, (upload, generation), needs);
+        resumed.chunks_total = Some(length.saturating_sub(recorded).div_ceil(resumed.chunk_bytes));
+        resumed.is_resumable = true;
+        resumed.advance(recorded);
+        Ok((resumed, RunningCrc::default().with(crc, recorded)))
     }
 
     /// Makes this an upload of chunks that will be part of the existing file `file`.
@@ -289,8 +297,7 @@ impl Upload {
                 let chain: Vec<_> = grant.replicas.iter().map(|replica| replica.server).collect();
                 let is_whole = !chain.iter().any(|id| troubles.contains_key(id));
                 if !is_whole && !is_fresh {
-                    grants.abandoned.push(grant.chunk);
-                    grants.granted = grants.granted.saturating_sub(1);
+                    grants.abandon(grant.chunk);
                     continue;
                 }
                 let writable = placement::writable(&chain, &troubles, placement::needed(self.replicas));
@@ -348,8 +355,7 @@ impl Upload {
         match place(&self.inner, &self.session, needs, op).await {
             Ok(Response::Chunks { chunks, servers }) if !chunks.is_empty() => {
                 self.inner.servers.learn(servers);
-                grants.granted += chunks.len() as u64;
-                grants.ready.extend(chunks);
+                grants.add(chunks);
                 Ok(())
             }
             Ok(_) => Err(unexpected_from_master().into()),
@@ -366,9 +372,7 @@ impl Upload {
 
     /// Notes that a granted chunk will not be written.
     pub(super) async fn abandon(&self, chunk: ChunkId) {
-        let mut grants = self.grants.lock().await;
-        grants.abandoned.push(chunk);
-        grants.granted = grants.granted.saturating_sub(1);
+        self.grants.lock().await.abandon(chunk);
     }
 
     /// Logs sealed chunks, in file order.
@@ -447,11 +451,8 @@ impl Upload {
     /// Has the masters delete the upload.
     pub(super) async fn abort(&self) -> Result<(), WireError> {
         self.close();
-        let op = Op::AbortUpload {
-            upload: self.ino,
-            generation: self.generation,
-        };
-        self.command(op).await.map(drop)
+        let (upload, generation) = self.owner();
+        self.command(Op::AbortUpload { upload, generation }).await.map(drop)
     }
 
     /// Stops renewing the lease.
