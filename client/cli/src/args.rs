@@ -34,20 +34,18 @@ use gabion_client::terminal::Failure;
 use gabion_protocol::config::Span;
 use gabion_protocol::{ErrorCode, FsPath};
 
-pub(crate) use admin::{
-    Admin, Raft, RaftAdd, RaftRemove, RaftStatus, Scrub, ScrubStart, ScrubStatus, Status, TransferLeader,
-};
+pub(crate) use admin::{Admin, Raft, RaftAdd, RaftRemove, Scrub, ScrubStart, Status, TransferLeader};
 pub(crate) use attributes::{ChangeMode, ChangeOwner, ExtendedAttributes, Ownership, Touch};
 pub(crate) use change::{Append, Head, SetReplicas, Tail, Truncate};
 pub(crate) use chunk::{Chunk, ChunkList, ChunkRepair, ChunkShow};
 use common::octal;
-pub(crate) use common::{Printing, remote_path};
+pub(crate) use common::{Printing, PrintingSizes, remote_path};
 pub(crate) use copy::{Concat, Copy};
 pub(crate) use disk::{Disk, DiskDrain, DiskList};
 pub(crate) use find::{EntryType, Find, Tree, with_two_dashes};
 pub(crate) use links::{MakeLinks, ReadLinks};
 pub(crate) use quota::{Quota, QuotaClear, QuotaGet, QuotaSet};
-pub(crate) use server::{Server, ServerDrain, ServerList, ServerMaintenance, ServerRemove, ServerShow};
+pub(crate) use server::{Server, ServerDrain, ServerMaintenance, ServerRemove, ServerShow};
 pub(crate) use sibling::{Passed, Serve, Umount};
 pub(crate) use snapshot::{
     Snapshot, SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotRemove, SnapshotRestore, SnapshotState,
@@ -238,11 +236,8 @@ pub(crate) struct List {
     /// Names only, one per line
     #[arg(short = '1', long, conflicts_with = "long")]
     pub(crate) names: bool,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]
@@ -266,11 +261,8 @@ pub(crate) struct Stat {
     /// Of symbolic links, show what they lead to
     #[arg(short = 'L', long)]
     pub(crate) dereference: bool,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]
@@ -340,11 +332,8 @@ pub(crate) struct Chunks {
     /// Files
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 /// A path that may end in a slash, which says that what it leads to is meant.

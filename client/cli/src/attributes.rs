@@ -3,13 +3,13 @@
 use gabion_client::terminal::{Failure, Tally};
 use gabion_client::{AttributeChange, CreateOptions, LinkAttributes, Walk};
 use gabion_protocol::messages::master::Entry;
+use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::args::{ChangeMode, ChangeOwner, Ownership, Touch};
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
 use crate::glob;
-use crate::trash::wall_ms;
 
 /// A change that is made to many files.
 enum Change {
@@ -23,11 +23,9 @@ impl Change {
     async fn make(&self, context: &Context, path: &FsPath) -> Result<Entry, gabion_client::Error> {
         match self {
             Self::Mode(mode) => context.client.set_attributes(path, Some(*mode), None).await,
-            Self::Owner(Ownership { owner, group }) => {
-                let change = AttributeChange::Owner {
-                    owner: owner.clone(),
-                    group: group.clone(),
-                };
+            Self::Owner(of) => {
+                let Ownership { owner, group } = of.clone();
+                let change = AttributeChange::Owner { owner, group };
                 context.client.change_attributes(path, change).await
             }
             Self::OwnerOfLink(of) => own_link(context, path, of).await,
@@ -84,24 +82,21 @@ async fn change_all(context: &Context, paths: &[FsPath], recursive: bool, change
             Err(error) => tally.failed(path.as_str(), error.into()),
         }
     }
-    tally.finish("path", "changed", &mut |line| eprintln!("{line}"))
+    finish(tally, "path", "changed")
 }
 
 async fn change_below(context: &Context, directory: &FsPath, change: &Change, tally: &mut Tally) {
     let mut walk = Walk::new(context.client.clone(), directory.clone());
     while let Some(next) = walk.next().await {
-        let changed = match next {
-            Ok((path, entry)) => {
-                let changed = change.make_below(context, &path, &entry).await;
-                changed.map_err(|error| (path, error))
-            }
-            Err(error) => Err((directory.clone(), error)),
+        let (changed, path) = match next {
+            Ok((path, entry)) => (change.make_below(context, &path, &entry).await, path),
+            Err(error) => (Err(error), directory.clone()),
         };
         match changed {
             Ok(()) => tally.succeeded(),
             // It was removed after its name was read.
-            Err((_, error)) if error.code() == ErrorCode::NotFound => {}
-            Err((path, error)) => tally.failed(path.as_str(), error.into()),
+            Err(error) if error.code() == ErrorCode::NotFound => {}
+            Err(error) => tally.failed(path.as_str(), error.into()),
         }
         if tally.is_hopeless() {
             return;
@@ -116,7 +111,7 @@ pub(crate) async fn touch(context: &Context, touch: Touch) -> Result<(), Failure
         touch_one(context, path, modified_ms, &touch).await
     })
     .await;
-    tally.finish("path", "changed", &mut |line| eprintln!("{line}"))
+    finish(tally, "path", "changed")
 }
 
 async fn touch_one(context: &Context, path: &FsPath, modified_ms: i64, touch: &Touch) -> Result<(), Failure> {
@@ -136,10 +131,7 @@ async fn touch_one(context: &Context, path: &FsPath, modified_ms: i64, touch: &T
     if touch.no_create {
         return Ok(());
     }
-    let options = CreateOptions {
-        modified_ms: Some(modified_ms),
-        ..CreateOptions::default()
-    };
+    let options = CreateOptions::default().modified_ms(modified_ms);
     match context.client.create_if_missing(path, options).await {
         Ok(true) => Ok(()),
         // Another client has created it meanwhile.

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::args::{Append, SetReplicas, Truncate, remote_path};
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
 use crate::glob;
 
 const USAGE: &str = "gabion append LOCAL /on/the/cluster";
@@ -77,7 +77,7 @@ pub(crate) async fn append(context: &Context, append: Append) -> Result<(), Fail
     };
     let took = text::span(began.elapsed());
     context.say(&format!("appended {} in {took}", text::size(bytes)));
-    tally.finish("file", "appended", &mut |line| eprintln!("{line}"))?;
+    finish(tally, "file", "appended")?;
     Ok(closed?)
 }
 
@@ -166,7 +166,7 @@ pub(crate) async fn truncate(context: &Context, truncate: Truncate) -> Result<()
         Ok(file.truncate(truncate.size.0).await?)
     })
     .await;
-    tally.finish("file", "truncated", &mut |line| eprintln!("{line}"))
+    finish(tally, "file", "truncated")
 }
 
 pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<(), Failure> {
@@ -188,7 +188,7 @@ pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<
     if set.until_copied {
         wait_for_copies(context, files, &mut tally).await?;
     }
-    tally.finish("file", "changed", &mut |line| eprintln!("{line}"))
+    finish(tally, "file", "changed")
 }
 
 async fn set_below(context: &Context, directory: &FsPath, replicas: u8, tally: &mut Tally, files: &mut Vec<FsPath>) {
@@ -234,12 +234,7 @@ async fn has_copies(context: &Context, path: &FsPath) -> Result<bool, gabion_cli
 async fn wait_for_copies(context: &Context, mut files: Vec<FsPath>, tally: &mut Tally) -> Result<(), Failure> {
     while let Some(path) = files.last() {
         match has_copies(context, path).await {
-            Ok(false) => {
-                tokio::select! {
-                    () = tokio::time::sleep(LOOK) => {}
-                    () = context.stop.cancelled() => return Err(Failure::interrupted()),
-                }
-            }
+            Ok(false) => context.sleep(LOOK).await?,
             Ok(true) => drop(files.pop()),
             Err(error) if error.code() == ErrorCode::NotFound => drop(files.pop()),
             Err(error) => {

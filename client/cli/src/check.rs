@@ -1,9 +1,11 @@
 //! `gabion check`: whether a local tree and one on the cluster are equal, without fetching files if that is possible.
 
-use gabion_client::terminal::{Column, Failure, Table, failure, text};
+use gabion_client::terminal::failure::PARTIAL;
+use gabion_client::terminal::{Failure, Table, text};
 use serde::Serialize;
 
 use crate::args::Check;
+use crate::columns::Columns;
 use crate::context::Context;
 use crate::tree::compare::{Comparing, Counts, Depth, Difference, compare_trees};
 use crate::tree::print;
@@ -60,9 +62,7 @@ pub(crate) async fn run(context: &Context, check: Check) -> Result<(), Failure> 
     context.say(&summary(&comparison.counts, &findings));
     match findings.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Told {
-            exit_code: failure::PARTIAL,
-        }),
+        false => Err(Failure::Told { exit_code: PARTIAL }),
     }
 }
 
@@ -76,16 +76,11 @@ fn word(difference: Difference) -> &'static str {
 }
 
 fn table(findings: &[Finding]) -> Table {
-    let mut table = Table::new(&[Column::Words("found"), Column::Words("path"), Column::Words("why")]);
-    for finding in findings {
-        let path = if finding.path.is_empty() { "." } else { &finding.path };
-        table.row([
-            finding.found.to_owned(),
-            text::printable(path).into_owned(),
-            text::printable(&finding.why).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(findings)
+        .words("found", |one| one.found)
+        .names("path", |one| if one.path.is_empty() { "." } else { &one.path })
+        .names("why", |one| &one.why)
+        .table()
 }
 
 fn summary(counts: &Counts, findings: &[Finding]) -> String {

@@ -1,6 +1,6 @@
 //! Verbs for the content of files: `cat`, `checksum`, `chunks`.
 
-use gabion_client::terminal::{Column, Failure, FileProgress, Format, Output, Progress, Table, Tally, text};
+use gabion_client::terminal::{Failure, FileProgress, Format, Output, Progress, Table, Tally, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::checksum::{RunningCrc, crc};
 use gabion_protocol::messages::master::{Entry, Extent};
@@ -8,9 +8,11 @@ use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::args::{Cat, Checksum, Chunks};
+use crate::columns::Columns;
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
 use crate::glob;
+use crate::print::Named;
 use crate::records::{self, Totals};
 use crate::sparse::Holes;
 
@@ -24,7 +26,7 @@ pub(crate) async fn cat(context: &Context, cat: Cat) -> Result<(), Failure> {
         to_stdout(context, path, &bar).await.map(drop)
     })
     .await;
-    tally.finish("file", "written out", &mut |line| eprintln!("{line}"))
+    finish(tally, "file", "written out")
 }
 
 /// Writes a file to standard output. Each byte is verified before it is written, but only at the end is it known
@@ -65,11 +67,6 @@ struct ChecksumRecord {
     verified: bool,
 }
 
-#[derive(Serialize)]
-struct Checksums {
-    files: Vec<ChecksumRecord>,
-}
-
 pub(crate) async fn checksum(context: &Context, checksum: Checksum) -> Result<(), Failure> {
     let mut output = Output::stdout();
     let mut tally = Tally::default();
@@ -101,13 +98,13 @@ pub(crate) async fn checksum(context: &Context, checksum: Checksum) -> Result<()
     .await;
     let took = progress.finish();
     if checksum.printing.output == Format::Json {
-        output.object(Format::Json, &Checksums { files })?;
+        output.object(Format::Json, &Named("files", &files))?;
         output.flush()?;
     }
     if checksum.deep && totals.files > 0 {
         context.say(&totals.fetched("read", took));
     }
-    tally.finish("file", "checked", &mut |line| eprintln!("{line}"))
+    finish(tally, "file", "checked")
 }
 
 /// Returns a file's entry and its checksum, if that is known. With `deep`, the file is read for it.
@@ -165,11 +162,6 @@ struct FileChunks {
     chunks: Vec<ChunkRecord>,
 }
 
-#[derive(Serialize)]
-struct AllChunks {
-    files: Vec<FileChunks>,
-}
-
 /// A chunk together with the path of its file, for JSON lines.
 #[derive(Serialize)]
 struct ChunkOfFile<'a> {
@@ -183,21 +175,18 @@ pub(crate) async fn chunks(context: &Context, chunks: Chunks) -> Result<(), Fail
     let mut files = Vec::new();
     each(&chunks.paths, &mut tally, async |path| {
         let (entry, extents) = context.client.locate(path).await?;
-        let label = |server| text::server_name(&context.client.server_label(server)).to_owned();
-        let chunks = (0..).zip(&extents);
+        let record = |(index, extent)| chunk_record(context, index, extent);
         files.push(FileChunks {
             path: path.to_string(),
             wanted: entry.replicas,
-            chunks: chunks
-                .map(|(index, extent)| chunk_record(index, extent, label))
-                .collect(),
+            chunks: (0..).zip(&extents).map(record).collect(),
         });
         Ok(())
     })
     .await;
     let mut output = Output::stdout();
     match chunks.printing.output {
-        Format::Json => output.object(Format::Json, &AllChunks { files })?,
+        Format::Json => output.object(Format::Json, &Named("files", &files))?,
         Format::Jsonl => files.iter().try_for_each(|FileChunks { path, chunks, .. }| {
             let mut chunks = chunks.iter().map(|chunk| ChunkOfFile { path, chunk });
             chunks.try_for_each(|chunk| output.object(Format::Jsonl, &chunk))
@@ -208,15 +197,20 @@ pub(crate) async fn chunks(context: &Context, chunks: Chunks) -> Result<(), Fail
                     let gap = if i > 0 { "\n" } else { "" };
                     output.line(&format!("{gap}{}:", text::printable(&file.path)))?;
                 }
-                output.table(&chunk_table(file, chunks.bytes))?;
+                output.table(&chunk_table(file, chunks.printing.bytes))?;
             }
         }
     }
     output.flush()?;
-    tally.finish("file", "shown", &mut |line| eprintln!("{line}"))
+    finish(tally, "file", "shown")
 }
 
-fn chunk_record(index: u64, extent: &Extent, label: impl Fn(gabion_protocol::ServerId) -> String) -> ChunkRecord {
+fn chunk_record(context: &Context, index: u64, extent: &Extent) -> ChunkRecord {
+    let replicas = extent.replicas.iter().map(|replica| ReplicaRecord {
+        server: replica.server.0,
+        name: text::server_name(&context.client.server_label(replica.server)).to_owned(),
+        healthy: replica.healthy,
+    });
     ChunkRecord {
         index,
         offset: extent.offset,
@@ -224,48 +218,28 @@ fn chunk_record(index: u64, extent: &Extent, label: impl Fn(gabion_protocol::Ser
         chunk: extent.chunk.to_string(),
         generation: extent.generation.0,
         crc32: records::crc32(extent.chunk_crc),
-        replicas: extent
-            .replicas
-            .iter()
-            .map(|replica| ReplicaRecord {
-                server: replica.server.0,
-                name: label(replica.server),
-                healthy: replica.healthy,
-            })
-            .collect(),
+        replicas: replicas.collect(),
     }
 }
 
 fn chunk_table(file: &FileChunks, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Numbers("index"),
-        Numbers("offset"),
-        Numbers("size"),
-        Words("chunk"),
-        Words("crc32"),
-        Numbers("replicas"),
-        Words("on"),
-    ]);
-    for chunk in &file.chunks {
-        // A replica that is not healthy is marked and not counted.
-        let on = chunk.replicas.iter().map(|replica| match replica.healthy {
-            true => replica.name.clone(),
-            false => format!("{}(!)", replica.name),
-        });
-        let on: Vec<_> = on.collect();
-        let healthy = chunk.replicas.iter().filter(|replica| replica.healthy).count();
-        table.row([
-            chunk.index.to_string(),
-            chunk.offset.to_string(),
-            text::size_or_bytes(chunk.bytes, exact),
-            chunk.chunk.clone(),
-            chunk.crc32.clone(),
-            format!("{healthy}/{}", file.wanted),
-            text::printable(&on.join(" ")).into_owned(),
-        ]);
-    }
-    table
+    // A replica that is not healthy is marked and not counted.
+    let healthy = |chunk: &ChunkRecord| chunk.replicas.iter().filter(|replica| replica.healthy).count();
+    let name = |replica: &ReplicaRecord| {
+        let mark = if replica.healthy { "" } else { "(!)" };
+        format!("{}{mark}", text::printable(&replica.name))
+    };
+    Columns::of(&file.chunks)
+        .numbers("index", |chunk| chunk.index)
+        .numbers("offset", |chunk| chunk.offset)
+        .sizes("size", exact, |chunk| chunk.bytes)
+        .words("chunk", |chunk| &chunk.chunk)
+        .words("crc32", |chunk| &chunk.crc32)
+        .numbers("replicas", |chunk| format!("{}/{}", healthy(chunk), file.wanted))
+        .words("on", |chunk| {
+            chunk.replicas.iter().map(name).collect::<Vec<_>>().join(" ")
+        })
+        .table()
 }
 
 #[cfg(test)]

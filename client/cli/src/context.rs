@@ -1,7 +1,11 @@
 //! What every verb needs: the client, whether to print notes, and whether the user has stopped the command.
 
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
 use gabion_client::terminal::Failure;
-use gabion_client::{Client, Config, Settings};
+use gabion_client::{Client, Config, Error, Operator, Settings};
+use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 use tokio_util::sync::CancellationToken;
@@ -12,6 +16,7 @@ use crate::args::{Connection, Verb};
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) client: Client,
+    pub(crate) operator: Operator,
     pub(crate) quiet: bool,
     pub(crate) stop: CancellationToken,
 }
@@ -34,6 +39,7 @@ impl Context {
             _ => Client::connect(config).await?,
         };
         Ok(Self {
+            operator: client.operator(),
             client,
             quiet: connection.quiet,
             stop,
@@ -54,17 +60,46 @@ impl Context {
     pub(crate) async fn find_or_nothing(&self, path: &FsPath) -> Result<Option<Entry>, Failure> {
         match self.client.stat(path).await {
             Ok(entry) => Ok(Some(entry)),
-            Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => Ok(None),
+            Err(error) if is_absent(&error) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Does one of many things, unless the user has stopped the command: what is not done must appear in its result.
-    pub(crate) async fn unless_stopped<T>(&self, act: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    /// Passes the entries of `directory` to `take` in name order, and holds one page of them at a time. Fails if a page
+    /// cannot be read, or `take` fails.
+    pub(crate) async fn list(
+        &self,
+        directory: &FsPath,
+        take: &mut dyn FnMut(Entry) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (mut after, limit) = (None::<String>, LIST_PAGE_MAX as u32);
+        loop {
+            let page = self.client.list(directory, after.as_deref(), limit).await?;
+            after = page.entries.last().map(|entry| entry.name.clone());
+            page.entries.into_iter().try_for_each(&mut *take)?;
+            if !page.more || after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Fails if the user has stopped the command.
+    pub(crate) fn check_stopped(&self) -> Result<(), Failure> {
         match self.stop.is_cancelled() {
             true => Err(Failure::interrupted()),
-            false => act.await,
+            false => Ok(()),
         }
+    }
+
+    /// Waits for `time`. Fails if the user stops the command meanwhile.
+    pub(crate) async fn sleep(&self, time: Duration) -> Result<(), Failure> {
+        self.until_stopped(tokio::time::sleep(time).map(Ok)).await
+    }
+
+    /// Does one of many things, unless the user has stopped the command: what is not done must appear in its result.
+    pub(crate) async fn unless_stopped<T>(&self, act: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        self.check_stopped()?;
+        act.await
     }
 
     /// Does something that may take long, until the user stops the command.
@@ -81,4 +116,15 @@ impl Context {
             eprintln!("{line}");
         }
     }
+
+    /// Ends a command that has only shown its plan, and says how to carry that out. Never fails.
+    pub(crate) fn not_applied(&self) -> Result<(), Failure> {
+        self.say("nothing is changed yet: run the same command with --apply");
+        Ok(())
+    }
+}
+
+/// Whether `error` says that a path leads to nothing, or meets a file where it needs a directory.
+pub(crate) fn is_absent(error: &Error) -> bool {
+    matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory)
 }

@@ -42,10 +42,7 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
     }
     let options = Options {
         named: Place::Local(target.clone()),
-        create: CreateOptions {
-            replace: download.force,
-            ..CreateOptions::default()
-        },
+        create: CreateOptions::default().replace(download.force),
         parents: false,
         sync: download.sync,
         precondition: None,
@@ -147,12 +144,8 @@ async fn plan(context: &Context, sources: &[Source], target: &Path, taking: Taki
             Err(failure) if failure.is_interrupt() => return Err(failure),
             Err(failure) => all.plan.failures.push((source.path.to_string(), failure)),
         }
-        if all
-            .plan
-            .failures
-            .last()
-            .is_some_and(|(_, failure)| failure.concerns_all())
-        {
+        let last = all.plan.failures.last();
+        if last.is_some_and(|(_, failure)| failure.concerns_all()) {
             break;
         }
     }

@@ -22,3 +22,8 @@ pub(crate) async fn each<'i, T: Display + 'i>(
         }
     }
 }
+
+/// Ends a command, and lists its failures on standard error. Fails as [`Tally::finish`] does.
+pub(crate) fn finish(tally: Tally, noun: &str, verb: &str) -> Result<(), Failure> {
+    tally.finish(noun, verb, &mut |line| eprintln!("{line}"))
+}

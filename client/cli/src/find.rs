@@ -8,25 +8,20 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gabion_client::Walk;
 use gabion_client::terminal::{Failure, Format, Output, Tally, text};
+use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::{Entry, EntryKind};
-use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
-use serde::Serialize;
 
 use crate::args::{EntryType, Find, Tree};
-use crate::context::Context;
-use crate::each::each;
+use crate::context::{Context, is_absent};
+use crate::each::{each, finish};
 use crate::glob;
+use crate::print::Named;
 use crate::records::{self, EntryRecord};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Entries in one page.
 const PAGE: u32 = 500;
-
-#[derive(Serialize)]
-struct Found {
-    entries: Vec<EntryRecord>,
-}
 
 /// Prints the entries that were found: at once, or at the end if they form one JSON document.
 struct Sink {
@@ -67,8 +62,7 @@ impl Sink {
 
     fn end(mut self) -> Result<(), Failure> {
         if self.format == Format::Json {
-            let entries = self.records;
-            self.output.object(Format::Json, &Found { entries })?;
+            self.output.object(Format::Json, &Named("entries", &self.records))?;
         }
         self.output.flush()
     }
@@ -84,7 +78,7 @@ pub(crate) async fn find(context: &Context, find: Find) -> Result<(), Failure> {
     })
     .await;
     sink.end()?;
-    tally.finish("path", "searched", &mut |line| eprintln!("{line}"))
+    finish(tally, "path", "searched")
 }
 
 async fn find_below(
@@ -102,10 +96,8 @@ async fn find_below(
         return Ok(());
     }
     let above = root.names().count();
-    let mut walk = match find.maxdepth {
-        Some(depth) => Walk::to_depth(context.client.clone(), root.clone(), depth),
-        None => Walk::new(context.client.clone(), root.clone()),
-    };
+    let deepest = find.maxdepth.unwrap_or(usize::MAX);
+    let mut walk = Walk::to_depth(context.client.clone(), root.clone(), deepest);
     while let Some(next) = walk.next().await {
         match next {
             Ok((path, entry)) => {
@@ -116,7 +108,7 @@ async fn find_below(
                 }
             }
             // The directory was removed, or replaced by a file, after its name was read.
-            Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => {}
+            Err(error) if is_absent(&error) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -178,10 +170,7 @@ impl Level {
             let page = match context.client.list(&self.path, self.after.as_deref(), PAGE).await {
                 Ok(page) => page,
                 // It was removed or replaced after its name was read.
-                Err(error)
-                    if self.path.names().count() > 0
-                        && matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) =>
-                {
+                Err(error) if !self.path.is_root() && is_absent(&error) => {
                     self.more = false;
                     return Ok(());
                 }

@@ -5,13 +5,11 @@
 //! `report[1].csv` and `song [live].ogg`, and a command that names one which does not exist must not affect
 //! `report1.csv`.
 
+use gabion_client::Entry;
 use gabion_client::terminal::{Failure, Tally};
 use gabion_protocol::{ErrorCode, FsPath};
 
-use crate::context::Context;
-
-/// Entries in one page.
-const PAGE: u32 = 1000;
+use crate::context::{Context, is_absent};
 
 /// Returns the pattern for [`matches()`] that a name in a path contains, or `None` if the name only matches itself.
 pub(crate) fn pattern_of(name: &str) -> Option<String> {
@@ -141,6 +139,11 @@ fn set(pattern: &[char], at: usize, c: char) -> Option<(bool, usize)> {
 /// Returns the paths that the arguments `paths` name. If an argument is a pattern, and not the path of something
 /// itself, these are all paths that match, in name order. A pattern without a match is a failure.
 pub(crate) async fn expand(context: &Context, paths: &[FsPath], tally: &mut Tally) -> Vec<FsPath> {
+    expand_with(context, paths, false, tally).await
+}
+
+/// Returns the paths as [`expand`] does, but if `may_miss`, a pattern without a match counts as a success.
+pub(crate) async fn expand_with(context: &Context, paths: &[FsPath], may_miss: bool, tally: &mut Tally) -> Vec<FsPath> {
     let mut all = Vec::new();
     for path in paths {
         if tally.is_hopeless() {
@@ -149,6 +152,7 @@ pub(crate) async fn expand(context: &Context, paths: &[FsPath], tally: &mut Tall
         }
         match expand_one(context, path).await {
             Ok(mut found) => all.append(&mut found),
+            Err(failure) if may_miss && failure.name() == ErrorCode::NotFound.name() => tally.succeeded(),
             Err(failure) => tally.failed(path.as_str(), failure),
         }
     }
@@ -195,31 +199,17 @@ async fn children(
     is_last: bool,
     found: &mut Vec<FsPath>,
 ) -> Result<(), Failure> {
-    let mut after: Option<String> = None;
-    loop {
-        let page = match context.client.list(directory, after.as_deref(), PAGE).await {
-            Ok(page) => page,
-            // It was removed or replaced after its name was read, or is a symlink that leads to no directory.
-            Err(error)
-                if matches!(
-                    error.code(),
-                    ErrorCode::NotFound | ErrorCode::NotDirectory | ErrorCode::LimitExceeded
-                ) =>
-            {
-                return Ok(());
-            }
-            Err(error) => return Err(error.into()),
-        };
-        for entry in &page.entries {
-            let hidden = entry.name.starts_with('.') && !pattern.starts_with('.');
-            if !hidden && (is_last || !entry.is_file()) && matches(pattern, &entry.name) {
-                found.push(directory.join(&entry.name).map_err(gabion_client::Error::from)?);
-            }
+    let mut take = |entry: Entry| {
+        let hidden = entry.name.starts_with('.') && !pattern.starts_with('.');
+        if !hidden && (is_last || !entry.is_file()) && matches(pattern, &entry.name) {
+            found.push(directory.join(&entry.name)?);
         }
-        after = page.entries.last().map(|entry| entry.name.clone());
-        if !page.more || after.is_none() {
-            return Ok(());
-        }
+        Ok(())
+    };
+    match context.list(directory, &mut take).await {
+        // It was removed or replaced after its name was read, or is a symlink that leads to no directory.
+        Err(error) if is_absent(&error) || error.code() == ErrorCode::LimitExceeded => Ok(()),
+        listed => Ok(listed?),
     }
 }
 

@@ -1,13 +1,12 @@
 //! `gabion head`: shows the beginning of files, and reads little more than that.
 
-use gabion_client::FileReader;
 use gabion_client::terminal::{Failure, Tally, text};
 use gabion_protocol::FsPath;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::args::Head;
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
 use crate::glob;
 
 /// Bytes read at a time until the last line is found.
@@ -24,7 +23,7 @@ pub(crate) async fn run(context: &Context, head: Head) -> Result<(), Failure> {
         context.until_stopped(show(context, &head, path, title)).await
     })
     .await;
-    tally.finish("file", "shown", &mut |line| eprintln!("{line}"))
+    finish(tally, "file", "shown")
 }
 
 async fn show(context: &Context, head: &Head, path: &FsPath, title: Option<String>) -> Result<(), Failure> {
@@ -38,7 +37,7 @@ async fn show(context: &Context, head: &Head, path: &FsPath, title: Option<Strin
     let end = reader.entry().length.min(most);
     let mut at = 0;
     while at < end && lines > 0 {
-        let bytes = piece(&reader, at, end).await?;
+        let bytes = reader.read_at(at, PIECE_BYTES.min(end - at)).await?;
         at += bytes.len() as u64;
         let shown = match head.bytes {
             Some(_) => &bytes[..],
@@ -47,10 +46,6 @@ async fn show(context: &Context, head: &Head, path: &FsPath, title: Option<Strin
         stdout.write_all(shown).await.map_err(Failure::stdout)?;
     }
     stdout.flush().await.map_err(Failure::stdout)
-}
-
-async fn piece(reader: &FileReader, at: u64, end: u64) -> Result<bytes::Bytes, Failure> {
-    Ok(reader.read_at(at, PIECE_BYTES.min(end - at)).await?)
 }
 
 /// Returns the first `lines` lines of `bytes`, and reduces `lines` to the number of those still to come.

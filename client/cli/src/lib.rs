@@ -12,6 +12,7 @@ mod args;
 mod attributes;
 mod change;
 mod check;
+mod columns;
 mod content;
 mod context;
 mod copy;
@@ -26,6 +27,7 @@ mod list;
 #[cfg(test)]
 mod manual;
 mod names;
+mod print;
 mod quota;
 mod records;
 mod sibling;
@@ -36,6 +38,7 @@ mod tail;
 mod targets;
 mod trash;
 pub mod tree;
+mod tree_size;
 mod upload;
 mod usage;
 mod xattr;
@@ -99,36 +102,7 @@ fn runtime(verb: &Verb) -> std::io::Result<tokio::runtime::Runtime> {
             builder.worker_threads(process::byte_threads());
             builder
         }
-        Verb::List(_)
-        | Verb::Completions { .. }
-        | Verb::Mkdir(_)
-        | Verb::Stat(_)
-        | Verb::Mv(_)
-        | Verb::Cp(_)
-        | Verb::Concat(_)
-        | Verb::Ln(_)
-        | Verb::Readlink(_)
-        | Verb::Rm(_)
-        | Verb::Trash(_)
-        | Verb::Snapshot(_)
-        | Verb::Quota(_)
-        | Verb::Du(_)
-        | Verb::Chmod(_)
-        | Verb::Chown(_)
-        | Verb::Xattr(_)
-        | Verb::Touch(_)
-        | Verb::Find(_)
-        | Verb::Tree(_)
-        | Verb::Df(_)
-        | Verb::Head(_)
-        | Verb::Tail(_)
-        | Verb::Truncate(_)
-        | Verb::Setrep(_)
-        | Verb::Chunks(_)
-        | Verb::Mount(_)
-        | Verb::Umount(_)
-        | Verb::Serve(_)
-        | Verb::Admin(_) => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_current_thread(),
     };
     builder.enable_all().build()
 }

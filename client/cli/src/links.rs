@@ -1,14 +1,15 @@
 //! `gabion ln` and `gabion readlink`.
 
 use gabion_client::LinkOptions;
-use gabion_client::terminal::{Failure, Format, Output, Tally, text};
+use gabion_client::terminal::{Failure, Tally, text};
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
 use serde::Serialize;
 
 use crate::args::{self, MakeLinks, ReadLinks};
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
+use crate::print::{Named, print_list};
 use crate::tree::apply::with_advice;
 
 pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Failure> {
@@ -26,7 +27,14 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
         let what = format!("{last:?} is no remote path: {why}");
         Failure::code(ErrorCode::InvalidPath, what, format!("{USAGE}: PATH is on the cluster"))
     })?;
-    let into = into_directory(context, &links, &path, last.ends_with('/'), targets.len() > 1).await?;
+    let into = !links.no_target_directory && context.find(&path).await?.is_some_and(|entry| entry.is_directory());
+    if !into && (last.ends_with('/') || targets.len() > 1) {
+        return Err(Failure::code(
+            ErrorCode::NotDirectory,
+            format!("cannot make links in {path}: it is no directory"),
+            "name a directory, or one target and the link's own name",
+        ));
+    }
     let options = LinkOptions {
         replace: links.force,
         parents: links.parents,
@@ -42,30 +50,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
         made.map(drop).map_err(with_advice)
     })
     .await;
-    tally.finish("link", "made", &mut |line| eprintln!("{line}"))
-}
-
-/// Whether the symlinks are created in the directory `path`, and not as `path` itself.
-async fn into_directory(
-    context: &Context,
-    links: &MakeLinks,
-    path: &FsPath,
-    slash: bool,
-    many: bool,
-) -> Result<bool, Failure> {
-    let found = match links.no_target_directory {
-        true => None,
-        false => context.find(path).await?,
-    };
-    let is_directory = found.is_some_and(|entry| entry.is_directory());
-    if !is_directory && (slash || many) {
-        return Err(Failure::code(
-            ErrorCode::NotDirectory,
-            format!("cannot make links in {path}: it is no directory"),
-            "name a directory, or one target and the link's own name",
-        ));
-    }
-    Ok(is_directory)
+    finish(tally, "link", "made")
 }
 
 /// Returns the path in `directory` of a symlink to `target`, under the last name of that.
@@ -87,11 +72,6 @@ struct Record {
     target: String,
 }
 
-#[derive(Serialize)]
-struct Records {
-    links: Vec<Record>,
-}
-
 pub(crate) async fn read(context: &Context, links: ReadLinks) -> Result<(), Failure> {
     let mut tally = Tally::default();
     let mut found = Vec::new();
@@ -105,31 +85,20 @@ pub(crate) async fn read(context: &Context, links: ReadLinks) -> Result<(), Fail
         Ok(())
     })
     .await;
-    print(&links, found)?;
-    tally.finish("link", "read", &mut |line| eprintln!("{line}"))
-}
-
-fn print(links: &ReadLinks, found: Vec<Record>) -> Result<(), Failure> {
-    let mut output = Output::stdout();
-    match links.printing.output {
-        Format::Json => output.object(Format::Json, &Records { links: found })?,
-        Format::Jsonl => found
-            .iter()
-            .try_for_each(|record| output.object(Format::Jsonl, record))?,
-        Format::Table => {
-            let on_terminal = isatty(std::io::stdout());
-            for (i, Record { target, .. }) in found.iter().enumerate() {
-                match on_terminal {
-                    true => output.bytes(text::printable(target).as_bytes())?,
-                    false => output.bytes(target.as_bytes())?,
-                }
-                if !(links.no_newline && i + 1 == found.len()) {
-                    output.bytes(b"\n")?;
-                }
+    print_list(links.printing.output, Named("links", &found), &|output| {
+        let on_terminal = isatty(std::io::stdout());
+        for (i, Record { target, .. }) in found.iter().enumerate() {
+            match on_terminal {
+                true => output.bytes(text::printable(target).as_bytes())?,
+                false => output.bytes(target.as_bytes())?,
+            }
+            if !(links.no_newline && i + 1 == found.len()) {
+                output.bytes(b"\n")?;
             }
         }
-    }
-    output.flush()
+        Ok(())
+    })?;
+    finish(tally, "link", "read")
 }
 
 #[cfg(test)]

@@ -3,15 +3,17 @@
 use std::cmp::Reverse;
 
 use gabion_client::Walk;
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, Tally, text};
+use gabion_client::terminal::{Failure, Format, Output, Table, Tally, text};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
-use serde::Serialize;
 
 use crate::args::List;
+use crate::columns::{Columns, or_dash};
 use crate::context::Context;
+use crate::each::finish;
 use crate::glob;
+use crate::print::Named;
 use crate::records::{self, EntryRecord};
 
 /// An entry to show, and the name under which it is shown.
@@ -20,11 +22,6 @@ struct Found {
     shown: String,
     path: FsPath,
     entry: Entry,
-}
-
-#[derive(Serialize)]
-struct Listing {
-    entries: Vec<EntryRecord>,
 }
 
 pub(crate) async fn run(context: &Context, list: List) -> Result<(), Failure> {
@@ -54,7 +51,7 @@ pub(crate) async fn run(context: &Context, list: List) -> Result<(), Failure> {
     sort(&mut found, &list);
     print(&mut output, &list, &found)?;
     output.flush()?;
-    tally.finish("path", "listed", &mut |line| eprintln!("{line}"))
+    finish(tally, "path", "listed")
 }
 
 /// A path to list.
@@ -75,9 +72,12 @@ async fn gather(
 ) -> Result<(), Failure> {
     let Root { path: root, is_kept } = root;
     // Entries of several paths are shown with their whole paths, those of a single one by their names.
-    let shown = |path: &FsPath| match path.as_str().strip_prefix(root.as_str()) {
-        Some(rest) if is_one && !rest.is_empty() => rest.trim_start_matches('/').to_owned(),
-        _ => path.to_string(),
+    let mut add = |path: FsPath, entry| {
+        let shown = match path.as_str().strip_prefix(root.as_str()) {
+            Some(rest) if is_one && !rest.is_empty() => rest.trim_start_matches('/').to_owned(),
+            _ => path.to_string(),
+        };
+        found.push(Found { shown, path, entry });
     };
     let is_link = async || Ok::<_, Failure>(context.client.stat(root).await?.target().is_some());
     if list.directory || (*is_kept && is_link().await?) {
@@ -85,26 +85,15 @@ async fn gather(
             true => context.client.stat(root).await?,
             false => context.client.resolve(root).await?.1,
         };
-        found.push(Found {
-            shown: shown(root),
-            path: root.clone(),
-            entry,
-        });
-        return Ok(());
-    }
-    let mut after: Option<String> = None;
-    if list.recursive {
+        add(root.clone(), entry);
+    } else if list.recursive {
         let mut walk = Walk::new(context.client.clone(), root.clone());
         let mut is_first = true;
         while let Some(next) = walk.next().await {
             match next {
-                Ok((path, entry)) => found.push(Found {
-                    shown: shown(&path),
-                    path,
-                    entry,
-                }),
+                Ok((path, entry)) => add(path, entry),
                 Err(error) if is_first && error.code() == ErrorCode::NotDirectory => {
-                    return add_file(context, root, found).await;
+                    add(root.clone(), context.client.stat(root).await?);
                 }
                 // The directory was removed after its name was read.
                 Err(error) if !is_first && error.code() == ErrorCode::NotFound => {}
@@ -112,46 +101,21 @@ async fn gather(
             }
             is_first = false;
         }
-        return Ok(());
-    }
-    loop {
-        let page = match context.client.list(root, after.as_deref(), PAGE).await {
-            Ok(page) => page,
-            Err(error) if error.code() == ErrorCode::NotDirectory => return add_file(context, root, found).await,
-            // A symlink that leads to nothing, or in a circle, exists too.
-            Err(error)
-                if matches!(error.code(), ErrorCode::NotFound | ErrorCode::LimitExceeded)
-                    && is_link().await.unwrap_or(false) =>
-            {
-                return add_file(context, root, found).await;
-            }
-            Err(error) => return Err(error.into()),
+    } else {
+        let mut take = |entry: Entry| {
+            add(root.join(&entry.name)?, entry);
+            Ok(())
         };
-        after = page.entries.last().map(|entry| entry.name.clone());
-        for entry in page.entries {
-            let path = root.join(&entry.name).map_err(gabion_client::Error::from)?;
-            found.push(Found {
-                shown: shown(&path),
-                path,
-                entry,
-            });
-        }
-        if !page.more || after.is_none() {
-            return Ok(());
+        if let Err(error) = context.list(root, &mut take).await {
+            match error.code() {
+                ErrorCode::NotDirectory => {}
+                // A symlink that leads to nothing, or in a circle, exists too.
+                ErrorCode::NotFound | ErrorCode::LimitExceeded if is_link().await.unwrap_or(false) => {}
+                _ => return Err(error.into()),
+            }
+            add(root.clone(), context.client.stat(root).await?);
         }
     }
-}
-
-/// Entries in one page.
-const PAGE: u32 = 1000;
-
-async fn add_file(context: &Context, path: &FsPath, found: &mut Vec<Found>) -> Result<(), Failure> {
-    let entry = context.client.stat(path).await?;
-    found.push(Found {
-        shown: path.to_string(),
-        path: path.clone(),
-        entry,
-    });
     Ok(())
 }
 
@@ -170,12 +134,10 @@ fn sort(found: &mut [Found], list: &List) {
 fn print(output: &mut Output, list: &List, found: &[Found]) -> Result<(), Failure> {
     let record = |found: &Found| EntryRecord::new(&found.path, &found.entry);
     match list.printing.output {
-        Format::Json => output.object(
-            Format::Json,
-            &Listing {
-                entries: found.iter().map(record).collect(),
-            },
-        ),
+        Format::Json => {
+            let records: Vec<_> = found.iter().map(record).collect();
+            output.object(Format::Json, &Named("entries", &records))
+        }
         Format::Jsonl => found
             .iter()
             .try_for_each(|found| output.object(Format::Jsonl, &record(found))),
@@ -191,52 +153,25 @@ fn print(output: &mut Output, list: &List, found: &[Found]) -> Result<(), Failur
 }
 
 fn table(list: &List, found: &[Found]) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = if list.long {
-        Table::new(&[
-            Words("kind"),
-            Words("mode"),
-            Numbers("size"),
-            Numbers("replicas"),
-            Numbers("chunks"),
-            Numbers("chunk size"),
-            Words("crc32"),
-            Words("modified"),
-            Words("name"),
-        ])
-    } else {
-        Table::new(&[
-            Words("kind"),
-            Numbers("size"),
-            Numbers("replicas"),
-            Words("modified"),
-            Words("name"),
-        ])
-    };
-    for Found { shown, entry, .. } in found {
-        let is_file = entry.is_file();
-        let of_file = |text: String| if is_file { text } else { "-".to_owned() };
-        let kind = records::short_kind(&entry.kind).to_owned();
-        let size = text::size_or_bytes(entry.length, list.bytes);
-        let modified = text::table_time(entry.modified_ms);
-        let name = records::shown_name(shown, entry);
-        if list.long {
-            table.row([
-                kind,
-                text::mode(entry.mode),
-                size,
-                records::replicas(entry),
-                of_file(entry.children.to_string()),
-                of_file(text::size_or_bytes(entry.chunk_bytes, list.bytes)),
-                of_file(records::known_crc32(entry)),
-                modified,
-                name,
-            ]);
-        } else {
-            table.row([kind, size, records::replicas(entry), modified, name]);
-        }
+    let of_file = |one: &Found, cell: String| or_dash(one.entry.is_file().then_some(cell));
+    let size = |bytes| text::size_or_bytes(bytes, list.printing.bytes);
+    let mut columns = Columns::of(found).words("kind", |one| records::short_kind(&one.entry.kind));
+    if list.long {
+        columns = columns.words("mode", |one| text::mode(one.entry.mode));
     }
-    table
+    columns = columns
+        .numbers("size", |one| size(one.entry.length))
+        .numbers("replicas", |one| records::replicas(&one.entry));
+    if list.long {
+        columns = columns
+            .numbers("chunks", |one| of_file(one, one.entry.children.to_string()))
+            .numbers("chunk size", |one| of_file(one, size(one.entry.chunk_bytes)))
+            .words("crc32", |one| of_file(one, records::known_crc32(&one.entry)));
+    }
+    columns
+        .words("modified", |one| text::table_time(one.entry.modified_ms))
+        .words("name", |one| records::shown_name(&one.shown, &one.entry))
+        .table()
 }
 
 #[cfg(test)]

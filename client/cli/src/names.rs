@@ -2,23 +2,20 @@
 
 use std::time::Duration;
 
-use gabion_client::terminal::{Failure, Format, Output, Tally, text};
+use gabion_client::terminal::{Failure, Output, Tally, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
 use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
 use serde::Serialize;
 
 use crate::args::{self, Mkdir, Move, Remove, Stat};
+use crate::columns::or_dash;
 use crate::context::Context;
-use crate::each::each;
-use crate::glob;
+use crate::each::{each, finish};
+use crate::print::{Named, print_list};
 use crate::records::{self, EntryRecord};
 use crate::targets::Targets;
-
-/// Ends a verb that has worked on several paths.
-fn end(tally: Tally, verb: &str) -> Result<(), Failure> {
-    tally.finish("path", verb, &mut |line| eprintln!("{line}"))
-}
+use crate::{glob, tree_size};
 
 pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<(), Failure> {
     let mut tally = Tally::default();
@@ -32,7 +29,7 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
         })
     })
     .await;
-    end(tally, "made")
+    finish(tally, "path", "made")
 }
 
 /// All that is known about an entry, as JSON.
@@ -48,11 +45,6 @@ struct Described<'a> {
     /// Version of a file's content, for `upload --if-version`.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Descriptions<'a> {
-    entries: Vec<Described<'a>>,
 }
 
 /// Returns what is at `path`, with its version if it is a file.
@@ -84,34 +76,27 @@ pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
         Ok(())
     })
     .await;
-    let mut output = Output::stdout();
-    let mut records = found.iter().map(|(path, entry, attributes, version)| Described {
+    let records = found.iter().map(|(path, entry, attributes, version)| Described {
         entry: EntryRecord::new(path, entry),
         owner: &attributes.owner,
         group: &attributes.group,
         version: version.map(|version| version.to_string()),
         attributes: attributes.extended.iter().map(|(name, _)| name.as_str()).collect(),
     });
-    match stat.printing.output {
-        Format::Json => {
-            let entries = records.collect();
-            output.object(Format::Json, &Descriptions { entries })?;
-        }
-        Format::Jsonl => records.try_for_each(|record| output.object(Format::Jsonl, &record))?,
-        Format::Table => {
-            for (i, (path, entry, attributes, version)) in found.iter().enumerate() {
-                if i > 0 {
-                    output.line("")?;
-                }
-                output.bytes(describe(path, entry, attributes, stat.bytes).as_bytes())?;
-                if let Some(version) = version {
-                    output.line(&format!("version   {version}"))?;
-                }
+    let records: Vec<_> = records.collect();
+    print_list(stat.printing.output, Named("entries", &records), &|output| {
+        for (i, (path, entry, attributes, version)) in found.iter().enumerate() {
+            if i > 0 {
+                output.line("")?;
+            }
+            output.bytes(describe(path, entry, attributes, stat.printing.bytes).as_bytes())?;
+            if let Some(version) = version {
+                output.line(&format!("version   {version}"))?;
             }
         }
-    }
-    output.flush()?;
-    end(tally, "shown")
+        Ok(())
+    })?;
+    finish(tally, "path", "shown")
 }
 
 /// Describes an entry, with one fact on each line.
@@ -147,14 +132,8 @@ fn describe(path: &FsPath, entry: &Entry, attributes: &Attributes, exact: bool) 
         ("inode", entry.ino.to_string()),
     ]);
     if !(attributes.owner.is_empty() && attributes.group.is_empty()) {
-        let or_dash = |name: &str| {
-            if name.is_empty() {
-                "-".to_owned()
-            } else {
-                text::printable(name).into_owned()
-            }
-        };
-        let (owner, group) = (or_dash(&attributes.owner), or_dash(&attributes.group));
+        let shown = |name: &str| or_dash((!name.is_empty()).then(|| text::printable(name)));
+        let (owner, group) = (shown(&attributes.owner), shown(&attributes.group));
         lines.push(("owner", format!("{owner}:{group}")));
     }
     for (name, value) in &attributes.extended {
@@ -238,14 +217,13 @@ pub(crate) async fn move_all(context: &Context, moves: Move) -> Result<(), Failu
         }
     })
     .await;
-    end(tally, "moved")
+    finish(tally, "path", "moved")
 }
 
 async fn is_directory(context: &Context, verb: &str, target: &FsPath, required: bool) -> Result<bool, Failure> {
     match context.find(target).await? {
         Some(entry) if entry.is_directory() => Ok(true),
-        None if !required => Ok(false),
-        Some(_) if !required => Ok(false),
+        _ if !required => Ok(false),
         None => Err(Failure::code(
             ErrorCode::NotFound,
             format!("cannot {verb} into {target}: there is no such directory"),
@@ -275,12 +253,10 @@ pub(crate) async fn remove(context: &Context, remove: Remove) -> Result<(), Fail
     let mut tally = Tally::default();
     let mut removed = Removed::default();
     let mut keep = None;
-    let paths = removable(context, &remove, &mut tally).await;
+    let paths = glob::expand_with(context, &remove.paths, remove.force, &mut tally).await;
     each(&paths, &mut tally, async |path| {
         let gone = remove_one(context, path, &remove).await?;
-        removed.files += gone.removed.files;
-        removed.directories += gone.removed.directories;
-        removed.bytes += gone.removed.bytes;
+        tree_size::add(&mut removed, gone.removed);
         keep = keep.or_else(|| gone.id.map(|_| gone.keep));
         Ok(())
     })
@@ -290,39 +266,9 @@ pub(crate) async fn remove(context: &Context, remove: Remove) -> Result<(), Fail
         let trash = keep.map_or_else(String::new, |keep| {
             format!("; in the trash for {}: gabion trash list", text::span(keep))
         });
-        context.say(&(removed_summary(verb, &removed) + &trash));
+        context.say(&(tree_size::summary(verb, &removed) + &trash));
     }
-    end(tally, "removed")
-}
-
-/// Returns the paths to remove. With `--force`, a pattern without a match is no failure, like a missing path.
-async fn removable(context: &Context, remove: &Remove, tally: &mut Tally) -> Vec<FsPath> {
-    let mut all = Vec::new();
-    for path in &remove.paths {
-        if tally.is_hopeless() {
-            tally.skipped();
-            continue;
-        }
-        match glob::expand_one(context, path).await {
-            Ok(mut found) => all.append(&mut found),
-            Err(failure) if remove.force && failure.name() == ErrorCode::NotFound.name() => tally.succeeded(),
-            Err(failure) => tally.failed(path.as_str(), failure),
-        }
-    }
-    all
-}
-
-/// Describes in one line what was removed.
-pub(crate) fn removed_summary(verb: &str, removed: &Removed) -> String {
-    let directories = match removed.directories {
-        0 => String::new(),
-        number => format!(" and {}", text::count(number, "directory")),
-    };
-    format!(
-        "{verb} {}{directories}, {}",
-        text::count(removed.files, "file"),
-        text::size(removed.bytes)
-    )
+    finish(tally, "path", "removed")
 }
 
 async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result<Trashed, Failure> {
@@ -469,11 +415,11 @@ inode     7
             bytes: 4096,
         };
         assert_eq!(
-            removed_summary("removed", &removed),
+            tree_size::summary("removed", &removed),
             "removed 2000 files and 1 directory, 4.0 KiB"
         );
         assert_eq!(
-            removed_summary("would remove", &Removed::default()),
+            tree_size::summary("would remove", &Removed::default()),
             "would remove 0 files, 0 B"
         );
     }

@@ -1,12 +1,13 @@
 //! `gabion quota`: shows and sets how much directories may hold.
 
-use gabion_client::terminal::{Column, Failure, Table, Tally, text};
+use gabion_client::terminal::{Failure, Table, Tally, text};
 use gabion_client::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
 use serde::Serialize;
 
 use crate::args::{QuotaClear, QuotaGet, QuotaSet};
+use crate::columns::{Columns, or_dash};
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
 use crate::tree::print;
 
 /// A limit and its use, as JSON. Fields are renamed only with a new schema number.
@@ -58,7 +59,7 @@ pub(crate) async fn clear(context: &Context, clear: QuotaClear) -> Result<(), Fa
         Ok(context.client.set_quota(path, QuotaChange::Clear).await?)
     })
     .await;
-    tally.finish("quota", "cleared", &mut |line| eprintln!("{line}"))
+    finish(tally, "quota", "cleared")
 }
 
 pub(crate) async fn get(context: &Context, get: QuotaGet) -> Result<(), Failure> {
@@ -68,7 +69,9 @@ pub(crate) async fn get(context: &Context, get: QuotaGet) -> Result<(), Failure>
         path: report.path.as_str(),
         quotas: &records,
     };
-    print(get.printing.output, &listing, &records, || table(&records, get.bytes))
+    print(get.printing.output, &listing, &records, || {
+        table(&records, get.printing.bytes)
+    })
 }
 
 /// Returns the records of the directory itself, then the limits of those above, the nearest first.
@@ -97,11 +100,8 @@ fn records(report: &QuotaReport) -> Vec<Record> {
             left: usage.entries_left(),
             binds: usage.entries_left().is_some() && usage.entries_left() == least_entries,
         };
-        records.extend(
-            [bytes, entries]
-                .into_iter()
-                .filter(|one| up == 0 || one.limit.is_some()),
-        );
+        let is_shown = |one: &Record| up == 0 || one.limit.is_some();
+        records.extend([bytes, entries].into_iter().filter(is_shown));
     }
     records
 }
@@ -120,29 +120,16 @@ fn shown(record: &Record, number: u64, exact: bool) -> String {
 }
 
 fn table(records: &[Record], exact: bool) -> Table {
-    let mut table = Table::new(&[
-        Column::Words("of"),
-        Column::Numbers("limit"),
-        Column::Numbers("used"),
-        Column::Numbers("reserved"),
-        Column::Numbers("left"),
-        Column::Words("binds"),
-        Column::Words("directory"),
-    ]);
-    for record in records {
-        let or_dash =
-            |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| shown(record, number, exact));
-        table.row([
-            record.of.to_owned(),
-            or_dash(record.limit),
-            shown(record, record.used, exact),
-            shown(record, record.reserved, exact),
-            or_dash(record.left),
-            if record.binds { "yes" } else { "-" }.to_owned(),
-            text::printable(&record.directory).into_owned(),
-        ]);
-    }
-    table
+    let cell = |record, number: Option<u64>| or_dash(number.map(|number| shown(record, number, exact)));
+    Columns::of(records)
+        .words("of", |record| record.of)
+        .numbers("limit", |record| cell(record, record.limit))
+        .numbers("used", |record| shown(record, record.used, exact))
+        .numbers("reserved", |record| shown(record, record.reserved, exact))
+        .numbers("left", |record| cell(record, record.left))
+        .words("binds", |record| if record.binds { "yes" } else { "-" })
+        .names("directory", |record| &record.directory)
+        .table()
 }
 
 #[cfg(test)]

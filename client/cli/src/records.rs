@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use gabion_client::terminal::{Failure, failure, text};
-use gabion_protocol::messages::master::{Entry, EntryKind};
+use gabion_client::terminal::failure::PARTIAL;
+use gabion_client::terminal::{Failure, text};
+use gabion_protocol::messages::master::{Entry, EntryKind, Health};
 use gabion_protocol::{ErrorCode, FsPath};
 use serde::Serialize;
 
@@ -69,6 +70,23 @@ pub(crate) fn short_kind(kind: &EntryKind) -> &'static str {
         EntryKind::File => "file",
         EntryKind::Directory => "dir",
         EntryKind::Link { .. } => "link",
+    }
+}
+
+/// Returns the word for the health of a chunkserver.
+pub(crate) fn health_name(health: Health) -> &'static str {
+    match health {
+        Health::Alive => "alive",
+        Health::Suspect => "suspect",
+        Health::Lost => "lost",
+    }
+}
+
+/// Returns a further item for a summary, such as ` and 2 links`, or nothing if `number` is 0.
+pub(crate) fn and_count(number: u64, noun: &str) -> String {
+    match number {
+        0 => String::new(),
+        _ => format!(" and {}", text::count(number, noun)),
     }
 }
 
@@ -196,14 +214,7 @@ impl Totals {
 
     fn summary(&self, verb: &str, took: Duration, held: &str) -> String {
         let files = text::count(self.files, "file");
-        let directories = match self.directories {
-            0 => String::new(),
-            number => format!(" and {}", text::count(number, "directory")),
-        };
-        let directories = match self.links {
-            0 => directories,
-            number => format!("{directories} and {}", text::count(number, "link")),
-        };
+        let others = and_count(self.directories, "directory") + &and_count(self.links, "link");
         let bytes = match self.kept {
             0 => text::size(self.bytes),
             kept => format!("{} ({} kept)", text::size(self.bytes), text::size(kept)),
@@ -211,7 +222,7 @@ impl Totals {
         let rate = text::rate(self.bytes - self.kept.min(self.bytes), took);
         let chunks = text::count(self.chunks, "chunk");
         let took = text::span(took);
-        format!("{verb} {files}{directories}, {bytes} in {took} ({rate}), {chunks}{held}, crc32 verified")
+        format!("{verb} {files}{others}, {bytes} in {took} ({rate}), {chunks}{held}, crc32 verified")
     }
 
     /// Reports files with fewer replicas than wanted: that is a success with a warning and an exit code of its own.
@@ -225,9 +236,7 @@ impl Totals {
              see: gabion admin status",
             text::count(self.degraded, "file")
         );
-        Err(Failure::Told {
-            exit_code: failure::PARTIAL,
-        })
+        Err(Failure::Told { exit_code: PARTIAL })
     }
 }
 

@@ -1,13 +1,15 @@
 //! `gabion snapshot`: creates, lists, compares, restores and removes snapshots.
 
-use gabion_client::terminal::{Column, Failure, Table, Tally, text};
+use gabion_client::terminal::{Failure, Table, Tally, text};
 use gabion_client::{SnapshotInfo, snapshot_path};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
 use crate::args::{SnapshotCreate, SnapshotList, SnapshotRemove};
+use crate::columns::Columns;
 use crate::context::Context;
-use crate::each::each;
+use crate::each::{each, finish};
+use crate::print::Named;
 use crate::tree::print;
 
 mod differences;
@@ -43,11 +45,6 @@ impl Record {
     }
 }
 
-#[derive(Serialize)]
-struct Listing<'a> {
-    snapshots: &'a [Record],
-}
-
 pub(crate) async fn create(context: &Context, create: SnapshotCreate) -> Result<(), Failure> {
     let SnapshotCreate { of } = create;
     let made = context.client.create_snapshot(&of.directory, &of.name).await;
@@ -70,30 +67,24 @@ pub(crate) async fn remove(context: &Context, remove: SnapshotRemove) -> Result<
         Ok(context.client.remove_snapshot(&of.directory, &of.name).await?)
     })
     .await;
-    tally.finish("snapshot", "removed", &mut |line| eprintln!("{line}"))
+    finish(tally, "snapshot", "removed")
 }
 
 pub(crate) async fn list(context: &Context, list: SnapshotList) -> Result<(), Failure> {
     let found = context.client.snapshots(list.path.as_ref()).await?;
     let records: Vec<Record> = found.iter().map(Record::new).collect::<Result<_, _>>()?;
-    let all = Listing { snapshots: &records };
-    print(list.printing.output, &all, &records, || table(&records, list.bytes))
+    let all = Named("snapshots", &records);
+    print(list.printing.output, &all, &records, || {
+        table(&records, list.printing.bytes)
+    })
 }
 
 fn table(records: &[Record], exact: bool) -> Table {
-    let mut table = Table::new(&[
-        Column::Words("created"),
-        Column::Numbers("files"),
-        Column::Numbers("size"),
-        Column::Words("snapshot"),
-    ]);
-    for record in records {
-        table.row([
-            record.created.clone(),
-            record.files.to_string(),
-            text::size_or_bytes(record.bytes, exact),
-            text::printable(&format!("{}@{}", record.directory, record.name)).into_owned(),
-        ]);
-    }
-    table
+    let name = |record: &Record| format!("{}@{}", record.directory, record.name);
+    Columns::of(records)
+        .words("created", |record| &record.created)
+        .numbers("files", |record| record.files)
+        .sizes("size", exact, |record| record.bytes)
+        .words("snapshot", |record| text::printable(&name(record)).into_owned())
+        .table()
 }

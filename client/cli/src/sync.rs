@@ -6,11 +6,12 @@
 use std::path::Path;
 
 use gabion_client::CreateOptions;
-use gabion_client::terminal::{Column, Failure, Table, text};
+use gabion_client::terminal::{Failure, Table, text};
 use gabion_protocol::{ErrorCode, FsPath};
 use serde::Serialize;
 
 use crate::args::{self, Sync};
+use crate::columns::Columns;
 use crate::context::Context;
 use crate::tree::compare::{self, Depth};
 use crate::tree::jobs::Jobs;
@@ -57,10 +58,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     }
     let options = Options {
         named: trees.places().1,
-        create: CreateOptions {
-            replace: true,
-            ..CreateOptions::default()
-        },
+        create: CreateOptions::default().replace(true),
         parents: true,
         sync: false,
         precondition: None,
@@ -233,19 +231,10 @@ fn show(plan: &Plan, sync: &Sync) -> Result<(), Failure> {
 }
 
 fn table(actions: &[Action<'_>]) -> Table {
-    let mut table = Table::new(&[
-        Column::Words("action"),
-        Column::Numbers("size"),
-        Column::Words("path"),
-        Column::Words("why"),
-    ]);
-    for action in actions {
-        table.row([
-            action.action.to_owned(),
-            text::size(action.bytes),
-            text::printable(action.path).into_owned(),
-            text::printable(action.why).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(actions)
+        .words("action", |action| action.action)
+        .numbers("size", |action| text::size(action.bytes))
+        .names("path", |action| action.path)
+        .names("why", |action| action.why)
+        .table()
 }

@@ -1,22 +1,23 @@
 //! `gabion trash`: lists, restores and deletes what was removed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, Write as _};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use gabion_client::Removed;
-use gabion_client::terminal::{Column, Failure, Table, Tally, text};
+use gabion_client::terminal::{Failure, Table, Tally, text};
+use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
+use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
 use serde::Serialize;
 
 use crate::args::{TrashEmpty, TrashList, TrashRestore};
+use crate::columns::{Columns, or_dash};
 use crate::context::Context;
-use crate::each::each;
-use crate::names::removed_summary;
-use crate::records;
+use crate::each::{each, finish};
 use crate::tree::print;
+use crate::{records, tree_size};
 
 #[derive(Serialize)]
 struct Listing<'a> {
@@ -55,13 +56,9 @@ impl Record {
             entries: is_directory.then_some(entry.entry.children),
             removed: text::rfc3339(entry.removed_ms),
             goes: text::rfc3339(after(now_ms, left)),
-            goes_in_ms: millis(left),
+            goes_in_ms: Span(left).millis(),
         }
     }
-}
-
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn after(now_ms: i64, left: Duration) -> i64 {
@@ -71,12 +68,6 @@ fn after(now_ms: i64, left: Duration) -> i64 {
 /// Returns how long an entry can still be restored.
 fn left(page: &TrashPage, entry: &TrashEntry) -> Duration {
     Duration::from_millis(entry.goes.0.saturating_sub(page.now.0))
-}
-
-/// Returns the time of this machine in milliseconds since 1970. The masters report spans, but people read times.
-pub(crate) fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
 pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failure> {
@@ -101,52 +92,19 @@ pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failu
 }
 
 fn table(page: &TrashPage, list: &TrashList, now_ms: i64) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = if list.long {
-        Table::new(&[
-            Numbers("id"),
-            Words("kind"),
-            Numbers("size"),
-            Numbers("entries"),
-            Words("removed"),
-            Words("goes"),
-            Words("path"),
-        ])
-    } else {
-        Table::new(&[
-            Numbers("id"),
-            Words("kind"),
-            Numbers("size"),
-            Words("goes in"),
-            Words("path"),
-        ])
+    let below = |one: &TrashEntry| or_dash(one.entry.is_directory().then_some(one.entry.children));
+    let columns = Columns::of(&page.entries)
+        .numbers("id", |one| one.id.ino)
+        .words("kind", |one| records::short_kind(&one.entry.kind))
+        .sizes("size", list.printing.bytes, |one| one.entry.length);
+    let columns = match list.long {
+        true => columns
+            .numbers("entries", below)
+            .words("removed", |one| text::table_time(one.removed_ms))
+            .words("goes", |one| text::table_time(after(now_ms, left(page, one)))),
+        false => columns.words("goes in", |one| text::span(left(page, one))),
     };
-    for entry in &page.entries {
-        let id = entry.id.ino.to_string();
-        let kind = records::short_kind(&entry.entry.kind).to_owned();
-        let size = text::size_or_bytes(entry.entry.length, list.bytes);
-        let path = text::printable(entry.path.as_str()).into_owned();
-        let left = left(page, entry);
-        if list.long {
-            let entries = match entry.entry.is_directory() {
-                true => entry.entry.children.to_string(),
-                false => "-".to_owned(),
-            };
-            let removed = text::table_time(entry.removed_ms);
-            table.row([
-                id,
-                kind,
-                size,
-                entries,
-                removed,
-                text::table_time(after(now_ms, left)),
-                path,
-            ]);
-        } else {
-            table.row([id, kind, size, text::span(left), path]);
-        }
-    }
-    table
+    columns.names("path", |one| one.path.as_str()).table()
 }
 
 pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<(), Failure> {
@@ -157,40 +115,35 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
         ));
     }
     let mut tally = Tally::default();
-    let rounds = match restore.recursive {
+    let all = match restore.recursive {
         true => with_all_below(&restore.what, &context.client.trash_all().await?.entries),
-        false => vec![restore.what.clone()],
+        false => restore.what.clone(),
     };
-    for round in rounds {
-        each(&round, &mut tally, async |what| {
-            context.say(&context.unless_stopped(restore_one(context, what, &restore)).await?);
-            Ok(())
-        })
-        .await;
-    }
-    tally.finish("path", "restored", &mut |line| eprintln!("{line}"))
+    each(&all, &mut tally, async |what| {
+        context.check_stopped()?;
+        context.say(&restore_one(context, what, &restore).await?);
+        Ok(())
+    })
+    .await;
+    finish(tally, "path", "restored")
 }
 
 /// Replaces each path of `named` by the newest removals at and below it, if there are any. Returns them by depth, because
 /// a tree must be back before what was removed from it earlier.
-fn with_all_below(named: &[TrashRef], trash: &[TrashEntry]) -> Vec<Vec<TrashRef>> {
-    let mut rounds: BTreeMap<usize, Vec<TrashRef>> = BTreeMap::new();
-    let mut paths = BTreeSet::new();
+fn with_all_below(named: &[TrashRef], trash: &[TrashEntry]) -> Vec<TrashRef> {
+    let (mut all, mut paths) = (Vec::new(), Vec::new());
     for what in named {
         let is_below = |path: &&FsPath| matches!(what, TrashRef::Path(top) if top.holds(path));
         let mut below = trash.iter().map(|entry| &entry.path).filter(is_below).peekable();
         if below.peek().is_none() {
-            rounds.entry(0).or_default().push(what.clone());
+            all.push(what.clone());
         }
-        paths.extend(below);
+        paths.extend(below.map(|path| (path.names().count(), path)));
     }
-    for path in paths {
-        rounds
-            .entry(path.names().count())
-            .or_default()
-            .push(TrashRef::Path(path.clone()));
-    }
-    rounds.into_values().collect()
+    paths.sort_unstable();
+    paths.dedup();
+    all.extend(paths.into_iter().map(|(_, path)| TrashRef::Path(path.clone())));
+    all
 }
 
 /// Restores one entry, and returns a line that describes it.
@@ -247,18 +200,13 @@ pub(crate) async fn empty(context: &Context, empty: TrashEmpty) -> Result<(), Fa
     let ids: Vec<TrashId> = chosen.iter().map(|entry| entry.id).collect();
     let mut removed = Removed::default();
     for batch in ids.chunks(gabion_protocol::limits::BATCH_ROWS_MAX) {
-        if context.stop.is_cancelled() {
-            return Err(Failure::interrupted());
-        }
-        let gone = context.client.empty_trash(batch).await?;
-        removed.files += gone.files;
-        removed.directories += gone.directories;
-        removed.bytes += gone.bytes;
+        context.check_stopped()?;
+        tree_size::add(&mut removed, context.client.empty_trash(batch).await?);
     }
     if empty.what.is_empty() || tally.done > 0 {
-        context.say(&removed_summary("removed for good", &removed));
+        context.say(&tree_size::summary("removed for good", &removed));
     }
-    tally.finish("path", "removed", &mut |line| eprintln!("{line}"))
+    finish(tally, "path", "removed")
 }
 
 /// Asks the user whether the entries may be deleted for good.
@@ -355,6 +303,13 @@ ID  KIND        SIZE  ENTRIES  REMOVED              GOES                 PATH
         let record = Record::new(&page.entries[1], left(&page, &page.entries[1]), 1_600_000_000_000);
         let expected = r#"{"id":9,"path":"/d","kind":"directory","bytes":1288490189,"entries":2,"removed":"2020-09-13T12:26:40Z","goes":"2020-09-14T12:26:39Z","goes_in_ms":86399000}"#;
         assert_eq!(serde_json::to_string(&record).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_tree_is_restored_before_what_was_removed_from_it_and_each_path_once() {
+        let path = |text| TrashRef::Path(FsPath::parse(text).unwrap());
+        let all = with_all_below(&[path("/d"), path("/other"), path("/")], &page().entries);
+        assert_eq!(all, [path("/other"), path("/d"), path("/d/a\u{1b}")]);
     }
 
     #[test]

@@ -1,19 +1,18 @@
 //! `gabion du` and `gabion df`: show how space is used. Both read totals that the masters have, without a walk.
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, Tally, text};
-use gabion_protocol::messages::master::{Entry, EntryKind, Health, ServerInfo, Status, TrashTotals};
-use gabion_protocol::{ErrorCode, FsPath};
+use gabion_client::terminal::{Failure, Table, Tally, text};
+use gabion_protocol::FsPath;
+use gabion_protocol::messages::master::{Entry, Health, ServerInfo, Status, TrashTotals};
 use serde::Serialize;
 
 use crate::args::{Space, Usage};
-use crate::context::Context;
-use crate::each::each;
+use crate::columns::Columns;
+use crate::context::{Context, is_absent};
+use crate::each::{each, finish};
 use crate::glob;
-use crate::records;
+use crate::print::{Named, print_record};
+use crate::records::{self, health_name};
 use crate::tree::print;
-
-/// Entries in one page.
-const PAGE: u32 = 1000;
 
 /// The size of a file or directory, as JSON.
 #[derive(Debug, Serialize)]
@@ -31,17 +30,9 @@ impl Holding {
             path: path.to_string(),
             kind: records::kind(&entry.kind),
             bytes: entry.length,
-            entries: match entry.kind {
-                EntryKind::File | EntryKind::Link { .. } => 0,
-                EntryKind::Directory => entry.children,
-            },
+            entries: if entry.is_directory() { entry.children } else { 0 },
         }
     }
-}
-
-#[derive(Serialize)]
-struct Holdings<'a> {
-    entries: &'a [Holding],
 }
 
 pub(crate) async fn usage(context: &Context, usage: Usage) -> Result<(), Failure> {
@@ -52,9 +43,9 @@ pub(crate) async fn usage(context: &Context, usage: Usage) -> Result<(), Failure
         collect_usage(context, path, usage.summarize, &mut found).await
     })
     .await;
-    let all = Holdings { entries: &found };
+    let all = Named("entries", &found);
     print(usage.printing.output, &all, &found, || holdings(&found, usage.bytes))?;
-    tally.finish("path", "looked at", &mut |line| eprintln!("{line}"))
+    finish(tally, "path", "looked at")
 }
 
 /// Adds the sizes of the entries of `path`, and that of `path` itself at the end, as `du` does.
@@ -65,40 +56,27 @@ async fn collect_usage(
     found: &mut Vec<Holding>,
 ) -> Result<(), Failure> {
     let entry = context.client.stat(path).await?;
-    let mut after: Option<String> = None;
-    let mut more = entry.is_directory() && !summarize;
-    while more {
-        let page = match context.client.list(path, after.as_deref(), PAGE).await {
-            Ok(page) => page,
-            // It was replaced or removed meanwhile. The size of the directory itself is shown anyway.
-            Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => break,
-            Err(error) => return Err(error.into()),
+    if entry.is_directory() && !summarize {
+        let mut take = |entry: Entry| {
+            found.push(Holding::new(&path.join(&entry.name)?, &entry));
+            Ok(())
         };
-        for entry in &page.entries {
-            let path = path.join(&entry.name).map_err(gabion_client::Error::from)?;
-            found.push(Holding::new(&path, entry));
+        match context.list(path, &mut take).await {
+            // It was replaced or removed meanwhile. The size of the directory itself is shown anyway.
+            Err(error) if is_absent(&error) => {}
+            listed => listed?,
         }
-        after = page.entries.last().map(|entry| entry.name.clone());
-        more = page.more && after.is_some();
     }
     found.push(Holding::new(path, &entry));
     Ok(())
 }
 
 fn holdings(found: &[Holding], exact: bool) -> Table {
-    let mut table = Table::new(&[
-        Column::Numbers("size"),
-        Column::Numbers("entries"),
-        Column::Words("path"),
-    ]);
-    for holding in found {
-        table.row([
-            text::size_or_bytes(holding.bytes, exact),
-            holding.entries.to_string(),
-            text::printable(&holding.path).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(found)
+        .sizes("size", exact, |holding| holding.bytes)
+        .numbers("entries", |holding| holding.entries)
+        .names("path", |holding| &holding.path)
+        .table()
 }
 
 /// Space of one chunkserver, or of all of them.
@@ -123,18 +101,11 @@ impl Room {
         }
     }
 
-    fn cells(&self, exact: bool) -> [String; 4] {
-        let percent = match self.bytes_total {
+    fn percent_used(&self) -> String {
+        match self.bytes_total {
             0 => "-".to_owned(),
             total => format!("{:.0} %", self.bytes_used as f64 * 100.0 / total as f64),
-        };
-        let size = |bytes| text::size_or_bytes(bytes, exact);
-        [
-            size(self.bytes_total),
-            size(self.bytes_used),
-            size(self.bytes_free),
-            percent,
-        ]
+        }
     }
 }
 
@@ -164,36 +135,25 @@ struct ServerRoom {
     chunks: u64,
 }
 
-fn health(health: Health) -> &'static str {
-    match health {
-        Health::Alive => "alive",
-        Health::Suspect => "suspect",
-        Health::Lost => "lost",
-    }
-}
-
 /// Returns the chunkservers whose space can be used.
 fn counted(status: &Status) -> impl Iterator<Item = &ServerInfo> {
     status.servers.iter().filter(|server| server.health != Health::Lost)
 }
 
 pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure> {
-    let status = context.client.operator().status().await?;
+    let status = context.operator.status().await?;
     let trash = context.client.trash_page(None, 1).await?.totals;
-    let reclaimable = context.client.operator().reclaimable().await?;
-    let mut output = Output::stdout();
-    match space.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record(&status, trash, reclaimable))?,
-        Format::Table => output.bytes(shown(&status, trash, reclaimable, &space).as_bytes())?,
-    }
-    output.flush()
+    let reclaimable = context.operator.reclaimable().await?;
+    print_record(space.printing.output, &record(&status, trash, reclaimable), &|output| {
+        output.bytes(shown(&status, trash, reclaimable, &space).as_bytes())
+    })
 }
 
 fn record(status: &Status, trash: TrashTotals, reclaimable_bytes: Option<u64>) -> SpaceRecord {
     let server = |server: &ServerInfo| ServerRoom {
         server: server.server.0,
         name: server.name.clone(),
-        health: health(server.health),
+        health: health_name(server.health),
         room: Room::of(std::iter::once(server)),
         chunks: server.load.chunks,
     };
@@ -211,29 +171,25 @@ fn record(status: &Status, trash: TrashTotals, reclaimable_bytes: Option<u64>) -
 }
 
 fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("of"),
-        Numbers("size"),
-        Numbers("used"),
-        Numbers("free"),
-        Numbers("use"),
-    ]);
-    let mut row = |name: String, room: Room| {
-        let [size, used, free, percent] = room.cells(space.bytes);
-        table.row([name, size, used, free, percent]);
-    };
+    let mut rows = Vec::new();
     if space.long {
         for server in &status.servers {
             let name = match server.health {
                 Health::Alive => server.name.clone(),
-                other => format!("{} ({})", server.name, health(other)),
+                other => format!("{} ({})", server.name, health_name(other)),
             };
-            row(text::printable(&name).into_owned(), Room::of(std::iter::once(server)));
+            rows.push((name, Room::of(std::iter::once(server))));
         }
     }
     let servers = text::count(counted(status).count() as u64, "chunkserver");
-    row(servers, Room::of(counted(status)));
+    rows.push((servers, Room::of(counted(status))));
+    let table = Columns::of(&rows)
+        .names("of", |(name, _)| name)
+        .sizes("size", space.bytes, |(_, room)| room.bytes_total)
+        .sizes("used", space.bytes, |(_, room)| room.bytes_used)
+        .sizes("free", space.bytes, |(_, room)| room.bytes_free)
+        .numbers("use", |(_, room)| room.percent_used())
+        .table();
     let size = |bytes| text::size_or_bytes(bytes, space.bytes);
     let coming = match reclaimable {
         Some(bytes) if bytes > 0 => format!("{} of removed data, replicas included, are being freed\n", size(bytes)),
@@ -251,7 +207,7 @@ fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &
 mod tests {
     use clap::Parser as _;
     use gabion_protocol::ids::{ClusterId, MasterId, ServerId, StateTime};
-    use gabion_protocol::messages::master::Load;
+    use gabion_protocol::messages::master::{EntryKind, Load};
 
     use super::*;
     use crate::args::{Arguments, Verb};

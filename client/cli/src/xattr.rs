@@ -3,13 +3,14 @@
 use std::os::unix::ffi::OsStringExt as _;
 
 use gabion_client::AttributeChange;
-use gabion_client::terminal::{Column, Failure, Output, Table, text};
+use gabion_client::terminal::{Failure, Output, Table};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
 use serde::Serialize;
 use tokio::io::AsyncReadExt as _;
 
 use crate::args::ExtendedAttributes;
+use crate::columns::Columns;
 use crate::context::Context;
 use crate::tree::print;
 
@@ -96,9 +97,8 @@ fn record<'a>(name: &'a str, value: &'a [u8]) -> Record<'a> {
 }
 
 fn table(records: &[Record<'_>]) -> Table {
-    let mut table = Table::new(&[Column::Numbers("bytes"), Column::Words("name")]);
-    for record in records {
-        table.row([record.bytes.to_string(), text::printable(record.name).into_owned()]);
-    }
-    table
+    Columns::of(records)
+        .numbers("bytes", |record| record.bytes)
+        .names("name", |record| record.name)
+        .table()
 }

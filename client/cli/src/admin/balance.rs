@@ -1,12 +1,15 @@
 //! `gabion admin balance`: how evenly the chunkservers are filled, which replicas would be moved, and whether that
 //! happens. Changes print a plan first, and are made with `--apply`.
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
-use gabion_protocol::messages::master::{BalancePlan, Health, ServerFill, ServerMoves};
+use gabion_client::terminal::{Failure, Table, text};
+use gabion_protocol::messages::master::{BalancePlan, ServerFill, ServerMoves};
 use serde::Serialize;
 
 use crate::args::balance as args;
+use crate::columns::{Columns, or_dash};
 use crate::context::Context;
+use crate::print::print_record;
+use crate::records::health_name;
 
 #[derive(Serialize)]
 struct PlanRecord {
@@ -69,16 +72,13 @@ impl PlanRecord {
             copies: one.copies,
             bytes: one.bytes,
         });
+        let servers = plan.servers.iter().map(|of| FillRecord::new(of, plan.mean_ppm));
         let sum = |of: fn(&ServerMoves) -> u64| plan.moves.iter().map(of).sum();
         Self {
             runs: plan.runs,
             threshold_percent: percent(plan.threshold_ppm),
             mean_percent: percent(plan.mean_ppm),
-            servers: plan
-                .servers
-                .iter()
-                .map(|of| FillRecord::new(of, plan.mean_ppm))
-                .collect(),
+            servers: servers.collect(),
             moves: moves.collect(),
             copies: sum(|one| one.copies),
             bytes: sum(|one| one.bytes),
@@ -130,11 +130,7 @@ impl FillRecord {
             id: info.server.0,
             name: info.name.clone(),
             rack: info.rack.clone(),
-            health: match info.health {
-                Health::Alive => "alive",
-                Health::Suspect => "suspect",
-                Health::Lost => "lost",
-            },
+            health: health_name(info.health),
             bytes_total: info.load.bytes_total,
             bytes_used: fill.bytes_used,
             used_percent: percent(fill.used_ppm),
@@ -145,19 +141,14 @@ impl FillRecord {
 }
 
 pub(crate) async fn plan(context: &Context, arguments: args::BalancePlan) -> Result<(), Failure> {
-    let record = PlanRecord::new(&context.client.operator().balance_plan().await?);
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record)?,
-        Format::Table => {
-            output.table(&fills(&record, arguments.bytes))?;
-            if !record.moves.is_empty() {
-                output.bytes(b"\n")?;
-                output.table(&moves(&record, arguments.bytes))?;
-            }
+    let record = PlanRecord::new(&context.operator.balance_plan().await?);
+    print_record(arguments.printing.output, &record, &|output| {
+        output.table(&fills(&record, arguments.printing.bytes))?;
+        if !record.moves.is_empty() {
+            output.bytes(b"\n")?;
         }
-    }
-    output.flush()?;
+        output.table(&moves(&record, arguments.printing.bytes))
+    })?;
     for note in record.notes() {
         context.say(&note);
     }
@@ -165,53 +156,33 @@ pub(crate) async fn plan(context: &Context, arguments: args::BalancePlan) -> Res
 }
 
 fn fills(record: &PlanRecord, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Numbers("id"),
-        Words("server"),
-        Numbers("used"),
-        Numbers("of"),
-        Numbers("share"),
-        Numbers("from mean"),
-        Words("rack"),
-        Words("takes part"),
-    ]);
-    for server in &record.servers {
-        table.row([
-            server.id.to_string(),
-            text::printable(&server.name).into_owned(),
-            text::size_or_bytes(server.bytes_used, exact),
-            text::size_or_bytes(server.bytes_total, exact),
-            format!("{:.1} %", server.used_percent),
-            server
-                .deviation_percent
-                .map_or_else(|| "-".to_owned(), |off| format!("{off:+.1} %")),
-            text::printable(&server.rack).into_owned(),
-            server
-                .aside
-                .as_ref()
-                .map_or_else(|| "yes".to_owned(), |why| format!("no: {}", text::printable(why))),
-        ]);
-    }
-    table
+    let deviation = |server: &FillRecord| server.deviation_percent.map(|off| format!("{off:+.1} %"));
+    Columns::of(&record.servers)
+        .numbers("id", |server| server.id)
+        .names("server", |server| &server.name)
+        .sizes("used", exact, |server| server.bytes_used)
+        .sizes("of", exact, |server| server.bytes_total)
+        .numbers("share", |server| format!("{:.1} %", server.used_percent))
+        .numbers("from mean", |server| or_dash(deviation(server)))
+        .names("rack", |server| &server.rack)
+        .words("takes part", |server| match &server.aside {
+            Some(why) => format!("no: {}", text::printable(why)),
+            None => "yes".to_owned(),
+        })
+        .table()
 }
 
 fn moves(record: &PlanRecord, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[Words("from"), Words("to"), Numbers("replicas"), Numbers("bytes")]);
-    for one in &record.moves {
-        table.row([
-            text::printable(&one.from_name).into_owned(),
-            text::printable(&one.to_name).into_owned(),
-            one.copies.to_string(),
-            text::size_or_bytes(one.bytes, exact),
-        ]);
-    }
-    table
+    Columns::of(&record.moves)
+        .names("from", |one| &one.from_name)
+        .names("to", |one| &one.to_name)
+        .numbers("replicas", |one| one.copies)
+        .sizes("bytes", exact, |one| one.bytes)
+        .table()
 }
 
 pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> Result<(), Failure> {
-    let record = PlanRecord::new(&context.client.operator().balance_plan().await?);
+    let record = PlanRecord::new(&context.operator.balance_plan().await?);
     let moves = text::count(record.copies, "replica");
     let what = format!(
         "replicas are moved to emptier servers whenever one is farther than {} % from the mean; now {moves}, {}",
@@ -222,7 +193,7 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
 }
 
 pub(crate) async fn stop(context: &Context, arguments: args::BalanceSwitch) -> Result<(), Failure> {
-    let record = PlanRecord::new(&context.client.operator().balance_plan().await?);
+    let record = PlanRecord::new(&context.operator.balance_plan().await?);
     let moves = text::count(record.moving_copies, "move");
     let what = format!("no replicas are moved any more until it is started again; {moves} under way given up or ended");
     switch(context, (&what, false), arguments.apply, record.runs).await
@@ -230,20 +201,17 @@ pub(crate) async fn stop(context: &Context, arguments: args::BalanceSwitch) -> R
 
 async fn switch(context: &Context, (what, runs): (&str, bool), apply: bool, now: bool) -> Result<(), Failure> {
     context.say(&format!("plan: {what}"));
-    if now == runs {
-        context.say(if runs {
-            "balance runs already"
-        } else {
-            "balance is stopped already"
-        });
+    match (now, runs) {
+        (true, true) => context.say("balance runs already"),
+        (false, false) => context.say("balance is stopped already"),
+        _ => {}
     }
     if !apply {
-        context.say("nothing is changed yet: run the same command with --apply");
-        return Ok(());
+        return context.not_applied();
     }
     match runs {
-        true => context.client.operator().start_balance().await?,
-        false => context.client.operator().stop_balance().await?,
+        true => context.operator.start_balance().await?,
+        false => context.operator.stop_balance().await?,
     }
     context.say("see: gabion admin balance plan");
     Ok(())
@@ -252,7 +220,7 @@ async fn switch(context: &Context, (what, runs): (&str, bool), apply: bool, now:
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ServerId;
-    use gabion_protocol::messages::master::{Load, ServerInfo};
+    use gabion_protocol::messages::master::{Health, Load, ServerInfo};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Failure, Format, Output, Table, text};
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::{
     ChunkReport, ChunkState, Health, ReplicaRepairState, ReplicaReport, ReplicaState, UnhealthyChunk,
@@ -11,7 +11,10 @@ use gabion_protocol::messages::master::{
 use serde::Serialize;
 
 use crate::args::{ChunkList, ChunkRepair, ChunkShow};
+use crate::columns::Columns;
 use crate::context::Context;
+use crate::print::{Named, print_record};
+use crate::records::health_name;
 
 /// Longest wait for the result of a repair.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,11 +41,6 @@ struct ChunkRecord {
 struct DamageRecord {
     server: u32,
     what: String,
-}
-
-#[derive(Serialize)]
-struct AllChunks<'a> {
-    chunks: &'a [ChunkRecord],
 }
 
 impl ChunkRecord {
@@ -73,7 +71,7 @@ pub(super) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
     let mut kept = Vec::new();
     let mut after = None;
     loop {
-        let (chunks, next) = context.client.operator().unhealthy_chunks(list.state, after).await?;
+        let (chunks, next) = context.operator.unhealthy_chunks(list.state, after).await?;
         for chunk in chunks.iter().map(ChunkRecord::new) {
             match list.printing.output {
                 // Printed as they come: there may be millions.
@@ -85,44 +83,30 @@ pub(super) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
         if after.is_none() {
             break;
         }
-        if context.stop.is_cancelled() {
-            return Err(Failure::interrupted());
-        }
+        context.check_stopped()?;
     }
     match list.printing.output {
-        Format::Json => output.object(Format::Json, &AllChunks { chunks: &kept })?,
+        Format::Json => output.object(Format::Json, &Named("chunks", &kept))?,
         Format::Jsonl => {}
         Format::Table => {
-            let servers = context.client.operator().status().await?.servers;
+            let servers = context.operator.status().await?.servers;
             let names = servers.into_iter().map(|server| (server.server.0, server.name));
-            output.table(&table(&kept, &names.collect(), list.bytes))?;
+            output.table(&table(&kept, &names.collect(), list.printing.bytes))?;
         }
     }
     output.flush()
 }
 
 fn table(chunks: &[ChunkRecord], names: &BTreeMap<u32, String>, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("chunk"),
-        Numbers("size"),
-        Numbers("wanted"),
-        Words("reachable on"),
-        Words("being made on"),
-        Words("damaged on"),
-    ]);
-    for chunk in chunks {
-        let damaged: Vec<u32> = chunk.damaged.iter().map(|damage| damage.server).collect();
-        table.row([
-            chunk.id.clone(),
-            text::size_or_bytes(chunk.bytes, exact),
-            chunk.wanted.to_string(),
-            servers(&chunk.reachable, names),
-            servers(&chunk.copying, names),
-            servers(&damaged, names),
-        ]);
-    }
-    table
+    let damaged = |chunk: &ChunkRecord| chunk.damaged.iter().map(|damage| damage.server).collect::<Vec<_>>();
+    Columns::of(chunks)
+        .words("chunk", |chunk| &chunk.id)
+        .sizes("size", exact, |chunk| chunk.bytes)
+        .numbers("wanted", |chunk| chunk.wanted)
+        .words("reachable on", |chunk| servers(&chunk.reachable, names))
+        .words("being made on", |chunk| servers(&chunk.copying, names))
+        .words("damaged on", |chunk| servers(&damaged(chunk), names))
+        .table()
 }
 
 /// Returns the names of the chunkservers with these numbers. One that was removed meanwhile is shown by its number.
@@ -180,11 +164,7 @@ impl ReportRecord {
         let record = |copy: &ReplicaReport| ReplicaRecord {
             server: copy.server.0,
             server_name: copy.name.clone(),
-            health: match copy.health {
-                Health::Alive => "alive",
-                Health::Suspect => "suspect",
-                Health::Lost => "lost",
-            },
+            health: health_name(copy.health),
             replica: number(copy),
             counts: match copy.repair_state {
                 ReplicaRepairState::Present => "present",
@@ -238,29 +218,17 @@ impl ReportRecord {
     }
 
     fn table(&self) -> Table {
-        use Column::{Numbers, Words};
-        let mut table = Table::new(&[
-            Words("server"),
-            Words("health"),
-            Words("replica"),
-            Numbers("number"),
-            Words("damage report"),
-        ]);
-        for copy in &self.copies {
-            let said = match (&copy.said, copy.confirmed) {
+        Columns::of(&self.copies)
+            .names("server", |copy| &copy.server_name)
+            .words("health", |copy| copy.health)
+            .words("replica", |copy| copy.counts)
+            .numbers("number", |copy| copy.replica)
+            .words("damage report", |copy| match (&copy.said, copy.confirmed) {
                 (Some(what), true) => text::printable(what).into_owned(),
                 (Some(what), false) => format!("{} (not confirmed)", text::printable(what)),
                 (None, _) => "-".to_owned(),
-            };
-            table.row([
-                text::printable(&copy.server_name).into_owned(),
-                copy.health.to_owned(),
-                copy.counts.to_owned(),
-                copy.replica.to_string(),
-                said,
-            ]);
-        }
-        table
+            })
+            .table()
     }
 }
 
@@ -272,34 +240,20 @@ fn present(report: &ChunkReport) -> usize {
 }
 
 pub(super) async fn show(context: &Context, arguments: ChunkShow) -> Result<(), Failure> {
-    let report = context.client.operator().inspect_chunk(arguments.chunk).await?;
-    print(&report, arguments.printing.output, arguments.bytes)
+    let report = context.operator.inspect_chunk(arguments.chunk).await?;
+    print(&report, arguments.printing.output, arguments.printing.bytes)
 }
 
 fn print(report: &ChunkReport, format: Format, exact: bool) -> Result<(), Failure> {
-    let (mut output, record) = (Output::stdout(), ReportRecord::new(report));
-    match format {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record)?,
-        Format::Table => output.bytes(record.render(exact).as_bytes())?,
-    }
-    output.flush()
+    let record = ReportRecord::new(report);
+    print_record(format, &record, &|output| output.bytes(record.render(exact).as_bytes()))
 }
 
 pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<(), Failure> {
     let (chunk, format) = (arguments.chunk, arguments.printing.output);
-    let report = context.client.operator().inspect_chunk(chunk).await?;
-    let live = |copy: &&ReplicaReport| {
-        !matches!(
-            copy.repair_state,
-            ReplicaRepairState::Copying | ReplicaRepairState::Dropping
-        )
-    };
-    let names: Vec<_> = report
-        .copies
-        .iter()
-        .filter(live)
-        .map(|copy| text::printable(&copy.name))
-        .collect();
+    let report = context.operator.inspect_chunk(chunk).await?;
+    let live = report.copies.iter().filter(|copy| !is_in_transit(copy));
+    let names: Vec<_> = live.map(|copy| text::printable(&copy.name)).collect();
     context.say(&format!(
         "plan: {} read their replicas of chunk {chunk} again, and repair looks at it before all others",
         if names.is_empty() {
@@ -310,10 +264,9 @@ pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
     ));
     if !arguments.apply {
         print(&report, format, false)?;
-        context.say("nothing is changed yet: run the same command with --apply");
-        return Ok(());
+        return context.not_applied();
     }
-    context.client.operator().repair_chunk(chunk).await?;
+    context.operator.repair_chunk(chunk).await?;
     let report = wait(context, chunk).await?;
     print(&report, format, false)?;
     let (present, wanted) = (present(&report), usize::from(report.info.wanted));
@@ -336,15 +289,12 @@ pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
 async fn wait(context: &Context, chunk: ChunkId) -> Result<ChunkReport, Failure> {
     let end = Instant::now() + REPAIR_TIMEOUT;
     loop {
-        let report = context.client.operator().inspect_chunk(chunk).await?;
+        let report = context.operator.inspect_chunk(chunk).await?;
         let enough = present(&report) >= usize::from(report.info.wanted);
         if enough && is_settled(&report) || Instant::now() >= end {
             return Ok(report);
         }
-        tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-            () = context.stop.cancelled() => return Err(Failure::interrupted()),
-        }
+        context.sleep(POLL_INTERVAL).await?;
     }
 }
 
@@ -352,24 +302,20 @@ async fn wait(context: &Context, chunk: ChunkId) -> Result<ChunkReport, Failure>
 fn is_settled(report: &ChunkReport) -> bool {
     let owes = |copy: &ReplicaReport| {
         let is_open = copy.damage_report.as_ref().is_some_and(|(_, confirmed)| !confirmed);
-        let moves = matches!(
-            copy.repair_state,
-            ReplicaRepairState::Copying | ReplicaRepairState::Dropping
-        );
-        copy.health == Health::Alive && (is_open || moves)
+        copy.health == Health::Alive && (is_open || is_in_transit(copy))
     };
     !report.copies.iter().any(owes)
 }
 
+/// Whether the replica is being made or removed.
+fn is_in_transit(copy: &ReplicaReport) -> bool {
+    use ReplicaRepairState::{Copying, Dropping};
+    matches!(copy.repair_state, Copying | Dropping)
+}
+
 fn may_be_read(copy: &ReplicaReport) -> bool {
-    match copy.repair_state {
-        ReplicaRepairState::Present | ReplicaRepairState::Leaving => true,
-        ReplicaRepairState::Expected
-        | ReplicaRepairState::Gone
-        | ReplicaRepairState::Damaged
-        | ReplicaRepairState::Copying
-        | ReplicaRepairState::Dropping => false,
-    }
+    use ReplicaRepairState::{Leaving, Present};
+    matches!(copy.repair_state, Present | Leaving)
 }
 
 /// Returns why there are not more replicas, and what to do about it.

@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Failure, Table, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{DiskInfo, DiskState, ServerDisks};
 use serde::Serialize;
 
+use super::lookup::find_server;
 use crate::args::{DiskDrain, DiskList};
+use crate::columns::{Columns, ago, or_dash};
 use crate::context::Context;
+use crate::print::print_record;
 
 /// Time between two queries whether a chunkserver has carried out the order.
 const LOOK: Duration = Duration::from_millis(200);
@@ -18,7 +21,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(6);
 /// Longest wait for a chunkserver to carry out the order.
 const OBEYED: Duration = Duration::from_secs(20);
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Disks {
     disks: Vec<DiskRecord>,
     /// Chunkservers that have not reported to this leader yet.
@@ -86,17 +89,14 @@ impl DiskRecord {
 }
 
 pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), Failure> {
-    let mut servers = context.client.operator().disks().await?;
+    let mut servers = context.operator.disks().await?;
     if let Some(wanted) = &arguments.server {
-        servers = vec![find(servers, wanted)?];
+        servers = vec![find(&servers, wanted)?];
     }
     let found = records(&servers);
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &found)?,
-        Format::Table => output.table(&table(&found.disks, arguments.bytes))?,
-    }
-    output.flush()?;
+    print_record(arguments.printing.output, &found, &|output| {
+        output.table(&table(&found.disks, arguments.printing.bytes))
+    })?;
     for advice in found.disks.iter().filter_map(DiskRecord::advice) {
         context.say(&advice);
     }
@@ -107,14 +107,9 @@ pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), F
 }
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
-fn find(mut servers: Vec<ServerDisks>, wanted: &str) -> Result<ServerDisks, Failure> {
-    let number = wanted.parse::<u32>().ok();
-    let named = servers.iter().rposition(|server| server.name == wanted);
-    let at = named.or_else(|| servers.iter().position(|server| Some(server.server.0) == number));
-    at.map(|at| servers.swap_remove(at)).ok_or_else(|| {
-        let message = format!("there is no chunkserver {wanted}");
-        Failure::code(ErrorCode::NotFound, message, "see: gabion admin server list")
-    })
+fn find(servers: &[ServerDisks], wanted: &str) -> Result<ServerDisks, Failure> {
+    let help = "see: gabion admin server list";
+    find_server(servers, |server| (server.server, &server.name), wanted, help).cloned()
 }
 
 /// Finds a disk by its directory or id, and returns it with its id.
@@ -130,24 +125,15 @@ fn find_disk(server: &ServerDisks, wanted: &str) -> Result<([u8; 16], DiskInfo),
     }
     let disk = server.disks.iter().find(is_it);
     let disk = disk.ok_or_else(|| refuse(format!("{name} has no disk {}", text::printable(wanted))))?;
-    let number = disk.disk.ok_or_else(|| {
-        refuse(format!(
-            "{} of {name} is out of service: {}",
-            text::printable(&disk.directory),
-            text::printable(&disk.why)
-        ))
-    })?;
-    Ok((number, disk.clone()))
+    let (directory, why) = (text::printable(&disk.directory), text::printable(&disk.why));
+    let out_of_service = || refuse(format!("{directory} of {name} is out of service: {why}"));
+    Ok((disk.disk.ok_or_else(out_of_service)?, disk.clone()))
 }
 
 pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(), Failure> {
-    let server = find(context.client.operator().disks().await?, &arguments.server)?;
+    let server = find(&context.operator.disks().await?, &arguments.server)?;
     let (number, disk) = find_disk(&server, &arguments.disk)?;
-    let label = format!(
-        "{} of {}",
-        text::printable(&disk.directory),
-        text::printable(&server.name)
-    );
+    let label = text::printable(&format!("{} of {}", disk.directory, server.name)).into_owned();
     let plan = if arguments.cancel {
         format!("{label} gets new chunks again")
     } else {
@@ -158,21 +144,20 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
     };
     context.say(&format!("plan: {plan}"));
     if !arguments.apply {
-        context.say("nothing is changed yet: run the same command with --apply");
-        return Ok(());
+        return context.not_applied();
     }
     let is_done = |disk: &DiskInfo| (disk.state == DiskState::Draining) != arguments.cancel;
     let began = Instant::now();
     let mut asked: Option<Instant> = None;
     loop {
-        let told = find(context.client.operator().disks().await?, &arguments.server)?;
+        let told = find(&context.operator.disks().await?, &arguments.server)?;
         if told.disks.iter().any(|disk| disk.disk == Some(number) && is_done(disk)) {
             context.say("see: gabion admin disk list");
             return Ok(());
         }
         // If another master leads by now, it does not know the order.
         if asked.is_none_or(|at| at.elapsed() > ASK_AGAIN) {
-            let (operator, server) = (context.client.operator(), server.server);
+            let (operator, server) = (&context.operator, server.server);
             let answer = match (arguments.cancel, arguments.force) {
                 (true, _) => operator.return_disk(server, number).await,
                 (false, true) => operator.force_drain_disk(server, number).await,
@@ -190,18 +175,12 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
                 "it may still do so: gabion admin disk list; is the server alive? gabion admin server list",
             ));
         }
-        tokio::select! {
-            () = tokio::time::sleep(LOOK) => {}
-            () = context.stop.cancelled() => return Err(Failure::interrupted()),
-        }
+        context.sleep(LOOK).await?;
     }
 }
 
 fn records(servers: &[ServerDisks]) -> Disks {
-    let mut found = Disks {
-        disks: Vec::new(),
-        unheard: Vec::new(),
-    };
+    let mut found = Disks::default();
     for server in servers {
         match server.age_ms {
             Some(age) => {
@@ -215,30 +194,16 @@ fn records(servers: &[ServerDisks]) -> Disks {
 }
 
 fn table(disks: &[DiskRecord], exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("server"),
-        Words("directory"),
-        Words("state"),
-        Numbers("size"),
-        Numbers("free"),
-        Numbers("replicas"),
-        Numbers("reported"),
-        Words("disk"),
-    ]);
-    for disk in disks {
-        table.row([
-            text::printable(&disk.server_name).into_owned(),
-            text::printable(&disk.directory).into_owned(),
-            disk.state.replace('_', " "),
-            text::size_or_bytes(disk.bytes_total, exact),
-            text::size_or_bytes(disk.bytes_free, exact),
-            super::status::or_dash(disk.copies),
-            format!("{} ago", text::span(Duration::from_millis(disk.report_age_ms))),
-            disk.disk.clone().unwrap_or_else(|| "-".to_owned()),
-        ]);
-    }
-    table
+    Columns::of(disks)
+        .names("server", |disk| &disk.server_name)
+        .names("directory", |disk| &disk.directory)
+        .words("state", |disk| disk.state.replace('_', " "))
+        .sizes("size", exact, |disk| disk.bytes_total)
+        .sizes("free", exact, |disk| disk.bytes_free)
+        .numbers("replicas", |disk| or_dash(disk.copies))
+        .numbers("reported", |disk| ago(Some(disk.report_age_ms)))
+        .words("disk", |disk| or_dash(disk.disk.as_ref()))
+        .table()
 }
 
 #[cfg(test)]

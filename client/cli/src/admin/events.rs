@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::args::health::Events;
 use crate::context::Context;
+use crate::print::Named;
 
 /// Time between two requests for new events: the leader looks for findings once a second.
 const POLL: Duration = Duration::from_millis(500);
@@ -35,11 +36,6 @@ impl From<Event> for EventRecord {
     }
 }
 
-#[derive(Serialize)]
-struct EventsRecord {
-    events: Vec<EventRecord>,
-}
-
 pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Failure> {
     if arguments.follow && arguments.printing.output == Format::Json {
         return Err(Failure::usage(
@@ -56,13 +52,13 @@ async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
     let mut from = since.unwrap_or(EventsFrom::Newest(arguments.lines));
     let mut events = Vec::new();
     loop {
-        match context.client.operator().events(from).await {
+        match context.operator.events(from).await {
             Ok(page) => {
                 for event in page.events {
                     match format {
                         Format::Table => output.line(&line(&event))?,
                         Format::Jsonl => output.object(format, &EventRecord::from(event))?,
-                        Format::Json => events.push(event.into()),
+                        Format::Json => events.push(EventRecord::from(event)),
                     }
                 }
                 from = EventsFrom::After(page.last);
@@ -75,12 +71,7 @@ async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
         if format == Format::Json {
-            output.object(
-                format,
-                &EventsRecord {
-                    events: std::mem::take(&mut events),
-                },
-            )?;
+            output.object(format, &Named("events", &events))?;
         }
         output.flush()?;
         if !arguments.follow {
@@ -94,11 +85,7 @@ async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
 fn line(event: &Event) -> String {
     let (time, severity) = (text::table_time(event.time_ms), event.severity.name());
     let by = event.operator.as_ref().map(|name| format!(" (by {name})"));
-    let line = format!(
-        "{time}  {severity:<7}  {:<19}  {}{}",
-        event.code,
-        event.text,
-        by.unwrap_or_default()
-    );
+    let by = by.unwrap_or_default();
+    let line = format!("{time}  {severity:<7}  {:<19}  {}{by}", event.code, event.text);
     text::printable(&line).into_owned()
 }

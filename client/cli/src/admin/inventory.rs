@@ -1,14 +1,16 @@
 //! `gabion admin inventory`: the replicas that chunkservers hold, compared with those that the masters know.
 
-use std::time::Duration;
-
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Failure, Table, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::ServerInventory;
 use serde::Serialize;
 
-use crate::args::inventory::{InventoryAccept, InventoryStatus};
+use super::lookup::find_server;
+use crate::args::Printing;
+use crate::args::inventory::InventoryAccept;
+use crate::columns::{Columns, ago};
 use crate::context::Context;
+use crate::print::print_record;
 
 #[derive(Serialize)]
 struct StatusRecord {
@@ -83,17 +85,12 @@ impl ServerRecord {
     }
 }
 
-pub(crate) async fn status(context: &Context, arguments: InventoryStatus) -> Result<(), Failure> {
-    let servers = context.client.operator().inventories().await?;
+pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
+    let servers = context.operator.inventories().await?;
     let record = StatusRecord {
         servers: servers.iter().map(ServerRecord::new).collect(),
     };
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record)?,
-        Format::Table => output.table(&table(&record))?,
-    }
-    output.flush()?;
+    print_record(printing.output, &record, &|output| output.table(&table(&record)))?;
     for advice in record.servers.iter().filter_map(ServerRecord::advice) {
         context.say(&advice);
     }
@@ -101,49 +98,26 @@ pub(crate) async fn status(context: &Context, arguments: InventoryStatus) -> Res
 }
 
 fn table(record: &StatusRecord) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("server"),
-        Words("state"),
-        Numbers("last report"),
-        Numbers("replicas"),
-        Numbers("differing"),
-        Numbers("compared"),
-        Numbers("missing"),
-        Numbers("unknown"),
-        Numbers("forgotten"),
-        Numbers("orders refused"),
-    ]);
-    for server in &record.servers {
-        let age = server.report_age_ms.map(Duration::from_millis);
-        table.row([
-            text::printable(&server.name).into_owned(),
-            server.state.to_owned(),
-            age.map_or_else(|| "never".to_owned(), |age| format!("{} ago", text::span(age))),
-            server.copies.to_string(),
-            server.buckets_differing.to_string(),
-            server.buckets_compared.to_string(),
-            server.missing.to_string(),
-            server.unknown.to_string(),
-            server.forgotten.to_string(),
-            server.orders_refused.to_string(),
-        ]);
-    }
-    table
+    Columns::of(&record.servers)
+        .names("server", |server| &server.name)
+        .words("state", |server| server.state)
+        .numbers("last report", |server| ago(server.report_age_ms))
+        .numbers("replicas", |server| server.copies)
+        .numbers("differing", |server| server.buckets_differing)
+        .numbers("compared", |server| server.buckets_compared)
+        .numbers("missing", |server| server.missing)
+        .numbers("unknown", |server| server.unknown)
+        .numbers("forgotten", |server| server.forgotten)
+        .numbers("orders refused", |server| server.orders_refused)
+        .table()
 }
 
 pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Result<(), Failure> {
-    let servers = context.client.operator().inventories().await?;
-    let wanted = &arguments.server;
-    let number = wanted.parse::<u32>().ok();
-    let named = servers.iter().find(|server| server.name == *wanted);
-    let Some(server) = named.or_else(|| servers.iter().find(|server| Some(server.server.0) == number)) else {
-        return Err(Failure::code(
-            ErrorCode::NotFound,
-            format!("there is no chunkserver {wanted}"),
-            "see: gabion admin status",
-        ));
-    };
+    let mut servers = context.operator.inventories().await?;
+    // If several had the name, the oldest is taken.
+    servers.reverse();
+    let (wanted, help) = (&arguments.server, "see: gabion admin status");
+    let server = find_server(&servers, |server| (server.server, &server.name), wanted, help)?;
     let name = text::printable(&server.name);
     if !server.stopped {
         return Err(Failure::code(
@@ -158,10 +132,9 @@ pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Res
         server.unknown, server.copies
     ));
     if !arguments.apply {
-        context.say("nothing is changed yet: run the same command with --apply");
-        return Ok(());
+        return context.not_applied();
     }
-    context.client.operator().accept_unknown_replicas(server.server).await?;
+    context.operator.accept_unknown_replicas(server.server).await?;
     context.say("accepted");
     Ok(())
 }

@@ -7,6 +7,7 @@ mod disk;
 mod events;
 pub(crate) mod health;
 mod inventory;
+mod lookup;
 mod monitoring;
 mod raft;
 mod scrub;

@@ -1,13 +1,15 @@
 //! `gabion admin raft`: the Raft group of the masters.
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Failure, Table};
 use gabion_protocol::messages::master::{Admin, Status};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
-use super::status::{MasterRecord, or_dash};
-use crate::args::{RaftAdd, RaftRemove, RaftStatus, TransferLeader};
+use super::status::MasterRecord;
+use crate::args::{Printing, RaftAdd, RaftRemove, TransferLeader};
+use crate::columns::{Columns, or_dash};
 use crate::context::Context;
+use crate::print::print_record;
 
 #[derive(Serialize)]
 struct RaftRecord {
@@ -33,11 +35,11 @@ struct RaftMember {
     error: Option<String>,
 }
 
-pub(crate) async fn status(context: &Context, arguments: RaftStatus) -> Result<(), Failure> {
-    let status = context.client.operator().status().await?;
+pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
+    let status = context.operator.status().await?;
     // All are asked at once: a silent master must not delay the others.
     let asked = status.masters.iter().map(|master| async {
-        let own = context.client.operator().status_of(master.id).await;
+        let own = context.operator.status_of(master.id).await;
         let error = own.as_ref().err().map(ToString::to_string);
         let own = own.ok();
         RaftMember {
@@ -58,12 +60,7 @@ pub(crate) async fn status(context: &Context, arguments: RaftStatus) -> Result<(
         snapshot: status.snapshot,
         masters: futures_util::future::join_all(asked).await,
     };
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record)?,
-        Format::Table => output.table(&raft_table(&record))?,
-    }
-    output.flush()?;
+    print_record(printing.output, &record, &|output| output.table(&raft_table(&record)))?;
     for member in &record.masters {
         if let Some(error) = &member.error {
             context.say(&format!("m{} does not answer: {error}", member.seen_by_leader.id));
@@ -73,37 +70,21 @@ pub(crate) async fn status(context: &Context, arguments: RaftStatus) -> Result<(
 }
 
 fn raft_table(record: &RaftRecord) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("master"),
-        Words("role"),
-        Words("answers"),
-        Numbers("term"),
-        Numbers("log"),
-        Numbers("applied"),
-        Numbers("snapshot"),
-        Numbers("lag"),
-        Words("masters"),
-    ]);
-    for member in &record.masters {
-        let seen = &member.seen_by_leader;
-        table.row([
-            format!("m{}", seen.id),
-            seen.role.to_owned(),
-            if member.answers { "yes" } else { "no" }.to_owned(),
-            or_dash(member.term),
-            or_dash(member.last_log),
-            or_dash(member.applied),
-            or_dash(member.snapshot),
-            or_dash(seen.lag),
-            text::printable(&seen.raft_address).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(&record.masters)
+        .words("master", |member| format!("m{}", member.seen_by_leader.id))
+        .words("role", |member| member.seen_by_leader.role)
+        .words("answers", |member| if member.answers { "yes" } else { "no" })
+        .numbers("term", |member| or_dash(member.term))
+        .numbers("log", |member| or_dash(member.last_log))
+        .numbers("applied", |member| or_dash(member.applied))
+        .numbers("snapshot", |member| or_dash(member.snapshot))
+        .numbers("lag", |member| or_dash(member.seen_by_leader.lag))
+        .names("masters", |member| &member.seen_by_leader.raft_address)
+        .table()
 }
 
 pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> {
-    let status = context.client.operator().status().await?;
+    let status = context.operator.status().await?;
     if status.masters.iter().any(|master| master.id.0 == add.id) {
         return Err(Failure::code(
             ErrorCode::Exists,
@@ -111,13 +92,11 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
             "see: gabion admin raft status; a master that lost its directory joins under a new id",
         ));
     }
-    if let Some(replaced) = add.replaces {
-        require_member(&status, replaced)?;
+    let mut replaced = String::new();
+    if let Some(id) = add.replaces {
+        require_member(&status, id)?;
+        replaced = format!(", and m{id} is removed for ever");
     }
-    let replaced = add
-        .replaces
-        .map(|id| format!(", and m{id} is removed for ever"))
-        .unwrap_or_default();
     context.say(&format!(
         "plan: m{} ({}) copies the state, then gets a vote{replaced}\n{}",
         add.id,
@@ -125,8 +104,7 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
         votes(&status, 1, add.replaces.iter().count())
     ));
     if !add.apply {
-        context.say("nothing is changed yet: run the same command with --apply");
-        return Ok(());
+        return context.not_applied();
     }
     let request = Admin::AddMaster {
         id: MasterId(add.id),
@@ -140,26 +118,16 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
 }
 
 pub(crate) async fn remove(context: &Context, remove: RaftRemove) -> Result<(), Failure> {
-    let status = context.client.operator().status().await?;
+    let status = context.operator.status().await?;
     require_member(&status, remove.id)?;
-    context.say(&format!(
-        "plan: m{} is removed; its id is never used again\n{}",
-        remove.id,
-        votes(&status, 0, 1)
-    ));
+    let (id, votes) = (MasterId(remove.id), votes(&status, 0, 1));
+    context.say(&format!("plan: m{id} is removed; its id is never used again\n{votes}"));
     if !remove.apply {
-        context.say("nothing is changed yet: run the same command with --apply");
-        return Ok(());
+        return context.not_applied();
     }
-    context
-        .client
-        .admin(Admin::RemoveMaster {
-            id: MasterId(remove.id),
-        })
-        .await?;
+    context.client.admin(Admin::RemoveMaster { id }).await?;
     context.say(&format!(
-        "m{} is removed; stop it, and delete its directory when you like",
-        remove.id
+        "m{id} is removed; stop it, and delete its directory when you like"
     ));
     Ok(())
 }
@@ -186,11 +154,11 @@ fn votes(status: &Status, added: usize, removed: usize) -> String {
 
 pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader) -> Result<(), Failure> {
     if let Some(to) = transfer.to {
-        require_member(&context.client.operator().status().await?, to)?;
+        require_member(&context.operator.status().await?, to)?;
     }
     let to = transfer.to.map(MasterId);
     context.client.admin(Admin::TransferLeader { to }).await?;
-    let leader = context.client.operator().status().await?.leader;
+    let leader = context.operator.status().await?.leader;
     context.say(&leader.map_or_else(|| "no master leads yet".to_owned(), |leader| format!("m{leader} leads")));
     Ok(())
 }

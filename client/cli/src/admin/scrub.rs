@@ -1,26 +1,29 @@
 //! `gabion admin scrub`: reads replicas again to find damage before a client needs them.
 
-use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::join_all;
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, failure, text};
-use gabion_client::{ReplicaCheck, Walk};
-use gabion_protocol::messages::master::{EntryKind, Extent, Replica, ScrubPass, ServerInfo, ServerScrub};
+use gabion_client::terminal::failure::PARTIAL;
+use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::{Error, Operator, ReplicaCheck, Walk};
+use gabion_protocol::messages::master::{Extent, Replica, ScrubPass, ServerInfo, ServerScrub};
 use gabion_protocol::{ErrorCode, FsPath, ServerId, StateTime};
 use serde::Serialize;
 
-use crate::args::{ScrubStart, ScrubStatus};
+use super::lookup::find_server;
+use crate::args::{PrintingSizes, ScrubStart};
+use crate::columns::{Columns, ago, or_dash};
 use crate::context::Context;
+use crate::print::print_record;
 
 pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<(), Failure> {
     if let Some(path) = &arguments.path {
         return read_again(context, path).await;
     }
-    let known = context.client.operator().status().await?.servers;
+    let known = context.operator.status().await?.servers;
     let servers = arguments.server.iter().map(|wanted| find(&known, wanted));
     let servers: Vec<_> = servers.collect::<Result<_, _>>()?;
-    let started = context.client.operator().start_scrub(&servers).await?;
+    let started = context.operator.start_scrub(&servers).await?;
     let names = |servers: &[ServerId]| {
         let name = |id: &ServerId| known.iter().find(|server| server.server == *id);
         let names = servers
@@ -41,24 +44,13 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
         "not begun yet: {}; the masters repeat it until they have a new leader; see: gabion admin status",
         names(&started.waiting)
     );
-    Err(Failure::Told {
-        exit_code: failure::PARTIAL,
-    })
+    Err(Failure::Told { exit_code: PARTIAL })
 }
 
 /// Finds a chunkserver by its name or number.
 fn find(known: &[ServerInfo], wanted: &str) -> Result<ServerId, Failure> {
-    let number = wanted.parse().map(ServerId);
-    let named = known.iter().rev().find(|server| server.name == wanted);
-    let numbered = || known.iter().find(|server| Ok(server.server) == number);
-    if let Some(server) = named.or_else(numbered) {
-        return Ok(server.server);
-    }
-    Err(Failure::code(
-        ErrorCode::NotFound,
-        format!("there is no chunkserver {wanted}"),
-        "see: gabion admin status",
-    ))
+    let help = "see: gabion admin status";
+    Ok(find_server(known, |server| (server.server, &server.name), wanted, help)?.server)
 }
 
 /// The results of reading replicas below a path.
@@ -76,29 +68,19 @@ async fn read_again(context: &Context, path: &FsPath) -> Result<(), Failure> {
     let began = Instant::now();
     let mut found = Found::default();
     let (_, entry) = context.client.resolve(path).await?;
-    let mut files = VecDeque::new();
-    let mut walk = None;
-    match entry.kind {
-        EntryKind::File | EntryKind::Link { .. } => files.push_back(path.clone()),
-        EntryKind::Directory => walk = Some(Walk::new(context.client.clone(), path.clone())),
+    context.check_stopped()?;
+    if entry.is_directory() {
+        let mut walk = Walk::new(context.client.clone(), path.clone());
+        while let Some((file, entry)) = walk.next().await.transpose()? {
+            context.check_stopped()?;
+            if entry.is_file() {
+                check_file(context, &file, &mut found).await?;
+            }
+        }
+    } else {
+        check_file(context, path, &mut found).await?;
     }
-    loop {
-        if context.stop.is_cancelled() {
-            return Err(Failure::interrupted());
-        }
-        if let Some(file) = files.pop_front() {
-            check_file(context, &file, &mut found).await?;
-            continue;
-        }
-        let Some(walking) = &mut walk else { break };
-        match walking.next().await {
-            Some(next) => match next? {
-                (file, entry) if entry.is_file() => files.push_back(file),
-                _ => {}
-            },
-            None => walk = None,
-        }
-    }
+    context.check_stopped()?;
     context.say(&format!(
         "read {} of {} again, {} in {}: {} damaged",
         text::count(found.copies, "replica"),
@@ -107,15 +89,12 @@ async fn read_again(context: &Context, path: &FsPath) -> Result<(), Failure> {
         text::span(began.elapsed()),
         found.damaged
     ));
-    match (found.damaged, found.unknown) {
-        (0, 0) => Ok(()),
-        (0, _) => Err(Failure::Told {
-            exit_code: failure::PARTIAL,
-        }),
-        _ => Err(Failure::Told {
-            exit_code: ErrorCode::Corrupt.exit_code(),
-        }),
-    }
+    let exit_code = match (found.damaged, found.unknown) {
+        (0, 0) => return Ok(()),
+        (0, _) => PARTIAL,
+        _ => ErrorCode::Corrupt.exit_code(),
+    };
+    Err(Failure::Told { exit_code })
 }
 
 async fn check_file(context: &Context, path: &FsPath, found: &mut Found) -> Result<(), Failure> {
@@ -127,7 +106,7 @@ async fn check_file(context: &Context, path: &FsPath, found: &mut Found) -> Resu
     found.files += 1;
     for extent in &extents {
         let copies = extent.replicas.iter();
-        let asked = join_all(copies.map(|replica| check_replica(context, extent, replica))).await;
+        let asked = join_all(copies.map(|replica| check_replica(&context.operator, extent, replica))).await;
         for (replica, checked) in extent.replicas.iter().zip(asked) {
             let what = match checked {
                 Ok(None) => {
@@ -158,12 +137,8 @@ async fn check_file(context: &Context, path: &FsPath, found: &mut Found) -> Resu
 
 /// Returns what is wrong with a replica, if anything. If its bytes do not match their checksums, the chunkserver itself
 /// sets it aside and reports it. If only the masters' record shows that it is wrong, it is reported here.
-async fn check_replica(
-    context: &Context,
-    extent: &Extent,
-    replica: &Replica,
-) -> Result<Option<String>, gabion_client::Error> {
-    let what = match context.client.operator().verify_replica(extent, replica).await? {
+async fn check_replica(operator: &Operator, extent: &Extent, replica: &Replica) -> Result<Option<String>, Error> {
+    let what = match operator.verify_replica(extent, replica).await? {
         ReplicaCheck::Good { length, crc } if (length, crc) == (extent.chunk_length, extent.chunk_crc) => {
             return Ok(None);
         }
@@ -177,9 +152,7 @@ async fn check_replica(
         ReplicaCheck::Unsealed { .. } => "it was never completed".to_owned(),
     };
     let number = replica.token.grant.replica;
-    context
-        .client
-        .operator()
+    operator
         .report_damage(extent.chunk, replica.server, number, &what)
         .await?;
     Ok(Some(what))
@@ -208,7 +181,7 @@ struct ServerRecord {
     last: Option<PassRecord>,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Copy, Serialize)]
 struct PassRecord {
     started_ms: u64,
     ended_ms: u64,
@@ -250,53 +223,30 @@ impl ServerRecord {
     }
 }
 
-pub(crate) async fn status(context: &Context, arguments: ScrubStatus) -> Result<(), Failure> {
-    let now = context.client.operator().status().await?.now;
-    let servers = context.client.operator().scrub_status().await?;
+pub(crate) async fn status(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+    let now = context.operator.status().await?.now;
+    let servers = context.operator.scrub_status().await?;
     let record = StatusRecord {
         state_time_ms: now.0,
         servers: servers.iter().map(ServerRecord::new).collect(),
     };
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record)?,
-        Format::Table => output.table(&table(&record, now, arguments.bytes))?,
-    }
-    output.flush()
+    print_record(printing.output, &record, &|output| {
+        output.table(&table(&record, now, printing.bytes))
+    })
 }
 
 fn table(record: &StatusRecord, now: StateTime, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("server"),
-        Words("pass"),
-        Numbers("began"),
-        Numbers("read"),
-        Numbers("of"),
-        Numbers("damaged"),
-        Numbers("last pass"),
-        Numbers("damaged then"),
-    ]);
-    let ago = |at: Option<u64>| {
-        at.map_or_else(
-            || "never".to_owned(),
-            |at| format!("{} ago", text::span(Duration::from_millis(now.0.saturating_sub(at)))),
-        )
-    };
-    for server in &record.servers {
-        let last = server.last.as_ref();
-        table.row([
-            text::printable(&server.name).into_owned(),
-            server.state.to_owned(),
-            ago(server.started_ms),
-            text::size_or_bytes(server.bytes_done, exact),
-            text::size_or_bytes(server.bytes_total, exact),
-            server.damaged.to_string(),
-            ago(last.map(|last| last.ended_ms)),
-            last.map_or_else(|| "-".to_owned(), |last| last.damaged.to_string()),
-        ]);
-    }
-    table
+    let since = |at: Option<u64>| ago(at.map(|at| now.0.saturating_sub(at)));
+    Columns::of(&record.servers)
+        .names("server", |server| &server.name)
+        .words("pass", |server| server.state)
+        .numbers("began", |server| since(server.started_ms))
+        .sizes("read", exact, |server| server.bytes_done)
+        .sizes("of", exact, |server| server.bytes_total)
+        .numbers("damaged", |server| server.damaged)
+        .numbers("last pass", |server| since(server.last.map(|last| last.ended_ms)))
+        .numbers("damaged then", |server| or_dash(server.last.map(|last| last.damaged)))
+        .table()
 }
 
 #[cfg(test)]

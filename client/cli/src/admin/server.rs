@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
-use gabion_protocol::messages::master::{AdminState, AdminStateChange, Health, ServerPlan, ServerState};
-use gabion_protocol::{ErrorCode, ServerId, StateTime};
+use gabion_client::terminal::{Failure, Table, text};
+use gabion_protocol::messages::master::{AdminState, AdminStateChange, ServerPlan, ServerState};
+use gabion_protocol::{ServerId, StateTime};
 use serde::Serialize;
 
-use crate::args::{ServerDrain, ServerList, ServerMaintenance, ServerRemove, ServerShow};
+use super::lookup::find_server;
+use crate::args::{PrintingSizes, ServerDrain, ServerMaintenance, ServerRemove, ServerShow};
+use crate::columns::Columns;
 use crate::context::Context;
+use crate::print::{Named, print_record};
+use crate::records::health_name;
 
 #[derive(Serialize)]
 struct ServerRecord {
@@ -47,11 +51,7 @@ struct PlanRecord {
 
 impl ServerRecord {
     fn new(server: &ServerState, now: StateTime) -> Self {
-        let ServerState {
-            info,
-            condition,
-            retired,
-        } = server;
+        let (info, condition) = (&server.info, &server.condition);
         let left = match condition {
             AdminState::Maintenance { until } => Some(until.0.saturating_sub(now.0)),
             AdminState::InService | AdminState::Draining | AdminState::Removing => None,
@@ -61,16 +61,12 @@ impl ServerRecord {
             name: info.name.clone(),
             address: info.address.clone(),
             rack: info.rack.clone(),
-            health: match info.health {
-                Health::Alive => "alive",
-                Health::Suspect => "suspect",
-                Health::Lost => "lost",
-            },
+            health: health_name(info.health),
             condition: match condition {
                 AdminState::Draining => "draining",
                 AdminState::Maintenance { .. } => "maintenance",
                 AdminState::Removing => "removing",
-                AdminState::InService if *retired => "retired",
+                AdminState::InService if server.retired => "retired",
                 AdminState::InService => "in-service",
             },
             maintenance_left_ms: left,
@@ -101,50 +97,28 @@ impl PlanRecord {
     }
 }
 
-pub(crate) async fn list(context: &Context, arguments: ServerList) -> Result<(), Failure> {
-    let (now, servers) = context.client.operator().servers().await?;
+pub(crate) async fn list(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+    let (now, servers) = context.operator.servers().await?;
     let records: Vec<_> = servers.iter().map(|server| ServerRecord::new(server, now)).collect();
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => {
-            #[derive(Serialize)]
-            struct Servers {
-                servers: Vec<ServerRecord>,
-            }
-            output.object(format, &Servers { servers: records })?;
-        }
-        Format::Table => output.table(&table(&records, arguments.bytes))?,
-    }
-    output.flush()
+    print_record(printing.output, &Named("servers", &records), &|output| {
+        output.table(&table(&records, printing.bytes))
+    })
 }
 
 fn table(records: &[ServerRecord], exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Numbers("id"),
-        Words("server"),
-        Words("health"),
-        Words("condition"),
-        Numbers("used"),
-        Numbers("free"),
-        Numbers("chunks"),
-        Words("rack"),
-        Words("address"),
-    ]);
-    for record in records {
-        table.row([
-            record.id.to_string(),
-            text::printable(&record.name).into_owned(),
-            record.health.to_owned(),
-            condition(record),
-            text::size_or_bytes(record.bytes_total.saturating_sub(record.bytes_free), exact),
-            text::size_or_bytes(record.bytes_free, exact),
-            record.chunks.to_string(),
-            text::printable(&record.rack).into_owned(),
-            text::printable(&record.address).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(records)
+        .numbers("id", |server| server.id)
+        .names("server", |server| &server.name)
+        .words("health", |server| server.health)
+        .words("condition", condition)
+        .sizes("used", exact, |server| {
+            server.bytes_total.saturating_sub(server.bytes_free)
+        })
+        .sizes("free", exact, |server| server.bytes_free)
+        .numbers("chunks", |server| server.chunks)
+        .names("rack", |server| &server.rack)
+        .names("address", |server| &server.address)
+        .table()
 }
 
 fn condition(record: &ServerRecord) -> String {
@@ -156,12 +130,9 @@ fn condition(record: &ServerRecord) -> String {
 
 pub(crate) async fn show(context: &Context, arguments: ServerShow) -> Result<(), Failure> {
     let plan = plan(context, &arguments.server).await?;
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &PlanRecord::new(&plan))?,
-        Format::Table => output.bytes(render(&plan, arguments.bytes).as_bytes())?,
-    }
-    output.flush()
+    print_record(arguments.printing.output, &PlanRecord::new(&plan), &|output| {
+        output.bytes(render(&plan, arguments.printing.bytes).as_bytes())
+    })
 }
 
 fn render(plan: &ServerPlan, exact: bool) -> String {
@@ -249,14 +220,8 @@ pub(crate) async fn remove(context: &Context, arguments: ServerRemove) -> Result
         force: false,
         apply: arguments.apply,
     };
-    change
-        .run(
-            context,
-            &plan,
-            &what,
-            "it is gone from the list when all rows are: gabion admin server list",
-        )
-        .await
+    let done = "it is gone from the list when all rows are: gabion admin server list";
+    change.run(context, &plan, &what, done).await
 }
 
 /// A change of an admin state.
@@ -268,15 +233,13 @@ struct Change {
 
 impl Change {
     async fn run(&self, context: &Context, plan: &ServerPlan, what: &str, done: &str) -> Result<(), Failure> {
-        plan.allows(self.change, self.force)
-            .map_err(gabion_client::Error::from)?;
+        plan.allows(self.change, self.force)?;
         context.say(&format!("plan: {what}"));
         if !self.apply {
-            context.say("nothing is changed yet: run the same command with --apply");
-            return Ok(());
+            return context.not_applied();
         }
         let server = plan.server.info.server;
-        let operator = context.client.operator();
+        let operator = &context.operator;
         match self.force {
             true => operator.force_admin_state(server, self.change).await?,
             false => operator.set_admin_state(server, self.change).await?,
@@ -292,29 +255,22 @@ fn label(plan: &ServerPlan) -> String {
 }
 
 async fn plan(context: &Context, wanted: &str) -> Result<ServerPlan, Failure> {
-    let (_, servers) = context.client.operator().servers().await?;
+    let (_, servers) = context.operator.servers().await?;
     let server = find(&servers, wanted)?;
-    Ok(context.client.operator().server_plan(server).await?)
+    Ok(context.operator.server_plan(server).await?)
 }
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
 fn find(known: &[ServerState], wanted: &str) -> Result<ServerId, Failure> {
-    let number = wanted.parse().map(ServerId);
-    let named = known.iter().rev().find(|server| server.info.name == wanted);
-    let numbered = || known.iter().find(|server| Ok(server.info.server) == number);
-    match named.or_else(numbered) {
-        Some(server) => Ok(server.info.server),
-        None => Err(Failure::code(
-            ErrorCode::NotFound,
-            format!("there is no chunkserver {wanted}"),
-            "see: gabion admin server list",
-        )),
-    }
+    let help = "see: gabion admin server list";
+    let found = find_server(known, |server| (server.info.server, &server.info.name), wanted, help)?;
+    Ok(found.info.server)
 }
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::{Load, ServerInfo};
+    use gabion_protocol::ErrorCode;
+    use gabion_protocol::messages::master::{Health, Load, ServerInfo};
 
     use super::*;
 

@@ -6,13 +6,15 @@ use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
-use gabion_protocol::messages::master::{Health, MasterInfo, ServerInfo, ServerInventory, Status};
+use gabion_protocol::messages::master::{MasterInfo, ServerInfo, ServerInventory, Status};
 use gabion_protocol::process::wall_ms;
 use rustix::termios::isatty;
 use serde::Serialize;
 
 use crate::args;
+use crate::columns::{Columns, ago, or_dash};
 use crate::context::Context;
+use crate::records::health_name;
 
 /// Clears a terminal and moves the cursor to its first line.
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
@@ -108,6 +110,11 @@ impl MasterRecord {
     }
 }
 
+fn master_records(status: &Status) -> Vec<MasterRecord> {
+    let record = |master| MasterRecord::new(master, status);
+    status.masters.iter().map(record).collect()
+}
+
 impl ServerRecord {
     fn new(server: &ServerInfo) -> Self {
         let load = server.load;
@@ -116,11 +123,7 @@ impl ServerRecord {
             name: server.name.clone(),
             address: server.address.clone(),
             rack: server.rack.clone(),
-            health: match server.health {
-                Health::Alive => "alive",
-                Health::Suspect => "suspect",
-                Health::Lost => "lost",
-            },
+            health: health_name(server.health),
             beat_age_ms: server.beat_age_ms,
             bytes_total: load.bytes_total,
             bytes_free: load.bytes_free,
@@ -150,11 +153,7 @@ impl StatusRecord {
             chunks_by_copies: status.copies.clone(),
             under_replicated: status.under_replicated,
             damaged: status.damaged,
-            masters: status
-                .masters
-                .iter()
-                .map(|master| MasterRecord::new(master, status))
-                .collect(),
+            masters: master_records(status),
             servers: status.servers.iter().map(ServerRecord::new).collect(),
         }
     }
@@ -178,7 +177,7 @@ pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<()
             () = context.stop.cancelled() => return Err(Failure::interrupted()),
         }
         // First, because it is answered without a leader, for which all else would wait.
-        let asked = match context.client.operator().overview().await {
+        let asked = match context.operator.overview().await {
             Ok(overview) if overview.leader.is_none() => Err(health::render(&overview, true)),
             // A wrong address or key is an error of the command.
             Err(error) if error.code() != ErrorCode::WrongRole && is_first => return Err(error.into()),
@@ -211,7 +210,7 @@ struct Asked {
 
 /// Asks for all that is shown, except for the `overview` if the caller has one.
 async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Asked, gabion_client::Error> {
-    let operator = context.client.operator();
+    let operator = &context.operator;
     let (status, copying) = tokio::try_join!(operator.status(), operator.replicas_in_progress())?;
     // Masters of an older release do not know this query.
     let merges = operator.compaction_status().await.unwrap_or_default();
@@ -250,7 +249,7 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
             output.object(format, &record)
         }
         Format::Table => {
-            output.bytes(render(&asked.status, &asked.overview, arguments.bytes).as_bytes())?;
+            output.bytes(render(&asked.status, &asked.overview, arguments.printing.bytes).as_bytes())?;
             if asked.status.damaged > 0 {
                 let replicas = text::count(asked.status.damaged, "replica");
                 output.line(&format!("\ndamage    {replicas} reported damaged"))?;
@@ -269,13 +268,11 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
 
 /// Describes the state of compaction in one line.
 fn merges(merges: CompactionStatus) -> String {
-    let CompactionStatus {
-        done,
-        under_way,
-        waiting,
-    } = merges;
-    let waiting = text::count(waiting, "file");
-    format!("{under_way} in progress, {waiting} waiting, {done} done")
+    let waiting = text::count(merges.waiting, "file");
+    format!(
+        "{} in progress, {waiting} waiting, {} done",
+        merges.under_way, merges.done
+    )
 }
 
 /// Formats the status for a terminal.
@@ -315,68 +312,39 @@ fn health(overview: &Overview) -> String {
 }
 
 fn masters(status: &Status, overview: &Overview, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("master"),
-        Words("role"),
-        Numbers("matched"),
-        Numbers("lag"),
-        Words("clients"),
-        Words("masters"),
-        Numbers("disk free"),
-    ]);
-    for master in &status.masters {
-        let record = MasterRecord::new(master, status);
-        let known = overview.masters.iter().find(|known| known.info.id == master.id);
-        let disk = known.and_then(|known| known.disk.as_ref());
-        table.row([
-            format!("m{}", record.id),
-            record.role.to_owned(),
-            or_dash(record.matched),
-            or_dash(record.lag),
-            text::printable(&record.client_address).into_owned(),
-            text::printable(&record.raft_address).into_owned(),
-            disk.map_or_else(|| "-".to_owned(), |disk| text::size_or_bytes(disk.bytes_free, exact)),
-        ]);
-    }
-    table
+    let disk_free = |master: &MasterRecord| {
+        let known = overview.masters.iter().find(|known| known.info.id.0 == master.id)?;
+        Some(text::size_or_bytes(known.disk.as_ref()?.bytes_free, exact))
+    };
+    Columns::of(&master_records(status))
+        .words("master", |master| format!("m{}", master.id))
+        .words("role", |master| master.role)
+        .numbers("matched", |master| or_dash(master.matched))
+        .numbers("lag", |master| or_dash(master.lag))
+        .names("clients", |master| &master.client_address)
+        .names("masters", |master| &master.raft_address)
+        .numbers("disk free", |master| or_dash(disk_free(master)))
+        .table()
 }
 
 fn servers(status: &Status, exact: bool) -> Table {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[
-        Words("server"),
-        Words("health"),
-        Numbers("last heartbeat"),
-        Numbers("used"),
-        Numbers("free"),
-        Numbers("chunks"),
-        Numbers("streams"),
-        Words("disks"),
-        Words("rack"),
-        Words("address"),
-    ]);
-    for server in &status.servers {
-        let record = ServerRecord::new(server);
-        let beat = record.beat_age_ms.map(Duration::from_millis);
-        let disks = match record.disks_failed {
-            0 => format!("{} ok", record.disks_ok),
-            failed => format!("{} ok, {failed} failed", record.disks_ok),
-        };
-        table.row([
-            text::printable(&record.name).into_owned(),
-            record.health.to_owned(),
-            beat.map_or_else(|| "never".to_owned(), |age| format!("{} ago", text::span(age))),
-            text::size_or_bytes(record.bytes_total.saturating_sub(record.bytes_free), exact),
-            text::size_or_bytes(record.bytes_free, exact),
-            record.chunks.to_string(),
-            record.streams.to_string(),
-            disks,
-            text::printable(&record.rack).into_owned(),
-            text::printable(&record.address).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(&status.servers)
+        .names("server", |server| &server.name)
+        .words("health", |server| health_name(server.health))
+        .numbers("last heartbeat", |server| ago(server.beat_age_ms))
+        .sizes("used", exact, |server| {
+            server.load.bytes_total.saturating_sub(server.load.bytes_free)
+        })
+        .sizes("free", exact, |server| server.load.bytes_free)
+        .numbers("chunks", |server| server.load.chunks)
+        .numbers("streams", |server| server.load.streams)
+        .words("disks", |server| match server.load.disks_failed {
+            0 => format!("{} ok", server.load.disks_ok),
+            failed => format!("{} ok, {failed} failed", server.load.disks_ok),
+        })
+        .names("rack", |server| &server.rack)
+        .names("address", |server| &server.address)
+        .table()
 }
 
 /// Returns a table of the numbers of chunks by their replicas, if there are chunks.
@@ -388,13 +356,9 @@ fn copies(status: &Status) -> Option<Table> {
     (!table.is_empty()).then_some(table)
 }
 
-pub(super) fn or_dash(number: Option<u64>) -> String {
-    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
-}
-
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::Load;
+    use gabion_protocol::messages::master::{Health, Load};
     use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
 
     use super::*;

@@ -1,13 +1,14 @@
 //! `gabion admin upgrade`: shows and raises the cluster's feature level.
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Failure, text};
 use gabion_client::{MasterLevel, UpgradeStatus};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
-use super::status::or_dash;
 use crate::args::upgrade as args;
+use crate::columns::{Columns, or_dash};
 use crate::context::Context;
+use crate::print::print_record;
 
 #[derive(Serialize)]
 struct UpgradeRecord {
@@ -33,16 +34,13 @@ struct MasterRecord {
 
 impl UpgradeRecord {
     fn new(status: &UpgradeStatus) -> Self {
+        let record = |master| MasterRecord::new(master, status.newest);
         let is_ready = status.in_the_way(status.newest).next().is_none();
         Self {
             level: status.level,
             newest_level: status.newest,
             can_finish: is_ready && status.level < status.newest,
-            masters: status
-                .masters
-                .iter()
-                .map(|master| MasterRecord::new(master, status.newest))
-                .collect(),
+            masters: status.masters.iter().map(record).collect(),
         }
     }
 
@@ -106,28 +104,23 @@ impl MasterRecord {
 }
 
 pub(crate) async fn status(context: &Context, arguments: args::UpgradeStatus) -> Result<(), Failure> {
-    let record = UpgradeRecord::new(&context.client.operator().upgrade_status().await?);
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &record)?,
-        Format::Table => output.bytes(render(&record).as_bytes())?,
-    }
-    output.flush()?;
+    let record = UpgradeRecord::new(&context.operator.upgrade_status().await?);
+    print_record(arguments.printing.output, &record, &|output| {
+        output.bytes(render(&record).as_bytes())
+    })?;
     context.say(&record.next());
     Ok(())
 }
 
 fn render(record: &UpgradeRecord) -> String {
-    use Column::{Numbers, Words};
-    let mut table = Table::new(&[Words("master"), Numbers("knows level"), Words("state")]);
-    for master in &record.masters {
-        let why = master.error.as_deref().map(text::printable);
-        table.row([
-            format!("m{}", master.id),
-            or_dash(master.level.map(u64::from)),
-            why.map_or_else(|| master.state.to_owned(), |why| format!("{}: {why}", master.state)),
-        ]);
-    }
+    let table = Columns::of(&record.masters)
+        .words("master", |master| format!("m{}", master.id))
+        .numbers("knows level", |master| or_dash(master.level))
+        .words("state", |master| match &master.error {
+            Some(why) => format!("{}: {}", master.state, text::printable(why)),
+            None => master.state.to_owned(),
+        })
+        .table();
     format!(
         "feature level {}, highest known {}\n\n{table}",
         record.level, record.newest_level
@@ -135,7 +128,7 @@ fn render(record: &UpgradeRecord) -> String {
 }
 
 pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) -> Result<(), Failure> {
-    let mut record = UpgradeRecord::new(&context.client.operator().upgrade_status().await?);
+    let mut record = UpgradeRecord::new(&context.operator.upgrade_status().await?);
     let (level, newest) = (record.level, record.newest_level);
     if level >= newest {
         context.say(&format!(
@@ -143,33 +136,23 @@ pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) ->
         ));
     } else if !record.can_finish {
         let why = record.masters.iter().filter(|master| master.state != "ready");
-        let why: Vec<_> = why.map(MasterRecord::why).collect();
-        return Err(Failure::code(
-            ErrorCode::Conflict,
-            format!(
-                "cannot raise the feature level from {level} to {newest}: {}",
-                why.join("; ")
-            ),
-            record.missing().join("; "),
-        ));
+        let why = why.map(MasterRecord::why).collect::<Vec<_>>().join("; ");
+        let message = format!("cannot raise the feature level from {level} to {newest}: {why}");
+        return Err(Failure::code(ErrorCode::Conflict, message, record.missing().join("; ")));
     } else {
         context.say(&format!(
             "plan: the cluster's feature level rises from {level} to {newest}, for good: no master can run the release before \
              any more"
         ));
         if arguments.apply {
-            context.client.operator().finish_upgrade(newest).await?;
-            record = UpgradeRecord::new(&context.client.operator().upgrade_status().await?);
+            context.operator.finish_upgrade(newest).await?;
+            record = UpgradeRecord::new(&context.operator.upgrade_status().await?);
             context.say(&format!("the cluster has feature level {}", record.level));
         } else {
-            context.say("nothing is changed yet: run the same command with --apply");
+            context.not_applied()?;
         }
     }
-    let mut output = Output::stdout();
-    if let format @ (Format::Json | Format::Jsonl) = arguments.printing.output {
-        output.object(format, &record)?;
-    }
-    output.flush()
+    print_record(arguments.printing.output, &record, &|_| Ok(()))
 }
 
 #[cfg(test)]

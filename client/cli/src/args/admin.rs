@@ -4,7 +4,7 @@ use clap::{ArgAction, Args, Subcommand};
 use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
-use super::common::{Printing, remote_path};
+use super::common::{Printing, PrintingSizes, remote_path};
 use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, upgrade};
 
 #[derive(Debug, Subcommand)]
@@ -58,7 +58,7 @@ pub(crate) enum Scrub {
     /// Read all replicas again now, as fast as the servers' settings allow; or those of some files, and wait for it
     Start(ScrubStart),
     /// Show how far each server is, and what it found
-    Status(ScrubStatus),
+    Status(PrintingSizes),
 }
 
 #[derive(Debug, Args)]
@@ -72,30 +72,18 @@ pub(crate) struct ScrubStart {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ScrubStatus {
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
-    #[command(flatten)]
-    pub(crate) printing: Printing,
-}
-
-#[derive(Debug, Args)]
 pub(crate) struct Status {
     /// Show it again every so often until interrupted
     #[arg(short, long, value_name = "TIME", num_args = 0..=1, default_missing_value = "2s")]
     pub(crate) watch: Option<Span>,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Raft {
     /// Show each master: role, term, log index
-    Status(RaftStatus),
+    Status(Printing),
     /// Add a master that was started with `join = true`; shows the plan, and acts with --apply
     Add(RaftAdd),
     /// Remove a master for ever; shows the plan, and acts with --apply
@@ -104,12 +92,6 @@ pub(crate) enum Raft {
     TransferLeader(TransferLeader),
     /// Have the leader build a snapshot now
     Snapshot,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RaftStatus {
-    #[command(flatten)]
-    pub(crate) printing: Printing,
 }
 
 #[derive(Debug, Args)]

@@ -51,21 +51,13 @@ pub(crate) struct Ownership {
 
 /// As `chown` reads it, but for `USER:`, which takes the group away here: there is no login group to fall back to.
 fn ownership(text: &str) -> Result<Ownership, String> {
-    let some = |text: &str| Some(text.to_owned());
-    Ok(match text.split_once(':') {
-        None => Ownership {
-            owner: some(text),
-            group: None,
-        },
-        Some(("", group)) => Ownership {
-            owner: None,
-            group: some(group),
-        },
-        Some((owner, group)) => Ownership {
-            owner: some(owner),
-            group: some(group),
-        },
-    })
+    let (owner, group) = match text.split_once(':') {
+        None => (Some(text), None),
+        Some(("", group)) => (None, Some(group)),
+        Some((owner, group)) => (Some(owner), Some(group)),
+    };
+    let (owner, group) = (owner.map(str::to_owned), group.map(str::to_owned));
+    Ok(Ownership { owner, group })
 }
 
 /// Named as the tools of other systems that have one command for it; its verbs are those of `gabion trash`.

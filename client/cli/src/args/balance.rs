@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::common::Printing;
+use super::common::PrintingSizes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Balance {
@@ -20,11 +20,8 @@ Replicas are moved by themselves when a server's used share is farther from the 
 masters' settings, until all are within half of it. Servers that are drained, in maintenance, silent or have a failed disk
 take no part.")]
 pub(crate) struct BalancePlan {
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

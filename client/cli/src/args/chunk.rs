@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::ChunkProblem;
 
-use super::common::Printing;
+use super::common::{Printing, PrintingSizes};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Chunk {
@@ -23,11 +23,8 @@ pub(crate) struct ChunkList {
     /// server that answers)
     #[arg(long, value_name = "STATE", value_parser = trouble)]
     pub(crate) state: ChunkProblem,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]
@@ -35,11 +32,8 @@ pub(crate) struct ChunkShow {
     /// The chunk, as gabion chunks and gabion admin chunk list name it
     #[arg(value_name = "ID")]
     pub(crate) chunk: ChunkId,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

@@ -12,6 +12,17 @@ pub(crate) struct Printing {
     pub(crate) output: Format,
 }
 
+/// How data with sizes is printed.
+#[derive(Debug, Args)]
+pub(crate) struct PrintingSizes {
+    /// Sizes in exact bytes
+    #[arg(long)]
+    pub(crate) bytes: bool,
+    /// table, json or jsonl (a JSON document per line)
+    #[arg(short, long, value_name = "FORMAT", default_value = "table")]
+    pub(crate) output: Format,
+}
+
 /// A path on the cluster, `/a/b` or `gabion:/a/b`.
 pub(crate) fn remote_path(text: &str) -> Result<FsPath, String> {
     let path = text.strip_prefix("gabion:").unwrap_or(text);

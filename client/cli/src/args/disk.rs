@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::common::Printing;
+use super::common::PrintingSizes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Disk {
@@ -45,9 +45,6 @@ pub(crate) struct DiskList {
     /// Only the disks of this chunkserver, by name or number
     #[arg(long, value_name = "ID")]
     pub(crate) server: Option<String>,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }

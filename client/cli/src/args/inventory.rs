@@ -7,15 +7,9 @@ use super::common::Printing;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Inventory {
     /// Show how what each chunkserver holds compares with what the masters know
-    Status(InventoryStatus),
+    Status(Printing),
     /// Accept that more of a chunkserver's replicas are unknown to the masters than they believe: the replicas may be removed
     Accept(InventoryAccept),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct InventoryStatus {
-    #[command(flatten)]
-    pub(crate) printing: Printing,
 }
 
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use gabion_protocol::FsPath;
 use gabion_protocol::config::Size;
 
-use super::common::{Printing, remote_path};
+use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Quota {
@@ -43,11 +43,8 @@ pub(crate) struct QuotaGet {
     /// The directory
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) path: FsPath,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

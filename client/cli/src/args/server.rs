@@ -3,13 +3,13 @@
 use clap::{Args, Subcommand};
 use gabion_protocol::config::Span;
 
-use super::common::Printing;
+use super::common::PrintingSizes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Server {
     /// List the chunkservers and what they are there for
     #[command(visible_alias = "ls")]
-    List(ServerList),
+    List(PrintingSizes),
     /// Show what a chunkserver holds, and how far it is from being empty
     Show(ServerShow),
     /// Have all replicas of a chunkserver made anew elsewhere; shows the plan, and acts with --apply
@@ -21,24 +21,12 @@ pub(crate) enum Server {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ServerList {
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
-    #[command(flatten)]
-    pub(crate) printing: Printing,
-}
-
-#[derive(Debug, Args)]
 pub(crate) struct ServerShow {
     /// The server, by name or number
     #[arg(value_name = "ID")]
     pub(crate) server: String,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use gabion_protocol::FsPath;
 
-use super::common::{Printing, remote_path};
+use super::common::{Printing, PrintingSizes, remote_path};
 
 /// A snapshot as the user writes it: `PATH@NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,11 +49,8 @@ pub(crate) struct SnapshotList {
     /// The directory [default: all that have snapshots]
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: Option<FsPath>,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

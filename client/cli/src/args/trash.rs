@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use gabion_protocol::messages::master::TrashRef;
 use gabion_protocol::{FsPath, Ino};
 
-use super::common::{Printing, remote_path};
+use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Trash {
@@ -22,11 +22,8 @@ pub(crate) struct TrashList {
     /// Show also how many files, when it was removed, and when it goes
     #[arg(short, long)]
     pub(crate) long: bool,
-    /// Sizes in exact bytes
-    #[arg(long)]
-    pub(crate) bytes: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

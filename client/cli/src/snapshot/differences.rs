@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::args::{SnapshotDiff, SnapshotState};
 use crate::context::Context;
+use crate::print::Named;
 use crate::records;
 use crate::tree::place::remote_below;
 
@@ -113,14 +114,9 @@ pub(crate) async fn diff(context: &Context, diff: SnapshotDiff) -> Result<(), Fa
         }
     }
     if format == Format::Json {
-        output.object(format, &Differences { differences: found })?;
+        output.object(format, &Named("differences", &found))?;
     }
     output.flush()
-}
-
-#[derive(Serialize)]
-struct Differences {
-    differences: Vec<Difference>,
 }
 
 fn print(output: &mut Output, format: Format, difference: &Difference) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ use gabion_protocol::messages::master::Entry;
 use super::differences::{States, holds_same, name_of};
 use crate::args::SnapshotRestore;
 use crate::context::Context;
+use crate::each::finish;
 use crate::tree::apply::change_remote;
 use crate::tree::compare::Difference;
 use crate::tree::place::{Place, remote_below};
@@ -63,7 +64,7 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
         text::count(work.directories, "directory"),
         text::count(work.cleared, "entry"),
     ));
-    work.tally.finish("entry", "restored", &mut |line| eprintln!("{line}"))
+    finish(work.tally, "entry", "restored")
 }
 
 /// A restoration in progress.
@@ -131,9 +132,7 @@ impl Work<'_> {
                 self.carry_out(plan.steps.iter().filter(|step| acts.contains(&step.act)))
                     .await;
             }
-            if self.context.stop.is_cancelled() {
-                return Err(Failure::interrupted());
-            }
+            self.context.check_stopped()?;
         }
         output.flush()
     }
@@ -194,11 +193,7 @@ async fn carry_out(states: &States, step: &Step) -> Result<(), Failure> {
         client.move_to_trash(&to).await?;
     }
     if step.act == Act::Copy {
-        let options = CopyOptions {
-            replace: false,
-            parents: false,
-            keep_time: true,
-        };
+        let options = CopyOptions::default().keep_time(true);
         client.copy(std::slice::from_ref(&from), &to, options).await?;
     } else if step.act != Act::Touch {
         change_remote(client, &to, step, false, LinkOptions::default()).await?;
