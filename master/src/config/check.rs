@@ -1,12 +1,13 @@
 //! What the types of the settings cannot refuse: values out of range, and settings that contradict each other.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::limits;
 
-use super::{ClusterSettings, Config};
+use super::Config;
 use crate::raft::Timings;
 use crate::state::{LEVEL_FIRST, LEVEL_KNOWN};
 
@@ -184,36 +185,16 @@ impl Config {
     }
 
     fn check_ranges(&self) -> Result<(), CheckError> {
-        let out = |key, value: &dyn std::fmt::Display, range: String| {
-            Err(CheckError::Range {
-                key,
-                value: value.to_string(),
-                range,
-            })
-        };
-        let ClusterSettings {
-            replicas, chunk_size, ..
-        } = &self.cluster;
-        if !(1..=limits::REPLICAS_MAX).contains(replicas) {
-            return out("cluster.replicas", replicas, format!("1 to {}", limits::REPLICAS_MAX));
+        let (replicas, size) = (self.cluster.replicas, self.cluster.chunk_size);
+        within("cluster.replicas", replicas, 1, limits::REPLICAS_MAX)?;
+        let (min, max) = (Size(limits::CHUNK_BYTES_MIN), Size(limits::CHUNK_BYTES_MAX));
+        let block = Size(limits::BLOCK_BYTES as u64);
+        if !(min.0..=max.0).contains(&size.0) || !size.0.is_multiple_of(block.0) {
+            let range = format!("a multiple of {block}, {min} to {max}");
+            return out_of_range("cluster.chunk_size", &size, &range);
         }
-        let sizes = limits::CHUNK_BYTES_MIN..=limits::CHUNK_BYTES_MAX;
-        if !sizes.contains(&chunk_size.0) || !chunk_size.0.is_multiple_of(limits::BLOCK_BYTES as u64) {
-            let (block, min, max) = (
-                Size(limits::BLOCK_BYTES as u64),
-                Size(*sizes.start()),
-                Size(*sizes.end()),
-            );
-            return out(
-                "cluster.chunk_size",
-                chunk_size,
-                format!("a multiple of {block}, {min} to {max}"),
-            );
-        }
-        if let Some(level) = self.cluster.level
-            && !(LEVEL_FIRST..=LEVEL_KNOWN).contains(&level)
-        {
-            return out("cluster.level", &level, format!("{LEVEL_FIRST} to {LEVEL_KNOWN}"));
+        if let Some(level) = self.cluster.level {
+            within("cluster.level", level, LEVEL_FIRST, LEVEL_KNOWN)?;
         }
         let timing = &self.timing;
         for (key, span, least) in [
@@ -230,24 +211,18 @@ impl Config {
             ("health.grace_max", self.health.grace_max, 1_000),
         ] {
             if span.millis() < least {
-                return out(key, &span, format!("at least {}", Span::from_millis(least)));
+                return out_of_range(key, &span, &format!("at least {}", Span::from_millis(least)));
             }
         }
         if timing.lost < timing.suspect {
-            return out(
-                "timing.lost",
-                &timing.lost,
-                format!("at least timing.suspect, {}", timing.suspect),
-            );
+            let range = format!("at least timing.suspect, {}", timing.suspect);
+            return out_of_range("timing.lost", &timing.lost, &range);
         }
         if timing.tick.0 > Duration::from_secs(10) {
-            return out("timing.tick", &timing.tick, "at most 10s".to_owned());
+            return out_of_range("timing.tick", &timing.tick, "at most 10s");
         }
-        let heartbeat = &self.raft.heartbeat;
-        if !(Timings::SHORTEST..=Timings::LONGEST).contains(&heartbeat.0) {
-            let (shortest, longest) = (Span(Timings::SHORTEST), Span(Timings::LONGEST));
-            return out("raft.heartbeat", heartbeat, format!("{shortest} to {longest}"));
-        }
+        let (shortest, longest) = (Span(Timings::SHORTEST), Span(Timings::LONGEST));
+        within("raft.heartbeat", self.raft.heartbeat, shortest, longest)?;
         let repair = &self.repair;
         for (key, size) in [
             ("repair.source", repair.source),
@@ -256,24 +231,30 @@ impl Config {
             ("balance.budget", self.balance.budget),
         ] {
             if size.0 == 0 {
-                return out(key, &size, "at least 1".to_owned());
+                return out_of_range(key, &size, "at least 1");
             }
         }
-        if !(1..=50).contains(&self.balance.threshold) {
-            return out("balance.threshold", &self.balance.threshold, "1 to 50".to_owned());
-        }
-        if self.health.free_percent > 100 {
-            return out("health.free_percent", &self.health.free_percent, "0 to 100".to_owned());
-        }
+        within("balance.threshold", self.balance.threshold, 1, 50)?;
+        within("health.free_percent", self.health.free_percent, 0, 100)?;
         if self.raft.snapshot_every == 0 {
-            return out(
-                "raft.snapshot_every",
-                &self.raft.snapshot_every,
-                "at least 1".to_owned(),
-            );
+            return out_of_range("raft.snapshot_every", &self.raft.snapshot_every, "at least 1");
         }
         Ok(())
     }
+}
+
+/// Refuses the setting `key` unless its `value` is from `least` to `most`.
+fn within<T: PartialOrd + Display>(key: &'static str, value: T, least: T, most: T) -> Result<(), CheckError> {
+    if value < least || value > most {
+        return out_of_range(key, &value, &format!("{least} to {most}"));
+    }
+    Ok(())
+}
+
+/// Refuses the `value` of the setting `key`; `range` says what is possible.
+fn out_of_range(key: &'static str, value: &dyn Display, range: &str) -> Result<(), CheckError> {
+    let (value, range) = (value.to_string(), range.to_owned());
+    Err(CheckError::Range { key, value, range })
 }
 
 fn host(address: &str) -> Option<&str> {
