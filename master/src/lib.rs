@@ -13,3 +13,4 @@ pub mod server;
 pub mod space;
 pub mod state;
 pub mod store;
+mod timer;

@@ -13,9 +13,10 @@
 //! `previous crc` is 0 where the entry before was not in the log when the entry was written (the first one, and the
 //! first one after a snapshot was installed).
 
-use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
 use openraft::EntryPayload;
-use serde::{Deserialize, Serialize};
 
 use super::types::{Entry, LogId, LoggedCommand, MasterNode, Membership, Payload, StoredMembership, Vote, log_id};
 
@@ -70,7 +71,7 @@ pub enum CodecError {
 /// Appends the CRC of all bytes.
 fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
     let crc = crc32fast::hash(&bytes);
-    bytes.extend_from_slice(&crc.to_be_bytes());
+    bytes.put_u32(crc);
     bytes
 }
 
@@ -82,17 +83,11 @@ fn stored_crc(bytes: &[u8]) -> Option<u32> {
 /// Checks length, CRC and version of a sealed value, and returns the bytes between the version and the CRC, which are
 /// at least `body_min`.
 fn open<'a>(what: &'static str, bytes: &'a [u8], body_min: usize) -> Result<&'a [u8], CodecError> {
-    let length = CodecError::Length { what, got: bytes.len() };
-    let Some((body, _)) = bytes.split_last_chunk::<CRC>() else {
-        return Err(length);
+    let sealed = bytes.split_last_chunk::<CRC>();
+    let Some((body @ [version, rest @ ..], crc)) = sealed.filter(|(body, _)| body.len() > body_min) else {
+        return Err(CodecError::Length { what, got: bytes.len() });
     };
-    let Some((version, rest)) = body.split_first() else {
-        return Err(length);
-    };
-    if rest.len() < body_min {
-        return Err(length);
-    }
-    let (computed, stored) = (crc32fast::hash(body), stored_crc(bytes).unwrap_or_default());
+    let (computed, stored) = (crc32fast::hash(body), u32::from_be_bytes(*crc));
     if computed != stored {
         return Err(CodecError::Crc { what, computed, stored });
     }
@@ -102,76 +97,37 @@ fn open<'a>(what: &'static str, bytes: &'a [u8], body_min: usize) -> Result<&'a 
     Ok(rest)
 }
 
-/// Reads integers from the front of a slice whose length was checked before.
-struct Cursor<'a>(&'a [u8]);
-
-impl Cursor<'_> {
-    fn take<const N: usize>(&mut self) -> [u8; N] {
-        let Some((head, rest)) = self.0.split_first_chunk::<N>() else {
-            unreachable!("the length was checked before");
-        };
-        self.0 = rest;
-        *head
+/// Decodes the byte of the boolean `name` in the value `what`.
+fn flag(what: &'static str, name: &str, byte: u8) -> Result<bool, CodecError> {
+    if byte > 1 {
+        return Err(malformed(what, format!("{name} is {byte}")));
     }
-    fn u8(&mut self) -> u8 {
-        u8::from_be_bytes(self.take())
-    }
-    fn u32(&mut self) -> u32 {
-        u32::from_be_bytes(self.take())
-    }
-    fn u64(&mut self) -> u64 {
-        u64::from_be_bytes(self.take())
-    }
+    Ok(byte == 1)
 }
 
-#[derive(Serialize, Deserialize)]
-struct MembershipDto {
-    configs: Vec<Vec<u64>>,
-    nodes: Vec<(u64, String, String)>,
+fn malformed(what: &'static str, why: String) -> CodecError {
+    CodecError::Malformed { what, why }
 }
+
+/// A membership as it is stored, in postcard: the sets of voters, and all members.
+type StoredMembers = (Vec<BTreeSet<u64>>, BTreeMap<u64, MasterNode>);
 
 fn membership_body(membership: &Membership) -> Result<Vec<u8>, CodecError> {
-    let dto = MembershipDto {
-        configs: membership
-            .get_joint_config()
-            .iter()
-            .map(|config| config.iter().copied().collect())
-            .collect(),
-        nodes: membership
-            .nodes()
-            .map(|(id, node)| (*id, node.raft_address.clone(), node.client_address.clone()))
-            .collect(),
-    };
-    postcard::to_allocvec(&dto).map_err(|error| CodecError::Malformed {
-        what: "membership",
-        why: error.to_string(),
-    })
+    let nodes = membership.nodes().map(|(id, node)| (*id, node.clone()));
+    let stored: StoredMembers = (membership.get_joint_config().clone(), nodes.collect());
+    postcard::to_allocvec(&stored).map_err(|error| malformed("membership", error.to_string()))
 }
 
 fn membership_from(body: &[u8]) -> Result<Membership, CodecError> {
-    let malformed = |why: String| CodecError::Malformed {
-        what: "membership",
-        why,
-    };
-    let (dto, rest) = postcard::take_from_bytes::<MembershipDto>(body).map_err(|error| malformed(error.to_string()))?;
+    let malformed = |why| malformed("membership", why);
+    let stored = postcard::take_from_bytes::<StoredMembers>(body);
+    let ((configs, nodes), rest) = stored.map_err(|error| malformed(error.to_string()))?;
     if !rest.is_empty() {
         return Err(malformed(format!("{} bytes are left over", rest.len())));
     }
-    if dto.configs.is_empty() && dto.nodes.is_empty() {
+    if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    let nodes: std::collections::BTreeMap<u64, MasterNode> = dto
-        .nodes
-        .into_iter()
-        .map(|(id, raft_address, client_address)| {
-            let node = MasterNode {
-                raft_address,
-                client_address,
-            };
-            (id, node)
-        })
-        .collect();
-    let configs = dto.configs.into_iter().map(|ids| ids.into_iter().collect()).collect();
     Membership::new(configs, nodes).map_err(|error| malformed(error.to_string()))
 }
 
@@ -214,10 +170,10 @@ pub(crate) fn encode_entry(entry: &Entry, previous: u32) -> Result<(Vec<u8>, u32
     let mut bytes = Vec::with_capacity(ENTRY_HEAD + body.len() + CRC);
     bytes.push(VERSION);
     bytes.push(kind);
-    bytes.extend_from_slice(&id.leader_id.term.to_be_bytes());
-    bytes.extend_from_slice(&id.leader_id.node_id.to_be_bytes());
-    bytes.extend_from_slice(&id.index.to_be_bytes());
-    bytes.extend_from_slice(&previous.to_be_bytes());
+    bytes.put_u64(id.leader_id.term);
+    bytes.put_u64(id.leader_id.node_id);
+    bytes.put_u64(id.index);
+    bytes.put_u32(previous);
     bytes.extend_from_slice(&body);
     let bytes = seal(bytes);
     let crc = stored_crc(&bytes).unwrap_or_default();
@@ -227,9 +183,9 @@ pub(crate) fn encode_entry(entry: &Entry, previous: u32) -> Result<(Vec<u8>, u32
 /// Decodes an entry. Its command is a slice of `bytes`, so nothing is copied.
 pub(crate) fn decode_entry(bytes: &Bytes) -> Result<StoredEntry, CodecError> {
     let what = "log entry";
-    let mut head = Cursor(open(what, bytes, ENTRY_HEAD - 1)?);
-    let kind = head.u8();
-    let (term, leader, index, previous) = (head.u64(), head.u64(), head.u64(), head.u32());
+    let mut head = open(what, bytes, ENTRY_HEAD - 1)?;
+    let kind = head.get_u8();
+    let (term, leader, index, previous) = (head.get_u64(), head.get_u64(), head.get_u64(), head.get_u32());
     let body = bytes.slice(ENTRY_HEAD..bytes.len() - CRC);
     Ok(StoredEntry {
         entry: Entry {
@@ -246,7 +202,7 @@ pub(crate) fn encode_log_id(id: Option<&LogId>) -> Vec<u8> {
     let mut bytes = vec![VERSION, u8::from(id.is_some())];
     let id = id.copied().unwrap_or_else(|| log_id(0, 0, 0));
     for number in [id.leader_id.term, id.leader_id.node_id, id.index] {
-        bytes.extend_from_slice(&number.to_be_bytes());
+        bytes.put_u64(number);
     }
     seal(bytes)
 }
@@ -254,27 +210,20 @@ pub(crate) fn encode_log_id(id: Option<&LogId>) -> Vec<u8> {
 /// Decodes what [`encode_log_id`] has encoded.
 pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<Option<LogId>, CodecError> {
     let what = "log id";
-    let mut body = Cursor(open(what, bytes, 25)?);
-    if body.0.len() != 25 {
+    let mut body = open(what, bytes, 25)?;
+    if body.len() != 25 {
         return Err(CodecError::Length { what, got: bytes.len() });
     }
-    let present = body.u8();
-    let id = log_id(body.u64(), body.u64(), body.u64());
-    match present {
-        0 => Ok(None),
-        1 => Ok(Some(id)),
-        other => Err(CodecError::Malformed {
-            what,
-            why: format!("presence is {other}"),
-        }),
-    }
+    let present = body.get_u8();
+    let id = log_id(body.get_u64(), body.get_u64(), body.get_u64());
+    Ok(flag(what, "presence", present)?.then_some(id))
 }
 
 /// Encodes a vote.
 pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
     let mut bytes = vec![VERSION];
-    bytes.extend_from_slice(&vote.leader_id.term.to_be_bytes());
-    bytes.extend_from_slice(&vote.leader_id.node_id.to_be_bytes());
+    bytes.put_u64(vote.leader_id.term);
+    bytes.put_u64(vote.leader_id.node_id);
     bytes.push(u8::from(vote.committed));
     seal(bytes)
 }
@@ -282,19 +231,15 @@ pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
 /// Decodes what [`encode_vote`] has encoded.
 pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, CodecError> {
     let what = "vote";
-    let mut body = Cursor(open(what, bytes, 17)?);
-    if body.0.len() != 17 {
+    let mut body = open(what, bytes, 17)?;
+    if body.len() != 17 {
         return Err(CodecError::Length { what, got: bytes.len() });
     }
-    let (term, leader) = (body.u64(), body.u64());
-    match body.u8() {
-        0 => Ok(Vote::new(term, leader)),
-        1 => Ok(Vote::new_committed(term, leader)),
-        other => Err(CodecError::Malformed {
-            what,
-            why: format!("committed is {other}"),
-        }),
-    }
+    let (term, leader) = (body.get_u64(), body.get_u64());
+    Ok(match flag(what, "committed", body.get_u8())? {
+        false => Vote::new(term, leader),
+        true => Vote::new_committed(term, leader),
+    })
 }
 
 /// How far the state machine has applied the log; each write of state rows contains it.
@@ -303,7 +248,7 @@ pub(crate) struct AppliedState {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: StoredMembership,
     /// Every master id that was ever a member. An id is never used again, because its directory may be lost.
-    pub(crate) seen: std::collections::BTreeSet<u64>,
+    pub(crate) seen: BTreeSet<u64>,
 }
 
 /// Encodes an [`AppliedState`].
@@ -313,7 +258,7 @@ pub(crate) fn encode_applied(state: &AppliedState) -> Result<Vec<u8>, CodecError
     bytes.extend_from_slice(&encode_log_id(state.membership.log_id().as_ref()));
     bytes.extend_from_slice(&u32::try_from(state.seen.len()).unwrap_or(u32::MAX).to_be_bytes());
     for id in &state.seen {
-        bytes.extend_from_slice(&id.to_be_bytes());
+        bytes.put_u64(*id);
     }
     bytes.extend_from_slice(&membership_body(state.membership.membership())?);
     Ok(seal(bytes))
@@ -323,17 +268,17 @@ pub(crate) fn encode_applied(state: &AppliedState) -> Result<Vec<u8>, CodecError
 pub(crate) fn decode_applied(bytes: &[u8]) -> Result<AppliedState, CodecError> {
     let what = "applied state";
     const ID: usize = 1 + 25 + CRC;
-    let mut body = Cursor(open(what, bytes, 2 * ID + 4)?);
-    let last = decode_log_id(&body.take::<ID>())?;
-    let changed = decode_log_id(&body.take::<ID>())?;
-    let count = body.u32() as usize;
-    if body.0.len() / 8 < count {
+    let mut body = open(what, bytes, 2 * ID + 4)?;
+    let (last, changed) = (decode_log_id(&body[..ID])?, decode_log_id(&body[ID..2 * ID])?);
+    body.advance(2 * ID);
+    let count = body.get_u32() as usize;
+    if body.len() / 8 < count {
         return Err(CodecError::Length { what, got: bytes.len() });
     }
-    let seen = (0..count).map(|_| body.u64()).collect();
+    let seen = (0..count).map(|_| body.get_u64()).collect();
     Ok(AppliedState {
         last,
-        membership: StoredMembership::new(changed, membership_from(body.0)?),
+        membership: StoredMembership::new(changed, membership_from(body)?),
         seen,
     })
 }
@@ -354,7 +299,7 @@ mod tests {
     }
 
     fn membership() -> Membership {
-        let nodes: std::collections::BTreeMap<_, _> = [(1, node(1)), (2, node(2))].into();
+        let nodes: BTreeMap<_, _> = [(1, node(1)), (2, node(2))].into();
         Membership::new(vec![[1, 2].into()], nodes).unwrap()
     }
 

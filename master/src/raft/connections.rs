@@ -141,14 +141,8 @@ impl PeerConnections {
             if let Some(open) = slot.open.as_ref().filter(|open| !open.is_closed()) {
                 return Ok(open.clone());
             }
-            match &slot.dialing {
-                Some(dialing) => dialing.clone(),
-                None => {
-                    let dialing = self.start_dial(target, node.raft_address.clone(), purpose);
-                    slot.dialing = Some(dialing.clone());
-                    dialing
-                }
-            }
+            let dial = || self.start_dial(target, node.raft_address.clone(), purpose);
+            slot.dialing.get_or_insert_with(dial).clone()
         };
         dialing.await
     }

@@ -208,15 +208,9 @@ fn read_value<T>(
 /// Locks the directory for this process, and fails if another process has locked it.
 fn lock(path: &Path) -> Result<File, DirectoryError> {
     let lock_path = path.join("lock");
-    let open = || {
-        File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&lock_path)
-    };
-    let mut file = open().map_err(StoreError::file("open", &lock_path))?;
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false);
+    let mut file = options.open(&lock_path).map_err(StoreError::file("open", &lock_path))?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {

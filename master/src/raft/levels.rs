@@ -32,17 +32,12 @@ impl RaftHandle {
         let members = self.watched().membership_config.membership().clone();
         let asked = members.nodes().filter(|(id, _)| **id != self.id());
         let asked = asked.map(|(id, node)| async move {
-            let level = match self.0.links.ask_level((*id, node), deadline).await {
-                Ok(level) => PeerLevel {
-                    known: Some(level),
-                    silent: None,
-                },
-                Err(error) => PeerLevel {
-                    known: self.0.links.peers.level(*id),
-                    silent: Some(error),
-                },
+            let answer = self.0.links.ask_level((*id, node), deadline).await;
+            let (known, silent) = match answer {
+                Ok(level) => (Some(level), None),
+                Err(error) => (self.0.links.peers.level(*id), Some(error)),
             };
-            (*id, level)
+            (*id, PeerLevel { known, silent })
         });
         join_all(asked).await.into_iter().collect()
     }

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::WatchReceiver as _;
-use tokio::time::MissedTickBehavior;
 
 use super::log_store::LogStore;
 use super::service::Raft;
 use crate::space::{Level, Space};
+use crate::timer::every;
 
 /// Interval between two checks whether entries can be removed.
 pub(super) const LOOK: Duration = Duration::from_millis(500);
@@ -44,8 +44,7 @@ impl Retention {
 
 /// Removes old entries, for as long as Raft runs.
 pub(super) async fn run(raft: Raft, log: LogStore, space: Arc<Space>, retention: Retention) {
-    let mut timer = tokio::time::interval(LOOK);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = every(LOOK);
     loop {
         timer.tick().await;
         let (snapshot, purged) = {

@@ -12,11 +12,12 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
 use openraft::{ChangeMembers, Instant as _};
 use openraft_rt::WatchReceiver as _;
-use tokio::time::{MissedTickBehavior, timeout};
+use tokio::time::timeout;
 
 use super::handle::{HAND_OVER_TIMEOUT, RaftHandle, stopped};
 use super::slow_syncs::SlowSyncs;
 use super::types::{MasterNode, ProposeError};
+use crate::timer::every;
 
 /// Why the members were not changed.
 #[derive(Debug, thiserror::Error)]
@@ -276,8 +277,7 @@ impl RaftHandle {
     /// they would not elect another leader, while clients that read from this one wait. Also warns when the disk is too slow
     /// for Raft's time settings. Never returns.
     pub(crate) async fn step_down_if_log_stalls(&self) {
-        let mut timer = tokio::time::interval(STALL_MAX / 4);
-        timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut timer = every(STALL_MAX / 4);
         let mut slow_syncs = SlowSyncs::default();
         loop {
             timer.tick().await;

@@ -3,14 +3,12 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use futures_util::{FutureExt, Stream};
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::net::Stream as Exchange;
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -96,15 +94,13 @@ fn unexpected(response: &Response) -> RpcError {
 
 impl Client {
     /// Sends a request to the peer, and closes the connection after too many requests without an answer.
-    async fn ask(
-        &mut self,
-        purpose: Purpose,
-        request: Request,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> Result<Response, RpcError> {
+    async fn ask(&mut self, request: Request, payload: Bytes, option: &RPCOption) -> Result<Response, RpcError> {
+        let purpose = match request {
+            Request::Append(_) => self.purpose,
+            _ => Purpose::Control,
+        };
         let to = (self.target, &self.node);
-        let result = self.links.ask(to, purpose, &request, payload, deadline).await;
+        let result = self.links.ask(to, purpose, &request, payload, option.soft_ttl()).await;
         match &result {
             Ok(_) => self.silent = 0,
             Err(_) => self.silent += 1,
@@ -123,10 +119,7 @@ impl Client {
             Request::Vote(ask) => Some(ask.vote()),
             _ => None,
         };
-        match self
-            .ask(Purpose::Control, request, Bytes::new(), option.soft_ttl())
-            .await?
-        {
+        match self.ask(request, Bytes::new(), option).await? {
             Response::Vote { vote, granted, last } => {
                 let vote: Vote = vote.into();
                 if let Some(asked) = asked.filter(|_| granted) {
@@ -158,14 +151,6 @@ impl Client {
         }
         Ok(result)
     }
-
-    async fn open_exchange(&mut self) -> Result<Exchange, RpcError> {
-        let opened = async {
-            let connection = self.links.connect(self.target, &self.node, self.purpose).await?;
-            connection.open_stream(WINDOW)
-        };
-        opened.await.map_err(|error| as_rpc_error(&error))
-    }
 }
 
 impl RaftNetworkV2<TypeConfig> for Client {
@@ -179,12 +164,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
         let (message, payload) =
             Append::encode(rpc).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
-        let purpose = self.purpose;
         let vote = message.vote();
-        match self
-            .ask(purpose, Request::Append(message), payload, option.soft_ttl())
-            .await?
-        {
+        match self.ask(Request::Append(message), payload, &option).await? {
             Response::Append(answer) => Ok(match self.note_answer(&vote, answer)? {
                 Ok(matching) if matching == last => AppendEntriesResponse::Success,
                 Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
@@ -213,13 +194,15 @@ impl RaftNetworkV2<TypeConfig> for Client {
             if Pin::new(&mut input).peek().await.is_none() {
                 return Ok(futures_util::stream::empty().boxed());
             }
-            let exchange = self.open_exchange().await?;
+            let connection = self.links.connect(self.target, &self.node, self.purpose).await;
+            let exchange = connection.and_then(|connection| connection.open_stream(WINDOW));
+            let exchange = exchange.map_err(|error| as_rpc_error(&error))?;
             let client = &*self;
             let pipeline = Pipeline::new(exchange, input, client.readable.clone());
             let answers = futures_util::stream::unfold(Some(pipeline), move |pipeline| async move {
                 let mut pipeline = pipeline?;
-                match pipeline.next().await {
-                    Some(Ok(answer)) => {
+                match pipeline.next().await? {
+                    Ok(answer) => {
                         let result = match pipeline.vote() {
                             Some(vote) => client.note_answer(vote, answer),
                             None => Ok(answer.into()),
@@ -228,11 +211,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
                         let next = matches!(&result, Ok(Ok(_))).then_some(pipeline);
                         Some((result, next))
                     }
-                    Some(Err(error)) => {
+                    Err(error) => {
                         pipeline.close();
                         Some((Err(as_rpc_error(&error)), None))
                     }
-                    None => None,
                 }
             });
             Ok(answers.boxed())
@@ -288,10 +270,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             to: *req.to_node_id(),
             last: req.last_log_id().map(|id| (*id).into()),
         };
-        let answer = self
-            .ask(Purpose::Control, request, Bytes::new(), option.soft_ttl())
-            .await?;
-        match answer {
+        match self.ask(request, Bytes::new(), &option).await? {
             Response::TransferLeader(TransferAnswer::Accepted) => Ok(Ok(())),
             Response::TransferLeader(TransferAnswer::VoteChanged { expected, actual }) => {
                 Ok(Err(TransferLeaderError::VoteChanged {

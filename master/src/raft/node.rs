@@ -28,7 +28,7 @@ use super::directory::{Directory, DirectoryError};
 use super::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age};
 use super::log_chain::LogError;
 use super::log_retention::{self, Retention};
-use super::log_store::{LogStore, Writer};
+use super::log_store::LogStore;
 use super::machine::{Machine, StateMachine};
 use super::network::Network;
 use super::peers::Peers;
@@ -217,13 +217,7 @@ impl StartError {
 }
 
 /// Everything that was opened from disk.
-struct Opened {
-    directory: Directory,
-    log: LogStore,
-    writer: Writer,
-    machine: StateMachine,
-    peers: Arc<Peers>,
-}
+type Opened = (Parts, StateMachine, Arc<Peers>);
 
 /// Starts Raft on a runtime of its own.
 ///
@@ -271,13 +265,7 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     if !log.is_pristine() {
         peers.enforce()?;
     }
-    Ok(Opened {
-        directory,
-        log,
-        writer,
-        machine,
-        peers,
-    })
+    Ok((Parts { log, writer, directory }, machine, peers))
 }
 
 /// Starts Raft; runs on its own runtime.
@@ -287,13 +275,8 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let lease = timings.lease();
     let open = move || open(&options).map(|opened| (options, opened));
     let (options, opened) = blocking(open).await.map_err(std::io::Error::other)??;
-    let Opened {
-        directory,
-        log,
-        writer,
-        machine,
-        peers,
-    } = opened;
+    // The directory is named first so that it stays locked until all else is dropped.
+    let (Parts { directory, log, writer }, machine, peers) = opened;
     let local = Local {
         id: options.id,
         cluster: options.cluster,
@@ -303,11 +286,16 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     };
     let links = Arc::new(PeerConnections::new(local, Arc::clone(&peers)));
     // A directory that is used for the first time cannot have lost anything.
-    if (!log.is_pristine() || directory.boot() > 1)
-        && let Some(forgotten) = wait_until_safe_to_start(&links, &log, &machine, &options.members, lease).await
-    {
-        close(log, writer).await?;
-        return Err(forgotten);
+    if !log.is_pristine() || directory.boot() > 1 {
+        // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
+        let promised = tokio::time::sleep(lease);
+        let checked = stale_directory::check(&links, &log, &machine.inner, &options.members);
+        if let (Some(forgotten), ()) = tokio::join!(checked, promised) {
+            // The log's writer must have ended before the directory can be used again.
+            drop(log);
+            blocking(move || writer.join()).await.map_err(std::io::Error::other)?;
+            return Err(forgotten);
+        }
     }
     let inner = Arc::clone(&machine.inner);
     let network = Network {
@@ -374,27 +362,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     Ok((node, Parts { log, writer, directory }))
 }
 
-/// Closes the log and waits for its writer, so that the directory can be used again.
-async fn close(log: LogStore, writer: Writer) -> Result<(), StartError> {
-    drop(log);
-    let joined = blocking(move || writer.join()).await;
-    Ok(joined.map_err(std::io::Error::other)?)
-}
-
-/// Waits until this master may vote, and checks with the peers that its directory is not stale. Returns the error if it is.
-async fn wait_until_safe_to_start(
-    links: &Arc<PeerConnections>,
-    log: &LogStore,
-    machine: &StateMachine,
-    members: &BTreeMap<u64, MasterNode>,
-    lease: Duration,
-) -> Option<StartError> {
-    // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
-    let wait = tokio::time::sleep(lease);
-    tokio::join!(stale_directory::check(links, log, &machine.inner, members), wait).0
-}
-
-/// Publishes who leads in `told`. Once this master has voted or logged anything, it also makes `peers` refuse stale
+/// Publishes who leads in `leadership_sender`. Once this master has voted or logged anything, it also makes `peers` refuse stale
 /// directories. Returns when Raft ends, with the reason.
 async fn watch_leadership(
     raft: Raft,
@@ -429,14 +397,10 @@ async fn watch_leadership(
         });
         if !enforced && !log.is_pristine() {
             let peers = Arc::clone(&peers);
-            match blocking(move || peers.enforce()).await {
-                Ok(Ok(())) => enforced = true,
-                Ok(Err(error)) => {
-                    tracing::error!(%error, "cannot store what is known of the other masters")
-                }
-                Err(error) => {
-                    tracing::error!(%error, "cannot store what is known of the other masters")
-                }
+            let stored = blocking(move || peers.enforce().map_err(|error| error.to_string())).await;
+            match stored.unwrap_or_else(|error| Err(error.to_string())) {
+                Ok(()) => enforced = true,
+                Err(error) => tracing::error!(%error, "cannot store what is known of the other masters"),
             }
         }
         // Each log entry changes the metrics several times, and each change would wake this task. Only a leader that is not
@@ -460,14 +424,9 @@ async fn watch_leadership(
 async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, members: BTreeMap<u64, MasterNode>) {
     let id = links.local.id;
     let forms = members.first_key_value().is_some_and(|(lowest, _)| *lowest == id);
-    let others: Vec<(u64, &MasterNode)> = members
-        .iter()
-        .map(|(id, node)| (*id, node))
-        .filter(|(other, _)| *other != id)
-        .collect();
     let mut pause = BOOTSTRAP_PAUSE_FIRST;
     while log.is_pristine() {
-        match ask_whether_new(&links, &others).await {
+        match ask_whether_new(&links, &members).await {
             Everyone::New if !forms => return,
             Everyone::New => match raft.initialize(members.clone()).await {
                 Ok(()) => return tracing::info!(members = ?members.keys(), "the cluster begins"),
@@ -500,16 +459,11 @@ enum Everyone {
     Silent(String),
 }
 
-async fn ask_whether_new(links: &Arc<PeerConnections>, others: &[(u64, &MasterNode)]) -> Everyone {
+async fn ask_whether_new(links: &Arc<PeerConnections>, members: &BTreeMap<u64, MasterNode>) -> Everyone {
     let mut silent = None;
-    for (other, node) in others {
-        let asked = links.ask(
-            (*other, *node),
-            Purpose::Control,
-            &Request::Status,
-            Bytes::new(),
-            BOOTSTRAP_ASK,
-        );
+    for (other, node) in members.iter().filter(|(id, _)| **id != links.local.id) {
+        let peer = (*other, node);
+        let asked = links.ask(peer, Purpose::Control, &Request::Status, Bytes::new(), BOOTSTRAP_ASK);
         match asked.await {
             Ok(Response::Status { pristine: true, .. }) => {}
             Ok(Response::Status { pristine: false, .. }) => return Everyone::Exists(*other),

@@ -56,6 +56,11 @@ fn stopped(error: impl std::fmt::Display) -> WireError {
     WireError::new(ErrorCode::Internal, format!("raft has stopped here: {error}"))
 }
 
+/// Returns the error for a request that breaks the protocol.
+fn malformed(why: impl std::fmt::Display) -> WireError {
+    WireError::new(ErrorCode::Protocol, why.to_string())
+}
+
 impl Service {
     /// Returns what is needed to accept handshakes. Peers with a stale directory are refused there.
     fn acceptor(&self) -> Acceptor {
@@ -168,7 +173,6 @@ impl Service {
         appends: &mut Option<(u64, mpsc::Sender<AppendEntriesRequest<TypeConfig>>)>,
         frame: Frame,
     ) -> Result<(), WireError> {
-        let protocol = |error: &dyn std::fmt::Display| WireError::new(ErrorCode::Protocol, error.to_string());
         if appends.as_ref().is_some_and(|(stream, _)| *stream > frame.stream) {
             // It belongs to a stream that the leader has given up.
             return Ok(());
@@ -177,9 +181,9 @@ impl Service {
             *appends = Some((frame.stream, self.start_stream(connection.clone(), frame.stream)));
         }
         self.record_leader_contact();
-        let message: Append = decode(&frame.message).map_err(|error| protocol(&error))?;
+        let message: Append = decode(&frame.message).map_err(malformed)?;
         self.note_vote(connection, &message.vote());
-        let request = message.decode(&frame.payload).map_err(|error| protocol(&error))?;
+        let request = message.decode(&frame.payload).map_err(malformed)?;
         if let Some((_, stream)) = appends {
             // The stream ends with the first append that is not accepted; those after it are void.
             let _ = stream.send(request).await;
@@ -212,7 +216,7 @@ impl Service {
         let stream = frame.stream;
         let answer: Answer<Response> = match decode(&frame.message) {
             Ok(request) => self.handle(connection, request, frame.payload).await,
-            Err(error) => Err(WireError::new(ErrorCode::Protocol, error.to_string())),
+            Err(error) => Err(malformed(error)),
         };
         if let Err(error) = connection
             .answer(Kind::RaftResponse, stream, &answer, Bytes::new())
@@ -243,17 +247,12 @@ impl Service {
             Request::Append(append) => {
                 self.record_leader_contact();
                 self.note_vote(connection, &append.vote());
-                let request = append
-                    .decode(&payload)
-                    .map_err(|error| WireError::new(ErrorCode::Protocol, error.to_string()))?;
+                let request = append.decode(&payload).map_err(malformed)?;
                 let previous = request.prev_log_id;
                 let last = request.entries.last().map(|entry| entry.log_id).or(previous);
                 let response = self.raft.append_entries(request).await.map_err(stopped)?;
                 if response.is_conflict() && previous.is_none() {
-                    return Err(WireError::new(
-                        ErrorCode::Protocol,
-                        "nothing can conflict with an empty log",
-                    ));
+                    return Err(malformed("nothing can conflict with an empty log"));
                 }
                 let result: StreamAppendResult<TypeConfig> = response.into_stream_result(previous, last);
                 Ok(Response::Append(result.into()))

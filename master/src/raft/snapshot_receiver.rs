@@ -110,13 +110,12 @@ impl SnapshotReceiver {
                 format!("a part of {} changed on the way", file.name),
             ));
         }
-        if transfer.open.as_ref().is_none_or(|(open, _)| *open != index) {
-            let path = self.dir.join(&file.name);
-            let opened = OpenOptions::new().write(true).open(path).map_err(disk)?;
-            transfer.open = Some((index, opened));
-        }
-        let Some((_, open)) = &transfer.open else {
-            unreachable!("opened just now");
+        let (_, open) = match &mut transfer.open {
+            Some(open) if open.0 == index => open,
+            other => {
+                let opened = OpenOptions::new().write(true).open(self.dir.join(&file.name));
+                other.insert((index, opened.map_err(disk)?))
+            }
         };
         let length = open.metadata().map_err(disk)?.len();
         if offset != length || part.len() as u64 > file.bytes.saturating_sub(offset) {

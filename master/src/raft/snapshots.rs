@@ -32,19 +32,12 @@ pub(crate) struct SnapshotFile {
 }
 
 /// A complete snapshot on disk. Its directory is removed on drop if another snapshot has replaced it.
+#[derive(Debug)]
 pub struct SnapshotDir {
     path: PathBuf,
     applied: AppliedState,
     files: OnceLock<Vec<SnapshotFile>>,
     replaced: AtomicBool,
-}
-
-impl std::fmt::Debug for SnapshotDir {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SnapshotDir")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Drop for SnapshotDir {

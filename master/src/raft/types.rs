@@ -20,7 +20,7 @@ impl std::fmt::Display for LoggedCommand {
     }
 }
 
-/// The addresses of a master.
+/// The addresses of a master **[format]**: the log stores them with each membership.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MasterNode {
     /// `host:port` to which other masters connect.

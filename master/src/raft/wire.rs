@@ -292,15 +292,13 @@ impl Append {
             let stored = self.payload_crc;
             return Err(CodecError::Crc { what, computed, stored });
         }
+        let got = payload.len();
         let mut rest = Bytes::copy_from_slice(payload);
         let mut entries = Vec::with_capacity(self.entries.len());
         for head in self.entries {
             let len = head.len as usize;
             if rest.len() < len {
-                return Err(CodecError::Length {
-                    what,
-                    got: payload.len(),
-                });
+                return Err(CodecError::Length { what, got });
             }
             entries.push(Entry {
                 log_id: head.id.into(),
@@ -308,10 +306,7 @@ impl Append {
             });
         }
         if !rest.is_empty() {
-            return Err(CodecError::Length {
-                what,
-                got: payload.len(),
-            });
+            return Err(CodecError::Length { what, got });
         }
         Ok(AppendEntriesRequest {
             vote: self.vote.into(),
