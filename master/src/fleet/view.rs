@@ -126,14 +126,10 @@ impl FleetView {
 
     /// Records a heartbeat. Returns whether more chunks can be placed than before it.
     pub fn record_heartbeat(&mut self, server: ServerId, incarnation: Incarnation, load: Load, now: Duration) -> bool {
-        let better = match self.servers.get(&server) {
-            Some(old) => {
-                let usable = old.incarnation == incarnation && self.is_usable(old, now);
-                !usable || load.bytes_free > old.load.bytes_free || load.disks_ok > old.load.disks_ok
-            }
-            None => true,
-        };
-        let known = self.servers.get(&server).filter(|old| old.incarnation == incarnation);
+        let known = self.seen(server, incarnation);
+        let better = known.is_none_or(|old| {
+            !self.is_usable(old, now) || load.bytes_free > old.load.bytes_free || load.disks_ok > old.load.disks_ok
+        });
         let (mut steady_since, mut returns) = (now, [None; FLAPS]);
         if let Some(old) = known {
             (steady_since, returns) = (old.steady_since, old.returns);

@@ -334,13 +334,8 @@ impl<'a> Balancer<'a> {
 
     /// Returns whether the replicas are in at least as many racks if the one on `from` moves to `to`.
     fn racks_stay(&self, holders: &BTreeSet<ServerId>, from: ServerId, to: ServerId) -> bool {
-        let racks = |servers: &mut dyn Iterator<Item = ServerId>| -> usize {
-            let rack = |server| self.fleet.rack(server);
-            servers.filter_map(rack).collect::<BTreeSet<&str>>().len()
-        };
-        let before = racks(&mut holders.iter().copied());
-        let stays = holders.iter().copied().filter(|of| *of != from);
-        racks(&mut stays.chain([to])) >= before
+        let after = holders.iter().copied().filter(|of| *of != from).chain([to]);
+        self.fleet.count_racks(after) >= self.fleet.count_racks(holders.iter().copied())
     }
 }
 

@@ -69,6 +69,14 @@ pub enum ServerAvailability {
     Leaving,
 }
 
+impl ServerAvailability {
+    /// Returns whether the server has been silent for too long, or leaves: its replicas do not count, or soon may not.
+    #[must_use]
+    pub fn needs_replacing(self) -> bool {
+        matches!(self, Self::Overdue | Self::Gone | Self::Leaving)
+    }
+}
+
 /// All chunkservers, and the repair policy.
 #[derive(Debug, Clone)]
 pub struct ClusterView {
@@ -156,6 +164,12 @@ impl ClusterView {
         self.candidate(server).map(|candidate| candidate.rack.as_str())
     }
 
+    /// Returns in how many racks `servers` are.
+    pub(crate) fn count_racks(&self, servers: impl Iterator<Item = ServerId>) -> usize {
+        let racks: BTreeSet<&str> = servers.filter_map(|server| self.rack(server)).collect();
+        racks.len()
+    }
+
     pub(super) fn candidate(&self, server: ServerId) -> Option<&Candidate> {
         self.servers.get(&server).map(|server| &server.candidate)
     }
@@ -167,8 +181,7 @@ impl ClusterView {
 
     /// Returns the servers that can take replicas at present.
     pub fn takers(&self) -> impl Iterator<Item = &Candidate> {
-        let candidates = self.servers.values().map(|server| &server.candidate);
-        candidates.filter(|of| {
+        self.candidates().filter(|of| {
             of.condition == AdminState::InService
                 && of.disks_ok > 0
                 && self.standing(of.server) == ServerAvailability::Present
@@ -178,12 +191,7 @@ impl ClusterView {
     /// Returns the live replicas that can be read, those without a damage report first.
     #[must_use]
     pub fn sources(&self, view: &ChunkView) -> Vec<Replica> {
-        let live = view
-            .chunk
-            .replicas
-            .iter()
-            .copied()
-            .filter(|replica| replica.state == ReplicaState::Live);
+        let live = view.chunk.replicas_in(ReplicaState::Live).copied();
         let mut sources: Vec<Replica> = live
             .filter(|replica| self.answers(replica.server) && !view.damaged.contains(&replica.server))
             .collect();
@@ -264,9 +272,8 @@ impl ChunkView {
     pub fn marked(mut self, leaving: &Leaving) -> Self {
         let replicas = leaving.get(&self.id).into_iter().flatten();
         for (server, number) in replicas {
-            let (server, number, state) = (*server, *number, ReplicaState::Live);
-            if self.chunk.replicas.contains(&Replica { server, number, state }) {
-                self.leaving.insert(server);
+            if self.chunk.replica_state(*server, *number) == Some(ReplicaState::Live) {
+                self.leaving.insert(*server);
             }
         }
         self

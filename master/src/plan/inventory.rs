@@ -11,14 +11,15 @@
 //!
 //! Pure: the pages and the rows are arguments.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use gabion_protocol::ids::{ChunkId, ReplicaId, ReplicaNumber, ServerId};
+use gabion_protocol::ids::{ChunkId, ReplicaId, ServerId};
 use gabion_protocol::inventory::{Bucket, block_end, next_id};
 use gabion_protocol::messages::master::{BucketPage, BucketRequest};
 
 use crate::state::inventory::{ReplicaLookup, expected, standing};
-use crate::state::key::{self, DamageKey, Key as _, ReplicaKey, ReplicaState};
+use crate::state::key::{self, Key as _, ReplicaKey, ReplicaState};
+use crate::state::read;
 use crate::state::rows::{Rows, RowsError};
 
 /// The differences between a page and the rows.
@@ -76,7 +77,7 @@ pub fn compare(rows: &dyn Rows, server: ServerId, page: &BucketPage) -> Result<D
             // there.
             ReplicaLookup::Known(ReplicaState::Copying | ReplicaState::Dropping) | ReplicaLookup::SetAside => {}
             ReplicaLookup::Known(ReplicaState::Live) => {
-                if expected(rows, server, chunk)? != Some(number) && is_damaged(rows, server, chunk, number)? {
+                if read::is_damaged(rows, server, (chunk, number))? {
                     found.doubted.insert((chunk, number));
                 }
             }
@@ -87,17 +88,8 @@ pub fn compare(rows: &dyn Rows, server: ServerId, page: &BucketPage) -> Result<D
     let listed: BTreeSet<ReplicaId> = page.replicas.iter().copied().collect();
     // If more pages follow, the replicas after the last one listed here are not missing.
     let until = page.replicas.last().filter(|_| page.more).map(|(chunk, _)| *chunk);
-    found.missing = held(rows, server, &page.ask, until)?
-        .into_iter()
-        .filter(|replica| !listed.contains(replica))
-        .collect();
+    found.missing = &held(rows, server, &page.ask, until)? - &listed;
     Ok(found)
-}
-
-/// Returns whether the server itself has called this replica damaged.
-fn is_damaged(rows: &dyn Rows, server: ServerId, chunk: ChunkId, number: ReplicaNumber) -> Result<bool, RowsError> {
-    let damage = key::get(rows, &DamageKey { chunk, server })?;
-    Ok(damage.is_some_and(|damage| damage.confirmed && damage.number == number))
 }
 
 /// Returns the replicas that `server` should list for the request `ask`, up to the chunk `until`.
@@ -106,8 +98,8 @@ fn held(
     server: ServerId,
     ask: &BucketRequest,
     until: Option<ChunkId>,
-) -> Result<BTreeMap<ChunkId, ReplicaNumber>, RowsError> {
-    let mut found = BTreeMap::new();
+) -> Result<BTreeSet<ReplicaId>, RowsError> {
+    let mut found = BTreeSet::new();
     let Some(bucket) = Bucket::new(ask.bucket) else {
         return Ok(found);
     };
@@ -139,7 +131,7 @@ fn held(
                 break;
             }
             if let Some(number) = expected(rows, server, row.chunk)? {
-                found.insert(row.chunk, number);
+                found.insert((row.chunk, number));
             }
         }
         from = after_block.and_then(|next| bucket.next(next));

@@ -37,6 +37,14 @@ pub struct Candidate {
     pub condition: AdminState,
 }
 
+impl Candidate {
+    /// Returns whether the server is in service and alive, whatever its disks are like.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        !self.retired && self.condition == AdminState::InService && self.health == Health::Alive
+    }
+}
+
 /// A request to place new chunks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
@@ -92,15 +100,16 @@ impl PlacementFailure {
 /// # Errors
 /// [`PlacementFailure`] names every server that was passed over, and why.
 pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<ServerId>>, PlacementFailure> {
-    let (mut usable, others) = sift(request, candidates);
+    let mut usable = usable(request, candidates);
     let needed = usize::from(request.wanted).min(2);
     if usable.len() < needed {
-        let full = others.iter().filter(|server| server.full).count();
+        let is_full = |of: &&Candidate| of.is_serving() && of.disks_ok > 0 && of.bytes_free < request.chunk_bytes;
+        let passed_over = |of: &Candidate| Some((format!("c{} {}", of.server, of.name), obstacle(request, of)?));
         return Err(PlacementFailure {
             usable: usable.len(),
             needed,
-            lacks_space: usable.len() + full >= needed,
-            passed_over: others.into_iter().map(|server| (server.name, server.why)).collect(),
+            lacks_space: usable.len() + candidates.iter().filter(is_full).count() >= needed,
+            passed_over: candidates.iter().filter_map(passed_over).collect(),
         });
     }
     let mut random = Random(request.seed);
@@ -113,7 +122,7 @@ pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<Se
 /// together with `good`, the servers whose replicas stay. There are fewer, or none, if no more can take one.
 #[must_use]
 pub fn extend(request: &Placement, good: &[ServerId], taken: &[ServerId], candidates: &[Candidate]) -> Vec<ServerId> {
-    let (mut usable, _) = sift(request, candidates);
+    let mut usable = usable(request, candidates);
     usable.retain(|choice| !taken.contains(&choice.candidate.server));
     let holders = candidates.iter().filter(|candidate| good.contains(&candidate.server));
     let racks: BTreeSet<&str> = holders.map(|candidate| candidate.rack.as_str()).collect();
@@ -143,47 +152,34 @@ impl Choice<'_> {
     }
 }
 
-/// A server that cannot take a replica, and why.
-#[derive(Debug)]
-struct PassedOver {
-    name: String,
-    why: String,
-    full: bool,
-}
-
-/// Separates the servers that can take a replica from the others.
-fn sift<'a>(request: &Placement, candidates: &'a [Candidate]) -> (Vec<Choice<'a>>, Vec<PassedOver>) {
+/// Returns the servers that can take a replica, each once.
+fn usable<'a>(request: &Placement, candidates: &'a [Candidate]) -> Vec<Choice<'a>> {
     let mut usable: Vec<Choice<'a>> = Vec::new();
-    let mut passed_over = Vec::new();
-    for candidate in candidates {
-        let mut pass = |why: String, full| {
-            let name = format!("c{} {}", candidate.server, candidate.name);
-            passed_over.push(PassedOver { name, why, full });
-        };
-        let full = candidate.bytes_free < request.chunk_bytes;
-        match candidate.health {
-            _ if usable.iter().any(|choice| choice.candidate.server == candidate.server) => {}
-            _ if candidate.retired => pass("an empty directory took its name over".to_owned(), false),
-            _ if candidate.condition != AdminState::InService => pass(condition(candidate.condition).to_owned(), false),
-            Health::Suspect => pass("suspect: has missed heartbeats".to_owned(), false),
-            Health::Lost => pass("lost: has sent no heartbeat for long, or never".to_owned(), false),
-            Health::Alive if candidate.disks_ok == 0 => pass("none of its disks serves".to_owned(), false),
-            Health::Alive if full => pass(
-                format!(
-                    "full: {} bytes free, a chunk may take {}",
-                    candidate.bytes_free, request.chunk_bytes
-                ),
-                true,
-            ),
-            Health::Alive => usable.push(Choice {
+    for candidate in candidates.iter().filter(|of| obstacle(request, of).is_none()) {
+        if usable.iter().all(|choice| choice.candidate.server != candidate.server) {
+            usable.push(Choice {
                 candidate,
                 avoided: request.avoid.contains(&candidate.server),
                 bytes_free: candidate.bytes_free,
                 streams: candidate.streams,
-            }),
+            });
         }
     }
-    (usable, passed_over)
+    usable
+}
+
+/// Returns why a server cannot take a replica; `None` if it can.
+fn obstacle(request: &Placement, candidate: &Candidate) -> Option<String> {
+    let (free, needed) = (candidate.bytes_free, request.chunk_bytes);
+    Some(match candidate.health {
+        _ if candidate.retired => "an empty directory took its name over".to_owned(),
+        _ if candidate.condition != AdminState::InService => condition(candidate.condition).to_owned(),
+        Health::Suspect => "suspect: has missed heartbeats".to_owned(),
+        Health::Lost => "lost: has sent no heartbeat for long, or never".to_owned(),
+        Health::Alive if candidate.disks_ok == 0 => "none of its disks serves".to_owned(),
+        Health::Alive if free < needed => format!("full: {free} bytes free, a chunk may take {needed}"),
+        Health::Alive => return None,
+    })
 }
 
 /// Returns why a server in this admin state gets no replicas.

@@ -70,12 +70,7 @@ impl Progress {
         for view in chunks.iter().filter(|view| view.chunk.phase == Phase::Sealed) {
             let length = view.chunk.length;
             let sources: Vec<ServerId> = fleet.sources(view).iter().map(|replica| replica.server).collect();
-            let copying = view
-                .chunk
-                .replicas
-                .iter()
-                .filter(|replica| replica.state == ReplicaState::Copying);
-            for replica in copying {
+            for replica in view.chunk.replicas_in(ReplicaState::Copying) {
                 lengths.insert((view.id, replica.number), length);
                 let is_repair = !view.is_moved_by(replica.number);
                 if is_repair {
@@ -186,12 +181,8 @@ impl Planner<'_> {
             avoid: avoided.map(|(_, server)| *server).collect(),
             seed: self.seed ^ id.counter,
         };
-        let good: Vec<_> = seen
-            .present
-            .iter()
-            .copied()
-            .chain(seen.copying.iter().map(|replica| replica.server))
-            .collect();
+        let mut good = seen.present.clone();
+        good.extend(seen.copying.iter().map(|replica| replica.server));
         let taken: Vec<_> = chunk.replicas.iter().map(|replica| replica.server).collect();
         let able = self.candidates.iter().filter(|candidate| {
             fits(
@@ -249,14 +240,8 @@ impl Planner<'_> {
 
     /// Returns whether every server that could hold a replica, now or later, has a row of the chunk already.
     fn has_no_other_target(&self, taken: &[ServerId]) -> bool {
-        let mut others = self.candidates.iter().filter(|of| !taken.contains(&of.server));
-        others.all(|of| {
-            of.retired
-                || matches!(
-                    self.fleet.standing(of.server),
-                    ServerAvailability::Gone | ServerAvailability::Leaving
-                )
-        })
+        let mut others = self.fleet.standings().filter(|(server, _)| !taken.contains(server));
+        others.all(|(_, is)| matches!(is, ServerAvailability::Gone | ServerAvailability::Leaving))
     }
 
     /// Returns the server of a damaged replica that can be dropped so that a good one takes its place there.
@@ -276,35 +261,26 @@ impl Planner<'_> {
         if good.len() < wanted || !seen.copying.is_empty() {
             return None;
         }
-        if let Some(server) = seen.damaged.iter().find(|server| self.fleet.answers(**server)) {
-            return Some(*server);
-        }
-        if let Some(server) = seen.leaving.iter().find(|server| self.fleet.answers(**server)) {
+        let mut unwell = seen.damaged.iter().chain(&seen.leaving);
+        if let Some(server) = unwell.find(|server| self.fleet.answers(**server)) {
             return Some(*server);
         }
         if good.len() == wanted {
             return None;
         }
-        let racks: Vec<&str> = good.iter().filter_map(|of| self.rack(*of)).collect();
-        let neighbours = |of: ServerId| racks.iter().filter(|rack| Some(**rack) == self.rack(of)).count();
+        let racks: Vec<&str> = good.iter().filter_map(|of| self.fleet.rack(*of)).collect();
+        let neighbours = |of: ServerId| racks.iter().filter(|rack| Some(**rack) == self.fleet.rack(of)).count();
         let free = |of: ServerId| self.fleet.candidate(of).map_or(0, |of| of.bytes_free);
         let usual = good
             .iter()
             .copied()
             .max_by_key(|of| (neighbours(*of), std::cmp::Reverse(free(*of)), *of))?;
-        let racks_without = |gone: ServerId| {
-            let left = good.iter().filter(|of| **of != gone).filter_map(|of| self.rack(*of));
-            left.collect::<BTreeSet<_>>().len()
-        };
+        let racks_without = |gone| self.fleet.count_racks(good.iter().copied().filter(|of| *of != gone));
         let moved = view.moving.filter(|row| {
             let both = good.contains(&row.from) && good.contains(&row.to);
             both && racks_without(row.from) >= racks_without(usual)
         });
         Some(moved.map_or(usual, |row| row.from))
-    }
-
-    fn rack(&self, server: ServerId) -> Option<&str> {
-        self.fleet.rack(server)
     }
 
     fn drop(&mut self, view: &ChunkView, server: ServerId) {

@@ -4,7 +4,6 @@
 //! many is a matter of placement and balance.
 
 use gabion_protocol::limits::GRANT_CHUNKS_MAX;
-use gabion_protocol::messages::master::{AdminState, Health};
 
 use super::placement::Candidate;
 
@@ -29,16 +28,7 @@ pub struct ServerSpace {
 /// is written until it is free.
 #[must_use]
 pub fn shortage(servers: &[ServerSpace], chunk_bytes: u64, replicas: u8) -> u64 {
-    let takes_chunks = |server: &&ServerSpace| {
-        let Candidate {
-            retired,
-            condition,
-            health,
-            disks_ok,
-            ..
-        } = server.candidate;
-        !retired && condition == AdminState::InService && health == Health::Alive && disks_ok > 0
-    };
+    let takes_chunks = |server: &&ServerSpace| server.candidate.is_serving() && server.candidate.disks_ok > 0;
     let (mut have_room, mut lacking) = (0, 0u64);
     for server in servers.iter().filter(takes_chunks) {
         let wanted = (server.bytes_total / FREE_PART).min(FREE_BYTES_MAX);
@@ -55,6 +45,7 @@ pub fn shortage(servers: &[ServerSpace], chunk_bytes: u64, replicas: u8) -> u64 
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ids::ServerId;
+    use gabion_protocol::messages::master::{AdminState, Health};
 
     use super::*;
 

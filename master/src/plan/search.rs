@@ -17,7 +17,7 @@ use std::time::Duration;
 use gabion_protocol::ids::{ChunkId, ServerId};
 
 use super::cluster_view::{ChunkView, ClusterView, Leaving, ServerAvailability};
-use crate::state::key::{self, DamageKey, DegradedKey, Key};
+use crate::state::key::{self, DamageKey, DegradedKey, Key, SurplusKey};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{balance, read, repair};
 
@@ -56,7 +56,7 @@ pub struct Search {
     window: BTreeSet<(usize, ChunkId)>,
     degraded: Option<DegradedKey>,
     damaged: Option<DamageKey>,
-    surplus: Option<ChunkId>,
+    surplus: Option<SurplusKey>,
 }
 
 /// The scan of one server's replicas.
@@ -110,9 +110,8 @@ impl Search {
         ids.extend(page.into_iter().map(|key| key.chunk));
         let page = next_page(rows, &mut self.damaged)?;
         ids.extend(page.into_iter().map(|key| key.chunk));
-        let page = repair::surplus(rows, self.surplus, INDEX_PAGE)?;
-        self.surplus = page.last().map(|(id, _)| *id).filter(|_| page.len() == INDEX_PAGE);
-        ids.extend(page.into_iter().map(|(id, _)| id));
+        let page = next_page(rows, &mut self.surplus)?;
+        ids.extend(page.into_iter().map(|SurplusKey(id)| id));
         self.walk(rows, fleet, now)?;
         let window = std::mem::take(&mut self.window);
         ids.extend(window.into_iter().map(|(_, id)| id));
@@ -120,7 +119,7 @@ impl Search {
         for id in ids {
             if let Some(view) = chunk_view(rows, id)? {
                 let view = view.marked(&hints.leaving);
-                self.keep(fleet, &view);
+                keep(&mut self.window, fleet, &view);
                 chunks.push(view);
             }
         }
@@ -137,25 +136,17 @@ impl Search {
     fn walk(&mut self, rows: &dyn Rows, fleet: &ClusterView, now: Duration) -> Result<(), RowsError> {
         self.update_scans(fleet, now);
         let mut left = WALK_ROWS;
-        let walking: Vec<ServerId> = self.walks.keys().copied().collect();
-        for server in walking {
-            while left > 0 {
-                let Some(walk) = self.walks.get(&server).filter(|walk| walk.ended.is_none()) else {
-                    break;
-                };
+        for (&server, walk) in &mut self.walks {
+            while left > 0 && walk.ended.is_none() {
                 let page = read::held(rows, server, walk.after, WALK_PAGE)?;
                 left = left.saturating_sub(page.len().max(1));
-                let mut overflowed = false;
                 for (id, _) in page.iter().filter(|(_, held)| held.live) {
                     if let Some(view) = chunk_view(rows, *id)? {
-                        overflowed |= !self.keep(fleet, &view);
+                        walk.overflowed |= !keep(&mut self.window, fleet, &view);
                     }
                 }
-                if let Some(walk) = self.walks.get_mut(&server) {
-                    walk.overflowed |= overflowed;
-                    walk.after = page.last().map(|(id, _)| *id);
-                    walk.ended = (page.len() < WALK_PAGE).then_some(now);
-                }
+                walk.after = page.last().map(|(id, _)| *id);
+                walk.ended = (page.len() < WALK_PAGE).then_some(now);
             }
         }
         Ok(())
@@ -163,17 +154,10 @@ impl Search {
 
     /// Begins and ends scans as servers come and go.
     fn update_scans(&mut self, fleet: &ClusterView, now: Duration) {
-        let unwell = |standing: ServerAvailability| {
-            matches!(
-                standing,
-                ServerAvailability::Overdue | ServerAvailability::Gone | ServerAvailability::Leaving
-            )
-        };
-        let now_unwell: BTreeMap<ServerId, ServerAvailability> =
-            fleet.standings().filter(|(_, is)| unwell(*is)).collect();
+        let now_unwell = fleet.standings().filter(|(_, is)| is.needs_replacing());
         let mut changed = false;
         self.walks.retain(|server, _| {
-            let stays = now_unwell.contains_key(server);
+            let stays = fleet.candidate(*server).is_some() && fleet.standing(*server).needs_replacing();
             changed |= !stays;
             stays
         });
@@ -199,21 +183,21 @@ impl Search {
             }
         }
     }
+}
 
-    /// Keeps a chunk in the window if replicas of it are missing and can be made. Returns `false` if a chunk had to be
-    /// left out: another one, or this one.
-    fn keep(&mut self, fleet: &ClusterView, view: &ChunkView) -> bool {
-        let seen = fleet.assess(view, &BTreeSet::new());
-        if seen.missing == 0 || fleet.sources(view).is_empty() {
-            return true;
-        }
-        self.window.insert((seen.present.len(), view.id));
-        if self.window.len() <= WINDOW_MAX {
-            return true;
-        }
-        self.window.pop_last();
-        false
+/// Keeps a chunk in the window if replicas of it are missing and can be made. Returns `false` if a chunk had to be
+/// left out: another one, or this one.
+fn keep(window: &mut BTreeSet<(usize, ChunkId)>, fleet: &ClusterView, view: &ChunkView) -> bool {
+    let seen = fleet.assess(view, &BTreeSet::new());
+    if seen.missing == 0 || fleet.sources(view).is_empty() {
+        return true;
     }
+    window.insert((seen.present.len(), view.id));
+    if window.len() <= WINDOW_MAX {
+        return true;
+    }
+    window.pop_last();
+    false
 }
 
 /// Returns the chunk `id` with what is known of its replicas; `None` if there is no such chunk.

@@ -59,14 +59,8 @@ pub(super) fn begin(tx: &mut Tx<'_>, moves: &[ReplicaMove]) -> Result<Outcome, A
 /// Returns the chunk of a planned move and the number of its source replica. Refuses the move if it may not begin.
 fn movable(tx: &Tx<'_>, one: &ReplicaMove) -> Result<(Chunk, ReplicaNumber), ApplyError> {
     let old = repair::addable(tx, one.chunk, &one.planned, &[one.to])?;
-    let is_at_rest = old.live() == usize::from(old.wanted)
-        && old
-            .replicas
-            .iter()
-            .all(|replica| replica.state != ReplicaState::Copying);
-    let mut replicas = old.replicas.iter();
-    let source = replicas.find(|replica| replica.server == one.from && replica.state == ReplicaState::Live);
-    match source.map(|replica| replica.number) {
+    let is_at_rest = old.live() == usize::from(old.wanted) && old.replicas_in(ReplicaState::Copying).count() == 0;
+    match old.replica_on(one.from, ReplicaState::Live) {
         Some(number) if is_at_rest => Ok((old, number)),
         Some(_) | None => Err(Refusal::ReplicasChanged { chunk: one.chunk }.into()),
     }

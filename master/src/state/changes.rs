@@ -12,11 +12,11 @@
 //! open changes; the totals of the directories above count its current length.
 
 use gabion_protocol::checksum::{self, RunningCrc};
-use gabion_protocol::ids::{ChunkId, Ino, SessionId};
+use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX};
 use gabion_protocol::messages::master::{Change, FileChange, Seal, SharedChunk, SpliceAt};
 
-use super::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase, Revision};
+use super::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx, at_most};
@@ -53,10 +53,12 @@ pub(super) fn run(
             crc,
         } => {
             write_leases::check(tx, file, lease)?;
-            let record = Record {
-                from: *from,
+            let record = Extent {
+                chunk: chunk.seal.chunk,
+                chunk_offset: *from,
                 length: *length,
-                crc: *crc,
+                crc: Some(*crc),
+                since: tx.moment(),
             };
             append_shared(tx, file, chunk, record, wall_ms)
         }
@@ -86,8 +88,7 @@ fn splice(
         SpliceAt::End => content.length,
         SpliceAt::Offset(offset) => offset,
     };
-    let end = start.checked_add(new.len()).filter(|end| *end <= FILE_BYTES_MAX);
-    let end = end.ok_or(Refusal::FileTooLong)?;
+    let end = uploads::end_in_file(start, new.len())?;
     let cleared = clear(tx, file, start, end.min(content.length))?;
     let mut degraded = 0;
     for seal in seals {
@@ -107,14 +108,6 @@ fn splice(
     Ok(Outcome::Spliced { offset: start, length })
 }
 
-/// The place of a record in the chunk that it shares with others, and its CRC.
-#[derive(Debug, Clone, Copy)]
-struct Record {
-    from: u64,
-    length: u64,
-    crc: u32,
-}
-
 /// Appends a record that shares a chunk with records of other clients for the same file.
 ///
 /// A chunkserver has collected the records in a chunk of one of these clients. Each client sends a command of its own,
@@ -124,58 +117,52 @@ fn append_shared(
     tx: &mut Tx<'_>,
     file: Ino,
     shared: &SharedChunk,
-    record: Record,
+    record: Extent,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let (seal, chunk) = (&shared.seal, shared.seal.chunk);
     let content = names::reachable(tx, file)?;
     uploads::in_order(std::slice::from_ref(seal), content.chunk_bytes)?;
-    let Record { from, length, crc } = record;
+    let (from, length) = (record.chunk_offset, record.length);
     if length == 0 || from.checked_add(length).is_none_or(|end| end > seal.length) {
         return Err(Refusal::SealLength { chunk, length }.into());
     }
     let start = content.length;
-    if start.checked_add(length).is_none_or(|end| end > FILE_BYTES_MAX) {
-        return Err(Refusal::FileTooLong.into());
-    }
+    uploads::end_in_file(start, length)?;
     let held = tx.get(&ChunkKey(chunk))?.ok_or(Refusal::ChunkNotOpen { chunk })?;
     let (granted, asked) = (held.wanted, content.replicas);
     if granted != asked {
         return Err(Refusal::PoolReplicas { granted, asked }.into());
     }
-    let is_degraded = match held.phase {
+    let (continued, is_degraded) = match held.phase {
         Phase::Open => {
             uploads::take_pool_chunk(tx, shared.stock, shared.generation, chunk)?;
-            chunks::seal(tx, seal, file)?
+            (None, chunks::seal(tx, seal, file)?)
         }
         Phase::Sealed if (held.owner, held.length, held.crc) == (file, seal.length, seal.crc) => {
-            if let Some((key, extent)) = continued(tx, file, chunk, start, from)? {
-                let extent = longer(extent, record, tx.moment());
-                check_whole(seal, &extent)?;
-                tx.put(&key, &extent);
-                return appended(tx, file, record, wall_ms, |_| {});
+            let continued = continued(tx, file, start, record)?;
+            if continued.is_none() {
+                chunks::add_reference(tx, chunk)?;
             }
-            chunks::add_reference(tx, chunk)?;
-            false
+            (continued, false)
         }
         Phase::Sealed | Phase::Garbage { .. } => return Err(Refusal::ChunkNotOpen { chunk }.into()),
     };
-    let extent = Extent {
-        chunk,
-        chunk_offset: from,
-        length,
-        crc: Some(crc),
-        since: tx.moment(),
-    };
+    let (offset, extent) = continued.unwrap_or((start, record));
     check_whole(seal, &extent)?;
-    let (ino, offset) = (file, start);
-    tx.put(&ExtentKey { ino, offset }, &extent);
-    let outcome = appended(tx, file, record, wall_ms, |content| {
-        content.extents += 1;
+    tx.put(&ExtentKey::at(file, offset), &extent);
+    let length = update(tx, file, wall_ms, |content| {
+        content.crc = record
+            .crc
+            .and_then(|crc| crc_after(content, start, RunningCrc::default().with(crc, length)));
+        content.length += length;
+        content.extents += u64::from(continued.is_none());
         content.degraded += u64::from(is_degraded);
     })?;
-    note_small(tx, file, std::slice::from_ref(seal))?;
-    Ok(outcome)
+    if continued.is_none() {
+        note_small(tx, file, std::slice::from_ref(seal))?;
+    }
+    Ok(Outcome::Spliced { offset: start, length })
 }
 
 /// Refuses an extent that covers the whole chunk and has another CRC than the chunk: the chunkserver that collected the
@@ -188,58 +175,28 @@ fn check_whole(seal: &Seal, extent: &Extent) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Returns the extent at the end of the file that a record continues: it holds all records before this one in the same
-/// chunk. So records that follow each other are one extent, however many clients wrote them.
-fn continued(
-    tx: &Tx<'_>,
-    file: Ino,
-    chunk: ChunkId,
-    start: u64,
-    from: u64,
-) -> Result<Option<(ExtentKey, Extent)>, RowsError> {
-    let Some(offset) = start.checked_sub(from).filter(|_| from > 0) else {
-        return Ok(None);
-    };
-    let key = ExtentKey { ino: file, offset };
-    let fits = |extent: &Extent| (extent.chunk, extent.chunk_offset, extent.length) == (chunk, 0, from);
-    Ok(tx.get(&key)?.filter(fits).map(|extent| (key, extent)))
-}
-
-/// Returns `extent` extended by the record that follows it in its chunk.
-fn longer(extent: Extent, record: Record, since: Revision) -> Extent {
-    Extent {
-        length: extent.length + record.length,
-        crc: checksum::joined([(extent.crc, extent.length), (Some(record.crc), record.length)]),
-        since,
-        ..extent
+/// Returns the last extent of a file that ends at `end`, extended by `record` and with its offset, if it holds all records
+/// before this one in the same chunk. So records that follow each other are one extent, however many clients wrote them.
+fn continued(tx: &Tx<'_>, file: Ino, end: u64, record: Extent) -> Result<Option<(u64, Extent)>, RowsError> {
+    let from = record.chunk_offset;
+    if from > 0
+        && let Some(offset) = end.checked_sub(from)
+        && let Some(mut last) = tx.get(&ExtentKey::at(file, offset))?
+        && (last.chunk, last.chunk_offset, last.length) == (record.chunk, 0, from)
+    {
+        last.crc = checksum::joined([(last.crc, last.length), (record.crc, record.length)]);
+        last.length += record.length;
+        last.since = record.since;
+        return Ok(Some((offset, last)));
     }
-}
-
-/// Records in its inode that a file has become longer by a record.
-fn appended(
-    tx: &mut Tx<'_>,
-    file: Ino,
-    record: Record,
-    wall_ms: i64,
-    change: impl FnOnce(&mut Content),
-) -> Result<Outcome, ApplyError> {
-    let new = RunningCrc::default().with(record.crc, record.length);
-    let length = update(tx, file, wall_ms, |content| {
-        content.crc = crc_after(content, content.length, new);
-        content.length += record.length;
-        change(content);
-    })?;
-    Ok(Outcome::Spliced {
-        offset: length - record.length,
-        length,
-    })
+    Ok(None)
 }
 
 /// Marks a file as fragmented if small chunks were put into it.
 pub(super) fn note_small(tx: &mut Tx<'_>, file: Ino, seals: &[Seal]) -> Result<(), RowsError> {
-    match tx.get(&InodeKey(file))?.map(|inode| inode.body) {
-        Some(Body::File(content)) => compaction::mark_fragmented(tx, file, &content, seals),
-        Some(Body::Directory | Body::Upload(_) | Body::Link { .. }) | None => Ok(()),
+    match tx.get(&InodeKey(file))?.and_then(|inode| inode.file()) {
+        Some(content) => compaction::mark_fragmented(tx, file, &content, seals),
+        None => Ok(()),
     }
 }
 
@@ -315,19 +272,19 @@ pub(super) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cl
     if from >= to {
         return Ok(cleared);
     }
+    let at = |offset| ExtentKey::at(file, offset);
     if let Some((key, extent)) = lookup::extent_before(tx.rows(), file, None, from)?
         && key.offset + extent.length > from
     {
-        keep(tx, &key, &extent, 0, from - key.offset);
+        tx.put(&key, &extent.part(0, from - key.offset, tx.moment()));
         let end = key.offset + extent.length;
         if end > to {
             chunks::add_reference(tx, extent.chunk)?;
-            keep(tx, &key, &extent, to - key.offset, end - to);
+            tx.put(&at(to), &extent.part(to - key.offset, end - to, tx.moment()));
             cleared.added += 1;
             return Ok(cleared);
         }
     }
-    let at = |offset| ExtentKey { ino: file, offset };
     let inside = key::scan::<ExtentKey>(tx.rows(), &at(from).encode(), &at(to).encode(), BATCH_ROWS_MAX + 1)?;
     if inside.len() > BATCH_ROWS_MAX {
         let limit = BATCH_ROWS_MAX as u64;
@@ -337,26 +294,13 @@ pub(super) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cl
         tx.delete(&key);
         let end = key.offset + extent.length;
         if end > to {
-            keep(tx, &key, &extent, to - key.offset, end - to);
+            tx.put(&at(to), &extent.part(to - key.offset, end - to, tx.moment()));
         } else {
             chunks::remove_reference(tx, extent.chunk)?;
             cleared.removed += 1;
         }
     }
     Ok(cleared)
-}
-
-/// Stores `length` bytes of an extent, from `skip` on, as an extent of its own.
-fn keep(tx: &mut Tx<'_>, key: &ExtentKey, extent: &Extent, skip: u64, length: u64) {
-    let part = Extent {
-        chunk: extent.chunk,
-        chunk_offset: extent.chunk_offset + skip,
-        length,
-        crc: None,
-        since: tx.moment(),
-    };
-    let offset = key.offset + skip;
-    tx.put(&ExtentKey { offset, ..*key }, &part);
 }
 
 /// Changes the content in a file's inode, and returns the file's length afterwards. Reads the inode again, because

@@ -1,7 +1,7 @@
 //! Queries about chunks, their replicas and chunkservers.
 
-use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
-use gabion_protocol::messages::master::{ChunkInfo, ChunkState, ReplicaState};
+use gabion_protocol::ids::{ChunkId, ReplicaId, ServerId};
+use gabion_protocol::messages::master::{ChunkInfo, ChunkState};
 
 use crate::state::key::{
     self, Chunk, ChunkKey, Damage, DamageKey, DegradedKey, DroppingKey, Key as _, Phase, ReplicaEntry, ReplicaKey,
@@ -51,6 +51,14 @@ pub fn damage(rows: &dyn Rows, chunk: ChunkId, server: ServerId) -> Result<Optio
     key::get(rows, &DamageKey { chunk, server })
 }
 
+/// Returns whether `server` itself has reported its replica `number` of `chunk` as damaged.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn is_damaged(rows: &dyn Rows, server: ServerId, (chunk, number): ReplicaId) -> Result<bool, RowsError> {
+    Ok(damage(rows, chunk, server)?.is_some_and(|damage| damage.confirmed && damage.number == number))
+}
+
 /// Returns the chunk `id`, if it exists.
 ///
 /// # Errors
@@ -86,16 +94,8 @@ pub fn chunk_info(id: ChunkId, chunk: &Chunk) -> ChunkInfo {
         replicas: chunk
             .replicas
             .iter()
-            .map(|replica| (replica.server, replica.number, replica_state(replica.state)))
+            .map(|replica| (replica.server, replica.number, replica.state))
             .collect(),
-    }
-}
-
-fn replica_state(state: key::ReplicaState) -> ReplicaState {
-    match state {
-        key::ReplicaState::Copying => ReplicaState::Copying,
-        key::ReplicaState::Live => ReplicaState::Live,
-        key::ReplicaState::Dropping => ReplicaState::Dropping,
     }
 }
 
@@ -129,11 +129,7 @@ pub fn server(rows: &dyn Rows, id: ServerId) -> Result<Option<Server>, RowsError
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
-pub fn drop_orders(
-    rows: &dyn Rows,
-    server: ServerId,
-    limit: usize,
-) -> Result<Vec<(ChunkId, ReplicaNumber)>, RowsError> {
+pub fn drop_orders(rows: &dyn Rows, server: ServerId, limit: usize) -> Result<Vec<ReplicaId>, RowsError> {
     drop_orders_after(rows, server, None, limit)
 }
 
@@ -146,9 +142,9 @@ pub fn drop_orders(
 pub fn drop_orders_in_turn(
     rows: &dyn Rows,
     server: ServerId,
-    after: Option<(ChunkId, ReplicaNumber)>,
+    after: Option<ReplicaId>,
     limit: usize,
-) -> Result<Vec<(ChunkId, ReplicaNumber)>, RowsError> {
+) -> Result<Vec<ReplicaId>, RowsError> {
     let mut orders = drop_orders_after(rows, server, after, limit)?;
     if after.is_some() {
         let first = drop_orders(rows, server, limit - orders.len())?;
@@ -161,9 +157,9 @@ pub fn drop_orders_in_turn(
 fn drop_orders_after(
     rows: &dyn Rows,
     server: ServerId,
-    after: Option<(ChunkId, ReplicaNumber)>,
+    after: Option<ReplicaId>,
     limit: usize,
-) -> Result<Vec<(ChunkId, ReplicaNumber)>, RowsError> {
+) -> Result<Vec<ReplicaId>, RowsError> {
     let after = after.map(|(chunk, number)| DroppingKey { server, chunk, number });
     let found = key::scan_after(rows, &DroppingKey::prefix(server), after.as_ref(), limit)?;
     Ok(found.into_iter().map(|(key, _)| (key.chunk, key.number)).collect())

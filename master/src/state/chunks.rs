@@ -3,7 +3,7 @@
 //! Every change of a chunk goes through [`store`], which keeps the indexes by chunkserver and by need as [`index`]
 //! says.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, StateTime};
 use gabion_protocol::messages::master::Seal;
@@ -47,9 +47,8 @@ pub(super) fn index(chunk: ChunkId, row: &Chunk) -> BTreeMap<Vec<u8>, Vec<u8>> {
     if row.phase == Phase::Sealed && live > wanted {
         rows.insert(SurplusKey(chunk).encode(), Excess { live, wanted }.encode());
     }
-    let mut states = row.replicas.iter().map(|replica| replica.state);
     if let Phase::Garbage { tokens_end } = row.phase
-        && states.any(|state| state != ReplicaState::Dropping)
+        && row.kept().next().is_some()
     {
         rows.insert(GarbageKey { tokens_end, chunk }.encode(), KeyOnly.encode());
     }
@@ -79,17 +78,14 @@ pub(super) fn store(tx: &mut Tx<'_>, id: ChunkId, old: Option<&Chunk>, new: Opti
 
 /// Deletes the damage reports about replicas that the chunk has lost. Returns whether it has lost any.
 fn forget_damage(tx: &mut Tx<'_>, id: ChunkId, old: Option<&Chunk>, new: Option<&Chunk>) -> Result<bool, RowsError> {
-    let held = |chunk: Option<&Chunk>| -> BTreeSet<(ServerId, ReplicaNumber)> {
-        let replicas = chunk.into_iter().flat_map(|chunk| &chunk.replicas);
-        let held = replicas.filter(|replica| replica.state != ReplicaState::Dropping);
-        held.map(|replica| (replica.server, replica.number)).collect()
-    };
-    let (before, after) = (held(old), held(new));
-    for (server, _) in before.difference(&after) {
-        let (chunk, server) = (id, *server);
-        tx.remove(&DamageKey { chunk, server })?;
+    let mut has_lost_replicas = false;
+    for &Replica { server, number, .. } in old.into_iter().flat_map(Chunk::kept) {
+        if !new.is_some_and(|new| new.keeps(server, number)) {
+            tx.remove(&DamageKey { chunk: id, server })?;
+            has_lost_replicas = true;
+        }
     }
-    Ok(!before.is_subset(&after))
+    Ok(has_lost_replicas)
 }
 
 /// Allocates an open chunk for the file `owner`, with a replica on each registered server of `chain`, up to `wanted`.
@@ -101,13 +97,7 @@ pub(super) fn open(tx: &mut Tx<'_>, owner: Ino, wanted: u8, chain: &[ServerId]) 
             usable.push(*server);
         }
     }
-    if usable.len() < usize::from(min_replicas(wanted)) {
-        return Err(Refusal::TooFewServers {
-            usable: u8::try_from(usable.len()).unwrap_or(u8::MAX),
-            needed: min_replicas(wanted),
-        }
-        .into());
-    }
+    check_enough_servers(usable.len(), min_replicas(wanted))?;
     let id = tx.next_chunk()?;
     let mut replicas = Vec::with_capacity(usable.len());
     for server in usable {
@@ -129,6 +119,14 @@ pub(super) fn open(tx: &mut Tx<'_>, owner: Ino, wanted: u8, chain: &[ServerId]) 
         generation: chunk.generation,
         replicas: chunk.replicas.iter().map(|r| (r.server, r.number)).collect(),
     })
+}
+
+/// Refuses a new chunk for which fewer chunkservers are `usable` than `needed`.
+pub(super) fn check_enough_servers(usable: usize, needed: u8) -> Result<(), Refusal> {
+    match u8::try_from(usable) {
+        Ok(usable) if usable < needed => Err(Refusal::TooFewServers { usable, needed }),
+        _ => Ok(()),
+    }
 }
 
 /// Seals an open chunk, for the one extent of the file `owner` that the caller stores next. Returns whether the chunk
@@ -162,24 +160,18 @@ pub(super) fn seal(tx: &mut Tx<'_>, seal: &Seal, owner: Ino) -> Result<bool, App
 }
 
 /// Refuses a seal unless its members are distinct, hold replicas of the chunk, and are enough to acknowledge the write.
-fn check_members(chunk: &Chunk, seal: &Seal) -> Result<(), Refusal> {
-    for (i, server) in seal.members.iter().enumerate() {
-        let twice = seal.members[..i].contains(server);
-        if twice || !chunk.replicas.iter().any(|replica| replica.server == *server) {
-            return Err(Refusal::SealMember {
-                chunk: seal.chunk,
-                server: *server,
-            });
+fn check_members(row: &Chunk, seal: &Seal) -> Result<(), Refusal> {
+    let chunk = seal.chunk;
+    for (i, &server) in seal.members.iter().enumerate() {
+        let twice = seal.members[..i].contains(&server);
+        if twice || !row.replicas.iter().any(|replica| replica.server == server) {
+            return Err(Refusal::SealMember { chunk, server });
         }
     }
     let members = u8::try_from(seal.members.len()).unwrap_or(u8::MAX);
-    let needed = min_replicas(chunk.wanted);
+    let needed = min_replicas(row.wanted);
     if members < needed {
-        return Err(Refusal::TooFewMembers {
-            chunk: seal.chunk,
-            members,
-            needed,
-        });
+        return Err(Refusal::TooFewMembers { chunk, members, needed });
     }
     Ok(())
 }
@@ -329,9 +321,7 @@ pub(super) fn drop_early(tx: &mut Tx<'_>, bytes: u64, limit: usize) -> Result<(u
 
 /// Returns at most `limit` garbage chunks that wait until tokens have expired, the oldest first.
 pub(super) fn waiting(rows: &dyn Rows, limit: usize) -> Result<Vec<GarbageKey>, RowsError> {
-    let Some(clock) = key::get(rows, &ClockKey)? else {
-        return Ok(Vec::new());
-    };
+    let clock = key::get(rows, &ClockKey)?.unwrap_or_default();
     // No row lies before this time, and stepping over deleted rows takes time.
     let from = GarbageKey::prefix(clock.swept.garbage);
     let found = key::scan::<GarbageKey>(rows, &from, &key::prefix_end(GarbageKey::ALL), limit)?;
@@ -354,15 +344,10 @@ pub(super) fn dropped(tx: &mut Tx<'_>, server: ServerId, id: ChunkId, number: Re
     let Some(old) = tx.get(&ChunkKey(id))? else {
         return Ok(());
     };
-    let gone = Replica {
-        server,
-        number,
-        state: ReplicaState::Dropping,
-    };
-    if !old.replicas.contains(&gone) {
+    if old.replica_state(server, number) != Some(ReplicaState::Dropping) {
         return Ok(());
     }
     let mut new = old.clone();
-    new.replicas.retain(|replica| *replica != gone);
+    new.replicas.retain(|replica| replica.number != number);
     store_or_remove(tx, id, &old, new)
 }

@@ -21,8 +21,8 @@ use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTION
 use gabion_protocol::messages::master::Seal;
 
 use super::key::{
-    self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, Inode,
-    InodeKey, InputExtent, Key as _,
+    self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, InodeKey,
+    InputExtent, Key as _,
 };
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
@@ -76,13 +76,7 @@ fn begin(tx: &mut Tx<'_>, plan: &CompactionPlan) -> Result<(), ApplyError> {
         return Err(changed.into());
     }
     let granted = chunks::open(tx, file, content.replicas, &plan.targets)?;
-    if granted.replicas.len() != usize::from(content.replicas) {
-        return Err(Refusal::TooFewServers {
-            usable: u8::try_from(granted.replicas.len()).unwrap_or(u8::MAX),
-            needed: content.replicas,
-        }
-        .into());
-    }
+    chunks::check_enough_servers(granted.replicas.len(), content.replicas)?;
     tx.put(&CompactionKey(granted.chunk), &row);
     Ok(())
 }
@@ -196,12 +190,8 @@ pub fn fragmented(rows: &dyn Rows, after: Option<Ino>, limit: usize) -> Result<V
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn content(rows: &dyn Rows, file: Ino) -> Result<Option<Content>, RowsError> {
-    let inode: Option<Inode> = key::get(rows, &InodeKey(file))?;
-    Ok(match inode {
-        Some(inode) if names::hangs_under_root(rows, &inode)? => match inode.body {
-            Body::File(content) => Some(content),
-            Body::Directory | Body::Upload(_) | Body::Link { .. } => None,
-        },
+    Ok(match key::get(rows, &InodeKey(file))? {
+        Some(inode) if names::hangs_under_root(rows, &inode)? => inode.file(),
         Some(_) | None => None,
     })
 }

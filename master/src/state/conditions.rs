@@ -124,12 +124,14 @@ fn forget_replica(tx: &mut Tx<'_>, server: ServerId, id: ChunkId) -> Result<(), 
     if old.phase != Phase::Sealed {
         return Ok(());
     }
-    let is_live = old
-        .replicas
-        .iter()
-        .any(|replica| replica.server == server && replica.state == ReplicaState::Live);
-    if is_live && staying(tx.rows(), id, &old, server)? < usize::from(old.wanted).max(1) {
-        return Ok(());
+    if old.replica_on(server, ReplicaState::Live).is_some() {
+        let mut staying = 0;
+        for other in other_good_replicas(tx.rows(), id, &old, server)? {
+            staying += usize::from(tx.get(&ServerKey(other))?.is_some_and(|row| !row.retired));
+        }
+        if staying < usize::from(old.wanted).max(1) {
+            return Ok(());
+        }
     }
     let mut new = old.clone();
     new.replicas
@@ -137,20 +139,21 @@ fn forget_replica(tx: &mut Tx<'_>, server: ServerId, id: ChunkId) -> Result<(), 
     chunks::change(tx, id, &old, Some(&new))
 }
 
-/// Returns how many live replicas of a chunk, without reports of damage, are on servers that stay; `server` does not
-/// count.
-fn staying(rows: &dyn Rows, id: ChunkId, chunk: &Chunk, server: ServerId) -> Result<usize, RowsError> {
-    let reports = chunk_lookup::damaged(rows, id)?;
-    let mut count = 0;
-    for replica in &chunk.replicas {
-        let is_good = replica.server != server
-            && replica.state == ReplicaState::Live
-            && reports.iter().all(|(of, _)| *of != replica.server)
-            && chunk_lookup::server(rows, replica.server)?.is_some_and(|row| !row.retired)
-            && !is_leaving(rows, replica.server)?;
-        count += usize::from(is_good);
+/// Returns the servers, except `server`, that have a live replica of a chunk without reports of damage and are neither
+/// drained nor removed: the replicas of those will be gone soon.
+pub(super) fn other_good_replicas(
+    rows: &dyn Rows,
+    id: ChunkId,
+    chunk: &Chunk,
+    server: ServerId,
+) -> Result<Vec<ServerId>, RowsError> {
+    let mut good = Vec::new();
+    for other in chunk.replicas_in(ReplicaState::Live).map(|replica| replica.server) {
+        if other != server && chunk_lookup::damage(rows, id, other)?.is_none() && !is_leaving(rows, other)? {
+            good.push(other);
+        }
     }
-    Ok(count)
+    Ok(good)
 }
 
 /// Returns the admin state of `server`, or `None` if it just serves.

@@ -11,17 +11,15 @@
 
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, FILE_BYTES_MAX};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
 use gabion_protocol::messages::master::{CopyFiles, FileVersion, SourceRange, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::history::preserve;
-use super::key::{
-    self, Body, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, InodeKey, Revision, SnapshotRef,
-};
+use super::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
-use super::snapshots::{self, ResolvedEntry};
+use super::snapshots::{self, Place, ResolvedEntry};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::tx::{ApplyError, Tx, at_most, if_allowed};
 use super::uploads::{self, Owner};
@@ -54,21 +52,18 @@ impl Source {
 
 /// Returns the file at `path`, as of the revision `now` if one is given.
 fn source(rows: &dyn Rows, path: &FsPath, now: Option<Revision>) -> Result<Source, ApplyError> {
-    let ResolvedEntry::Entry { ino, at } = snapshots::resolve_as_of(rows, path, FinalSymlink::Follow, now)? else {
-        return Err(Refusal::IsDirectory { path: path.clone() }.into());
-    };
-    let inode = history::require(rows, &InodeKey(ino), at)?;
-    match inode.body {
-        Body::File(content) => Ok(Source {
+    if let ResolvedEntry::Entry(Place { ino, inode, at }) =
+        snapshots::resolve_as_of(rows, path, FinalSymlink::Follow, now)?
+        && let Some(content) = inode.file()
+    {
+        return Ok(Source {
             ino,
             inode,
             content,
             at,
-        }),
-        Body::Directory | Body::Upload(_) | Body::Link { .. } => {
-            Err(Refusal::IsDirectory { path: path.clone() }.into())
-        }
+        });
     }
+    Err(Refusal::IsDirectory { path: path.clone() }.into())
 }
 
 /// Returns whether the path `to` leads to the source itself.
@@ -136,7 +131,7 @@ pub(super) fn copy_range(
         .filter(|end| range.length > 0 && *end <= source.content.length)
         .ok_or(Refusal::RangeNotShared)?;
     let [from, end] = [range.offset, end].map(|offset| ExtentKey::range_from(source.ino, offset).0);
-    let first = rest_of(tx.rows(), &source, range.offset)?.map(|rest| (ExtentKey::at(source.ino, range.offset), rest));
+    let first = rest_from(tx, &source, range.offset)?;
     let others = history::scan::<ExtentKey>(tx.rows(), &from, &end, COPY_EXTENTS_MAX, source.at)?;
 
     let (ino, mut whole, mut extents) = (tx.next_ino()?, RunningCrc::default(), 0);
@@ -174,7 +169,7 @@ fn moment(tx: &mut Tx<'_>, upload: Ino) -> Result<Revision, ApplyError> {
     if let Some(copy) = tx.get(&row)? {
         return Ok(copy.moment);
     }
-    let SnapshotRef { moment, .. } = snapshots::add_snapshot_ref(tx, Ino::ROOT)?;
+    let SnapshotRef { moment, .. } = snapshots::add_snapshot_ref(tx, Ino::ROOT, None)?;
     tx.put(&row, &FileCopy { moment });
     Ok(moment)
 }
@@ -232,19 +227,16 @@ pub(super) fn add_part(
     })
 }
 
-/// Returns the rest of the extent that holds `offset`, if that extent begins before it: the client decides where a part
-/// begins.
-fn rest_of(rows: &dyn Rows, source: &Source, offset: u64) -> Result<Option<Extent>, RowsError> {
-    let before = lookup::extent_before(rows, source.ino, source.at, offset)?;
+/// Returns the rest of the extent that holds `offset`, if that extent begins before it: the client decides where a part begins.
+fn rest_from(tx: &Tx<'_>, source: &Source, offset: u64) -> Result<Option<(ExtentKey, Extent)>, RowsError> {
+    let before = lookup::extent_before(tx.rows(), source.ino, source.at, offset)?;
     let holds = before.filter(|(key, extent)| key.offset + extent.length > offset);
     Ok(holds.map(|(key, extent)| {
         let skip = offset - key.offset;
-        Extent {
-            chunk_offset: extent.chunk_offset + skip,
-            length: extent.length - skip,
-            crc: None,
-            ..extent
-        }
+        (
+            ExtentKey { offset, ..key },
+            extent.part(skip, extent.length - skip, tx.moment()),
+        )
     }))
 }
 
@@ -261,18 +253,11 @@ fn add(
 ) -> Result<(u64, Option<RunningCrc>), ApplyError> {
     let (from, end) = ExtentKey::range_from(source.ino, offset);
     let mut found = history::scan::<ExtentKey>(tx.rows(), &from, &end, limit.saturating_add(1), source.at)?;
-    if let Some(rest) = rest_of(tx.rows(), source, offset)? {
-        found.insert(0, (ExtentKey::at(source.ino, offset), rest));
-    }
+    found.splice(..0, rest_from(tx, source, offset)?);
     let more = key::cut(&mut found, limit);
     // Holes are copied too: what follows one is as far behind the beginning as in the source.
     let begin = content.length;
-    let fits = |end: u64| {
-        begin
-            .checked_add(end - offset)
-            .filter(|end| *end <= FILE_BYTES_MAX)
-            .ok_or(Refusal::FileTooLong)
-    };
+    let fits = |end: u64| uploads::end_in_file(begin, end - offset);
     content.chunk_bytes = content.chunk_bytes.max(source.content.chunk_bytes);
     let mut next = offset;
     let mut known = Some(RunningCrc::default());

@@ -17,6 +17,7 @@
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId, StateTime, VolumeId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
+use super::chunk_lookup;
 use super::key::{
     self, ChunkKey, ClusterKey, CountersKey, DamageKey, DroppingKey, ForgottenIds, ForgottenIdsKey, Key as _, KeyOnly,
     ReplicaKey, ReplicaState, ServerKey, Unknown, UnknownKey, UnknownStats, UnknownStatsKey,
@@ -65,10 +66,10 @@ pub fn standing(
     chunk: ChunkId,
     number: ReplicaNumber,
 ) -> Result<ReplicaLookup, RowsError> {
-    if let Some(state) = row_of(rows, server, chunk, number)? {
+    let key = UnknownKey { server, chunk, number };
+    if let Some(state) = row_of(rows, &key)? {
         return Ok(ReplicaLookup::Known(state));
     }
-    let key = UnknownKey { server, chunk, number };
     if key::get(rows, &key)?.is_some() {
         return Ok(ReplicaLookup::SetAside);
     }
@@ -107,14 +108,9 @@ pub fn next_number(rows: &dyn Rows) -> Result<ReplicaNumber, RowsError> {
 }
 
 /// Returns the state of a replica if its chunk's row names it.
-fn row_of(
-    rows: &dyn Rows,
-    server: ServerId,
-    chunk: ChunkId,
-    number: ReplicaNumber,
-) -> Result<Option<ReplicaState>, RowsError> {
-    let chunk = key::get(rows, &ChunkKey(chunk))?;
-    Ok(chunk.and_then(|chunk| chunk.replica_state(server, number)))
+fn row_of(rows: &dyn Rows, replica: &UnknownKey) -> Result<Option<ReplicaState>, RowsError> {
+    let chunk = key::get(rows, &ChunkKey(replica.chunk))?;
+    Ok(chunk.and_then(|chunk| chunk.replica_state(replica.server, replica.number)))
 }
 
 /// Returns the number of the replica of `chunk` that `server` should be able to serve, as the replica digests count it:
@@ -127,8 +123,7 @@ pub fn expected(rows: &dyn Rows, server: ServerId, chunk: ChunkId) -> Result<Opt
     let Some(live) = held.filter(|held| held.live) else {
         return Ok(None);
     };
-    let damage = key::get(rows, &DamageKey { chunk, server })?;
-    let damaged = damage.is_some_and(|damage| damage.confirmed && damage.number == live.number);
+    let damaged = chunk_lookup::is_damaged(rows, server, (chunk, live.number))?;
     Ok((!damaged).then_some(live.number))
 }
 
@@ -286,7 +281,7 @@ fn walk(tx: &mut Tx<'_>, server: ServerId, mut doubt: UnknownStats, limit: usize
     for (row, state) in &page {
         match state {
             Unknown::Kept { until } if *until > tx.now() => doubt.next = doubt.next.min(*until),
-            Unknown::Kept { .. } if row_of(tx.rows(), server, row.chunk, row.number)?.is_some() => {
+            Unknown::Kept { .. } if row_of(tx.rows(), row)?.is_some() => {
                 tx.delete(row);
                 doubt.unknown = doubt.unknown.saturating_sub(1);
             }

@@ -1,7 +1,6 @@
 //! Clients' commands that create symlinks or change their attributes.
 
 use gabion_protocol::messages::master::{AttributeChange, LinkChange};
-use gabion_protocol::path::FsPath;
 
 use super::key::{Body, Inode};
 use super::reply::{Outcome, Refusal};
@@ -35,7 +34,18 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i64) -> Resu
             modified_ms,
             owner,
             group,
-        } => set_symlink_attributes(tx, path, *modified_ms, owner.as_ref(), group.as_ref()),
+        } => {
+            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+            let ino = names::find(tx.rows(), path)?.ino;
+            if modified_ms.is_some() {
+                names::set_mode_and_time(tx, ino, None, *modified_ms)?;
+            }
+            if owner.is_some() || group.is_some() {
+                let (owner, group) = (owner.clone(), group.clone());
+                attributes::change_of(tx, path, ino, &[AttributeChange::Owner { owner, group }])?;
+            }
+            names::answer(tx, path, ino)
+        }
         LinkChange::ChangeAttributes { path, change } => {
             let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
             let ino = names::find(tx.rows(), path)?.ino;
@@ -63,27 +73,4 @@ pub(super) fn make(
     let inode = Inode::new(Body::Link { target }, LINK_MODE, modified_ms, tx.moment());
     names::link(tx, parent, path.name().unwrap_or_default(), ino, inode)?;
     names::answer(tx, &path, ino)
-}
-
-/// Changes the attributes of what a path names. A symlink at its end is not followed.
-fn set_symlink_attributes(
-    tx: &mut Tx<'_>,
-    path: &FsPath,
-    modified_ms: Option<i64>,
-    owner: Option<&String>,
-    group: Option<&String>,
-) -> Result<Outcome, ApplyError> {
-    let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
-    let ino = names::find(tx.rows(), path)?.ino;
-    if modified_ms.is_some() {
-        names::set_mode_and_time(tx, ino, None, modified_ms)?;
-    }
-    if owner.is_some() || group.is_some() {
-        let change = AttributeChange::Owner {
-            owner: owner.cloned(),
-            group: group.cloned(),
-        };
-        attributes::change_of(tx, path, ino, &[change])?;
-    }
-    names::answer(tx, path, ino)
 }

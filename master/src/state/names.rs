@@ -1,6 +1,6 @@
 //! The namespace: paths, names, directories, rename, remove.
 //!
-//! The paths in clients' commands may lead over symlinks. [`walk`] and the functions here that take a resolved path
+//! The paths in clients' commands may lead over symlinks. [`find`] and the functions here that take a resolved path
 //! know nothing of symlinks: [`symlinks`] resolves them first.
 
 use gabion_protocol::ids::Ino;
@@ -14,41 +14,23 @@ use super::rows::{Rows, RowsError};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::totals::{self, Weight};
 use super::tx::{ApplyError, Tx, if_allowed};
+use super::unlinked::Top;
 use super::{key, lookup, unlinked};
 
-/// The end of a walk down a path.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Walk {
-    /// The path leads to this entry.
-    Found(Dentry),
-    /// This part of the path does not exist, but the directory above it does.
-    Missing(FsPath),
-    /// This part of the path is no directory, though the path goes on.
-    Blocked(FsPath),
-}
-
-/// Walks down a path without symlinks, and returns where that ends.
-pub(super) fn walk(rows: &dyn Rows, path: &FsPath) -> Result<Walk, RowsError> {
+/// Returns the entry that a path without symlinks leads to. If there is none, the refusal names the first part of the
+/// path that is missing ([`Refusal::NotFound`]) or no directory ([`Refusal::NotDirectory`]).
+pub(super) fn find(rows: &dyn Rows, path: &FsPath) -> Result<Dentry, ApplyError> {
     let mut at = Dentry::directory(Ino::ROOT);
     for (depth, name) in path.names().enumerate() {
         if !at.directory {
-            return Ok(Walk::Blocked(prefix(path, depth)));
+            let path = prefix(path, depth);
+            return Err(Refusal::NotDirectory { path }.into());
         }
-        match key::get(rows, &DentryKey::new(at.ino, name))? {
-            Some(dentry) => at = dentry,
-            None => return Ok(Walk::Missing(prefix(path, depth + 1))),
-        }
+        at = key::get(rows, &DentryKey::new(at.ino, name))?.ok_or_else(|| Refusal::NotFound {
+            path: prefix(path, depth + 1),
+        })?;
     }
-    Ok(Walk::Found(at))
-}
-
-/// Returns the entry that a path without symlinks leads to. Refuses the command if there is none.
-pub(super) fn find(rows: &dyn Rows, path: &FsPath) -> Result<Dentry, ApplyError> {
-    match walk(rows, path)? {
-        Walk::Found(dentry) => Ok(dentry),
-        Walk::Missing(path) => Err(Refusal::NotFound { path }.into()),
-        Walk::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
-    }
+    Ok(at)
 }
 
 /// Returns the directory that a path without symlinks leads to. Refuses the command if there is none.
@@ -72,23 +54,14 @@ pub(super) fn prefix(path: &FsPath, names: usize) -> FsPath {
     prefix
 }
 
-/// Attributes of directories that are created.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Making {
-    /// Permission bits.
-    pub(super) mode: u32,
-    /// Modification time in milliseconds since 1970.
-    pub(super) wall_ms: i64,
-}
-
 /// Permission bits of missing directories that are created above a file or directory.
-pub(super) const PARENTS_MODE: u32 = 0o755;
+const PARENTS_MODE: u32 = 0o755;
 
-/// Returns the directory at a path without symlinks. With `making`, it and those above are created if they are missing.
-pub(super) fn directory(tx: &mut Tx<'_>, path: &FsPath, making: Option<Making>) -> Result<Ino, ApplyError> {
-    let Some(making) = making else {
+/// Returns the directory at a path without symlinks. With `create`, it and those above are created if they are missing.
+pub(super) fn directory(tx: &mut Tx<'_>, path: &FsPath, create: bool, wall_ms: i64) -> Result<Ino, ApplyError> {
+    if !create {
         return find_directory(tx.rows(), path);
-    };
+    }
     let mut at = Ino::ROOT;
     for (depth, name) in path.names().enumerate() {
         at = match tx.get(&DentryKey::new(at, name))? {
@@ -97,16 +70,16 @@ pub(super) fn directory(tx: &mut Tx<'_>, path: &FsPath, making: Option<Making>) 
                 let path = prefix(path, depth + 1);
                 return Err(Refusal::NotDirectory { path }.into());
             }
-            None => make(tx, at, name, making)?,
+            None => make(tx, at, name, PARENTS_MODE, wall_ms)?,
         };
     }
     Ok(at)
 }
 
 /// Creates an empty directory under a name that is free.
-fn make(tx: &mut Tx<'_>, parent: Ino, name: &str, making: Making) -> Result<Ino, RowsError> {
+fn make(tx: &mut Tx<'_>, parent: Ino, name: &str, mode: u32, wall_ms: i64) -> Result<Ino, RowsError> {
     let ino = tx.next_ino()?;
-    let inode = Inode::new(Body::Directory, making.mode, making.wall_ms, tx.moment());
+    let inode = Inode::new(Body::Directory, mode, wall_ms, tx.moment());
     tx.put(&TotalKey(ino), &Total::default());
     link(tx, parent, name, ino, inode)?;
     Ok(ino)
@@ -144,18 +117,7 @@ pub(super) fn unlink(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<Weight,
 
 /// Returns whether the inode's parents lead to the root. Those of an unlinked inode, and of all below it, do not.
 pub(super) fn hangs_under_root(rows: &dyn Rows, inode: &Inode) -> Result<bool, RowsError> {
-    let mut above = inode.parent.ino;
-    for _ in 0..=DEPTH_MAX {
-        if above == Ino::ROOT || above == Parent::NOWHERE {
-            return Ok(above == Ino::ROOT);
-        }
-        match key::get(rows, &InodeKey(above))? {
-            Some(inode) => above = inode.parent.ino,
-            // The directory above is reclaimed already, and this inode will follow.
-            None => return Ok(false),
-        }
-    }
-    Ok(false)
+    Ok(matches!(unlinked::top_of(rows, inode.parent.ino)?, Top::Root))
 }
 
 /// Creates the directory `path`. With `parents`, missing directories above are created too, and a directory that exists
@@ -168,20 +130,14 @@ pub(super) fn mkdir(
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
-    match walk(tx.rows(), path)? {
-        Walk::Found(_) if parents => return existing(tx, path),
-        Walk::Found(_) => return Err(Refusal::Exists { path: path.clone() }.into()),
-        Walk::Missing(_) | Walk::Blocked(_) => {}
+    match if_allowed(find(tx.rows(), path))? {
+        Some(_) if parents => return existing(tx, path),
+        Some(_) => return Err(Refusal::Exists { path: path.clone() }.into()),
+        None => {}
     }
-    let Some((above, name)) = path.parent_and_name() else {
-        return Err(Refusal::Root.into());
-    };
-    let making = Making {
-        mode: PARENTS_MODE,
-        wall_ms,
-    };
-    let parent = directory(tx, &above, parents.then_some(making))?;
-    let ino = make(tx, parent, name, Making { mode, wall_ms })?;
+    let (above, name) = path.parent_and_name().ok_or(Refusal::Root)?;
+    let parent = directory(tx, &above, parents, wall_ms)?;
+    let ino = make(tx, parent, name, mode, wall_ms)?;
     answer(tx, path, ino)
 }
 

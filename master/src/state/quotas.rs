@@ -13,7 +13,7 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
+use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, SizeHint};
 use gabion_protocol::path::FsPath;
 
 use super::key::{
@@ -51,10 +51,7 @@ pub(super) fn set(tx: &mut Tx<'_>, path: &FsPath, change: QuotaChange) -> Result
     let old = tx.get(&row)?;
     match change {
         QuotaChange::Clear => forget(tx, directory)?,
-        QuotaChange::Set(QuotaLimits {
-            bytes: None,
-            entries: None,
-        }) => return Err(Refusal::NoLimit.into()),
+        QuotaChange::Set(limits) if limits == Quota::default() => return Err(Refusal::NoLimit.into()),
         QuotaChange::Set(limits) => {
             let quota = Quota {
                 bytes: limits.bytes.or_else(|| old.and_then(|old| old.bytes)),
@@ -94,43 +91,25 @@ pub(super) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
         let in_bytes = [(old.bytes, old.reserved), (new.bytes, new.reserved)];
         let in_entries = [&old, &new].map(|total| (entries(total), total.reserved_entries));
         for (is_bytes, limit, [old, new]) in [(true, quota.bytes, in_bytes), (false, quota.entries, in_entries)] {
-            let Some(passed) = limit.and_then(|limit| passed(limit, old, new)) else {
+            let (before, after) = (old.0.saturating_add(old.1), new.0.saturating_add(new.1));
+            let Some(limit) = limit.filter(|limit| after > *limit && after > before) else {
                 continue;
             };
-            if worst.as_ref().is_none_or(|(left, _)| passed.left < *left) {
+            let left = limit.saturating_sub(before);
+            if worst.as_ref().is_none_or(|(least, _)| left < *least) {
                 let refusal = Refusal::QuotaExceeded {
                     directory: path_of(tx.base(), directory)?,
                     is_bytes,
-                    limit: passed.limit,
+                    limit,
                     used: old.0,
                     reserved: old.1,
-                    needed: passed.needed,
+                    needed: after - before,
                 };
-                worst = Some((passed.left, refusal));
+                worst = Some((left, refusal));
             }
         }
     }
-    match worst {
-        Some((_, refusal)) => Err(refusal.into()),
-        None => Ok(()),
-    }
-}
-
-/// A limit that a command would exceed.
-struct Passed {
-    limit: u64,
-    left: u64,
-    needed: u64,
-}
-
-/// Returns `limit` with its figures if the sum of what is used and reserved grows from `old` to `new` and exceeds it.
-fn passed(limit: u64, old: (u64, u64), new: (u64, u64)) -> Option<Passed> {
-    let (old, new) = (old.0.saturating_add(old.1), new.0.saturating_add(new.1));
-    (new > limit && new > old).then(|| Passed {
-        limit,
-        left: limit.saturating_sub(old),
-        needed: new - old,
-    })
+    worst.map_or(Ok(()), |(_, refusal)| Err(refusal.into()))
 }
 
 /// Returns the number of entries that a quota counts.
@@ -332,10 +311,7 @@ pub(super) fn report(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, Appl
         let total = key::require(rows, &TotalKey(*directory))?;
         let usage = QuotaUse {
             depth: u16::try_from(way.len() - 1 - up).unwrap_or(u16::MAX),
-            limits: QuotaLimits {
-                bytes: quota.and_then(|quota| quota.bytes),
-                entries: quota.and_then(|quota| quota.entries),
-            },
+            limits: quota.unwrap_or_default(),
             bytes: total.bytes,
             entries: entries(&total),
             reserved_bytes: total.reserved,

@@ -14,7 +14,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::FsPath;
 
 use super::key::{
-    self, AttributesKey, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, Inode, InodeKey, Key,
+    self, AttributesKey, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key,
     ReclaimKey, ReplyKey, Revision, SnapshotKey, Total, TotalKey, TrashKey, TrashRecord, TrashTerms, TrashTermsKey,
 };
 use super::lookup::extent_before;
@@ -27,10 +27,11 @@ use super::{history, quotas, trash};
 
 pub use super::chunk_lookup::{
     chunk, chunk_info, chunks, damage, damage_reports, damage_reports_after, damaged, degraded, drop_orders,
-    drop_orders_in_turn, held, server, servers,
+    drop_orders_in_turn, held, is_damaged, server, servers,
 };
 pub use super::lookup::{cluster, entry, entry_at, level, now, path_of, upload};
-pub use handles::{Opened, absolute, inode, open, stat_inode};
+pub use super::snapshots::Place;
+pub use handles::{Opened, absolute, handle_of, inode, open, stat_inode};
 
 /// Why a query has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -78,17 +79,6 @@ pub fn totals(rows: &dyn Rows) -> Result<Total, RowsError> {
     Ok(key::get(rows, &TotalKey(Ino::ROOT))?.unwrap_or_default())
 }
 
-/// The inode that a path leads to, live or in a snapshot.
-#[derive(Debug, Clone)]
-pub struct Place {
-    /// The number of the inode.
-    pub ino: Ino,
-    /// The inode.
-    pub inode: Inode,
-    /// The revision of the snapshot; `None` for the live inode.
-    pub at: Option<Revision>,
-}
-
 /// Returns the inode that `path` leads to. All symlinks are followed.
 ///
 /// # Errors
@@ -97,11 +87,7 @@ pub struct Place {
 /// symlinks does not end; or [`ReadError::Rows`].
 pub fn resolve(rows: &dyn Rows, path: &FsPath) -> Result<Place, ReadError> {
     match snapshots::resolve(rows, path, FinalSymlink::Follow)? {
-        ResolvedEntry::Entry { ino, at } => Ok(Place {
-            ino,
-            inode: history::require(rows, &InodeKey(ino), at)?,
-            at,
-        }),
+        ResolvedEntry::Entry(place) => Ok(place),
         ResolvedEntry::List { .. } => Err(Refusal::IsDirectory { path: path.clone() }.into()),
     }
 }
@@ -114,10 +100,7 @@ pub fn resolve(rows: &dyn Rows, path: &FsPath) -> Result<Place, ReadError> {
 pub fn stat(rows: &dyn Rows, path: &FsPath) -> Result<Entry, ReadError> {
     let name = path.name().unwrap_or("/");
     Ok(match snapshots::resolve(rows, path, FinalSymlink::Keep)? {
-        ResolvedEntry::Entry { ino, at } => {
-            let inode = history::require(rows, &InodeKey(ino), at)?;
-            entry_at(rows, name, ino, &inode, at)?
-        }
+        ResolvedEntry::Entry(place) => place.entry(rows, name)?,
         ResolvedEntry::List { root } => snapshot_list(rows, root)?,
     })
 }
@@ -166,7 +149,7 @@ pub fn place(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, bool), ReadError
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn attributes(rows: &dyn Rows, path: &FsPath) -> Result<Attributes, ReadError> {
     let row = match snapshots::resolve(rows, path, FinalSymlink::Keep)? {
-        ResolvedEntry::Entry { ino, at } => history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default(),
+        ResolvedEntry::Entry(Place { ino, at, .. }) => history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default(),
         ResolvedEntry::List { .. } => key::Attributes::default(),
     };
     Ok(Attributes {
@@ -189,9 +172,7 @@ fn page_limit(asked: u32, most: usize) -> usize {
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn list(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, ReadError> {
     let (found, more) = children(rows, path, after, limit)?;
-    let entries = found
-        .iter()
-        .map(|(name, place)| entry_at(rows, name, place.ino, &place.inode, place.at));
+    let entries = found.iter().map(|(name, place)| place.entry(rows, name));
     Ok(Page {
         entries: entries.collect::<Result<_, _>>()?,
         more,
@@ -205,22 +186,17 @@ type Children = (Vec<(String, Place)>, bool);
 fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
     let limit = page_limit(limit, LIST_PAGE_MAX);
     let (directory, at) = match snapshots::resolve(rows, path, FinalSymlink::Follow)? {
-        ResolvedEntry::Entry { ino, at } => (ino, at),
+        ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at),
+        ResolvedEntry::Entry(_) => return Err(Refusal::NotDirectory { path: path.clone() }.into()),
         ResolvedEntry::List { root } => return Ok(list_snapshots(rows, root, after, limit)?),
     };
-    let inode = history::require(rows, &InodeKey(directory), at)?;
-    if !inode.is_directory() {
-        return Err(Refusal::NotDirectory { path: path.clone() }.into());
-    }
     let prefix = DentryKey::prefix(directory);
     let from = after.map_or_else(|| prefix.clone(), |after| key::after(&DentryKey::new(directory, after)));
     let mut names = history::scan::<DentryKey>(rows, &from, &key::prefix_end(&prefix), limit + 1, at)?;
     let more = key::cut(&mut names, limit);
     let mut entries = Vec::with_capacity(names.len());
     for (DentryKey { name, .. }, dentry) in names {
-        let inode = history::require(rows, &InodeKey(dentry.ino), at)?;
-        let ino = dentry.ino;
-        entries.push((name, Place { ino, inode, at }));
+        entries.push((name, Place::read(rows, dentry.ino, at)?));
     }
     Ok((entries, more))
 }
@@ -235,9 +211,7 @@ fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize)
     let more = key::cut(&mut found, limit);
     let mut entries = Vec::with_capacity(found.len());
     for (SnapshotKey { name, .. }, snapshot) in found {
-        let at = Some(snapshot.moment);
-        let inode = history::require(rows, &InodeKey(root), at)?;
-        entries.push((name, Place { ino: root, inode, at }));
+        entries.push((name, Place::read(rows, root, Some(snapshot.moment))?));
     }
     Ok((entries, more))
 }

@@ -26,9 +26,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
 use super::chunks::{self, min_replicas};
-use super::key::{
-    self, Chunk, ChunkKey, Excess, Key as _, Phase, Replica, ReplicaState, ReplicationKey, ServerKey, SurplusKey,
-};
+use super::key::{self, Chunk, ChunkKey, Key as _, Phase, Replica, ReplicaState, ReplicationKey, ServerKey};
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx, at_most};
@@ -110,17 +108,15 @@ pub(super) fn made(tx: &mut Tx<'_>, server: ServerId, made: &[CreatedReplica]) -
     at_most(made.len(), BATCH_ROWS_MAX)?;
     let mut refused = Vec::new();
     for replica in made {
-        let is_right = |chunk: &Chunk| (chunk.length, chunk.crc) == (replica.length, replica.crc);
-        let becomes = |chunk: &Chunk| {
-            if is_right(chunk) {
-                ReplicaState::Live
-            } else {
-                ReplicaState::Dropping
-            }
+        let chunk = replica.chunk;
+        let Some(old) = being_copied(tx, chunk, server, replica.number)? else {
+            continue;
         };
-        let changed = change_copying(tx, replica.chunk, server, replica.number, becomes)?;
-        if changed == Some(ReplicaState::Dropping) {
-            refused.push((replica.chunk, Refusal::ReplicaDiffers { chunk: replica.chunk }));
+        if (old.length, old.crc) == (replica.length, replica.crc) {
+            set_state(tx, chunk, &old, replica.number, ReplicaState::Live)?;
+        } else {
+            set_state(tx, chunk, &old, replica.number, ReplicaState::Dropping)?;
+            refused.push((chunk, Refusal::ReplicaDiffers { chunk }));
         }
     }
     Ok(Outcome::Repaired { refused })
@@ -130,36 +126,26 @@ pub(super) fn made(tx: &mut Tx<'_>, server: ServerId, made: &[CreatedReplica]) -
 pub(super) fn give_up(tx: &mut Tx<'_>, replicas: &[(ChunkId, ServerId, ReplicaNumber)]) -> Result<Outcome, ApplyError> {
     at_most(replicas.len(), BATCH_ROWS_MAX)?;
     for (chunk, server, number) in replicas.iter().copied() {
-        change_copying(tx, chunk, server, number, |_| ReplicaState::Dropping)?;
+        if let Some(old) = being_copied(tx, chunk, server, number)? {
+            set_state(tx, chunk, &old, number, ReplicaState::Dropping)?;
+        }
     }
     Ok(Outcome::Done)
 }
 
-/// Changes the state of a background replica to what `becomes` returns, but only if the replica is being written.
-/// Returns the new state, or `None` if nothing changed.
-fn change_copying(
-    tx: &mut Tx<'_>,
-    id: ChunkId,
-    server: ServerId,
-    number: ReplicaNumber,
-    becomes: impl Fn(&Chunk) -> ReplicaState,
-) -> Result<Option<ReplicaState>, RowsError> {
-    let Some(old) = tx.get(&ChunkKey(id))?.filter(|chunk| chunk.phase == Phase::Sealed) else {
-        return Ok(None);
-    };
-    let copying = Replica {
-        server,
-        number,
-        state: ReplicaState::Copying,
-    };
-    let Some(at) = old.replicas.iter().position(|replica| *replica == copying) else {
-        return Ok(None);
-    };
+/// Returns the chunk `id` if it is sealed and `server` is writing its background replica `number`.
+fn being_copied(tx: &Tx<'_>, id: ChunkId, server: ServerId, number: ReplicaNumber) -> Result<Option<Chunk>, RowsError> {
+    let sealed = tx.get(&ChunkKey(id))?.filter(|chunk| chunk.phase == Phase::Sealed);
+    Ok(sealed.filter(|chunk| chunk.replica_state(server, number) == Some(ReplicaState::Copying)))
+}
+
+/// Stores the chunk `old` with its replica number `of` in the state `to`.
+fn set_state(tx: &mut Tx<'_>, id: ChunkId, old: &Chunk, of: ReplicaNumber, to: ReplicaState) -> Result<(), RowsError> {
     let mut new = old.clone();
-    let state = becomes(&old);
-    new.replicas[at].state = state;
-    chunks::change(tx, id, &old, Some(&new))?;
-    Ok(Some(state))
+    if let Some(replica) = new.replicas.iter_mut().find(|replica| replica.number == of) {
+        replica.state = to;
+    }
+    chunks::change(tx, id, old, Some(&new))
 }
 
 /// Has live replicas dropped that are surplus or damaged. Those that are still needed stay, and the outcome names their
@@ -167,50 +153,27 @@ fn change_copying(
 pub(super) fn drop_surplus(tx: &mut Tx<'_>, drops: &[ReplicaDrop]) -> Result<Outcome, ApplyError> {
     at_most(drops.len(), REPAIR_BATCH_MAX)?;
     let drops = drops.iter().map(|drop| (drop.chunk, drop));
-    each_chunk(tx, drops, |tx, drop| {
-        let (old, at) = droppable(tx, drop)?;
-        let mut new = old.clone();
-        new.replicas[at].state = ReplicaState::Dropping;
-        Ok(chunks::change(tx, drop.chunk, &old, Some(&new))?)
-    })
+    each_chunk(tx, drops, drop_replica)
 }
 
-/// Returns the chunk of a plan and the index of the replica in it, if that may be dropped. Refuses the plan otherwise.
-fn droppable(tx: &Tx<'_>, drop: &ReplicaDrop) -> Result<(Chunk, usize), ApplyError> {
-    let id = drop.chunk;
-    let old = as_planned(tx, id, &drop.planned)?;
-    let live = |replica: &Replica| replica.state == ReplicaState::Live;
-    let mut replicas = old.replicas.iter();
-    let at = replicas.position(|replica| replica.server == drop.server && live(replica));
-    let at = at.ok_or(Refusal::ReplicasChanged { chunk: id })?;
-    let reports = chunk_lookup::damaged(tx.rows(), id)?;
-    let is_reported = |server: ServerId| reports.iter().any(|(of, _)| *of == server);
+/// Has the replica of `plan` dropped, or refuses the plan if the replica is still needed.
+fn drop_replica(tx: &mut Tx<'_>, plan: &ReplicaDrop) -> Result<(), ApplyError> {
+    let chunk = plan.chunk;
+    let old = as_planned(tx, chunk, &plan.planned)?;
+    let live = old.replica_on(plan.server, ReplicaState::Live);
+    let number = live.ok_or(Refusal::ReplicasChanged { chunk })?;
     // A report that the replica's own server has not confirmed is no reason to drop the replica, but reason enough not
     // to rely on it.
-    let is_damaged = reports
-        .iter()
-        .any(|(of, damage)| *of == drop.server && damage.confirmed);
-    let others = old.replicas.iter().filter(|replica| replica.server != drop.server);
-    let mut left = 0u8;
-    for replica in others.filter(|replica| live(replica) && !is_reported(replica.server)) {
-        // Replicas on a server that is being drained or removed will be gone soon.
-        left = left.saturating_add(u8::from(!conditions::is_leaving(tx.rows(), replica.server)?));
-    }
-    let needed = if is_damaged {
-        min_replicas(old.wanted)
-    } else {
-        old.wanted
-    }
-    .max(1);
+    let needed = match chunk_lookup::damage(tx.rows(), chunk, plan.server)? {
+        Some(damage) if damage.confirmed => min_replicas(old.wanted).max(1),
+        Some(_) | None => old.wanted.max(1),
+    };
+    let others = conditions::other_good_replicas(tx.rows(), chunk, &old, plan.server)?;
+    let left = u8::try_from(others.len()).unwrap_or(u8::MAX);
     if left < needed {
-        return Err(Refusal::ReplicasNeeded {
-            chunk: id,
-            left,
-            needed,
-        }
-        .into());
+        return Err(Refusal::ReplicasNeeded { chunk, left, needed }.into());
     }
-    Ok((old, at))
+    Ok(set_state(tx, chunk, &old, number, ReplicaState::Dropping)?)
 }
 
 /// Returns at most `limit` background replicas that `server` is to make.
@@ -229,13 +192,4 @@ pub fn replications_on(rows: &dyn Rows, server: ServerId, limit: usize) -> Resul
 pub fn replications(rows: &dyn Rows, limit: usize) -> Result<Vec<ReplicationKey>, RowsError> {
     let found = key::scan_prefix::<ReplicationKey>(rows, ReplicationKey::ALL, limit)?;
     Ok(found.into_iter().map(|(key, _)| key).collect())
-}
-
-/// Returns at most `limit` chunks after `after` that have more live replicas than wanted, in the order of their ids.
-///
-/// # Errors
-/// [`RowsError`] if the store fails or a row is damaged.
-pub fn surplus(rows: &dyn Rows, after: Option<ChunkId>, limit: usize) -> Result<Vec<(ChunkId, Excess)>, RowsError> {
-    let found = key::scan_after(rows, SurplusKey::ALL, after.map(SurplusKey).as_ref(), limit)?;
-    Ok(found.into_iter().map(|(SurplusKey(id), excess)| (id, excess)).collect())
 }

@@ -3,7 +3,7 @@
 //!
 //! Only what the masters recorded counts: the chunks sealed in file order, their length and CRC. The new owner compares
 //! that with the beginning of its own bytes, and continues after it. Taking over raises the upload's generation, so
-//! that the former owner, if it is still alive, is refused ([`Refusal::UploadFenced`]); the chunks that it had open are
+//! that the former owner, if it is still alive, is refused ([`super::Refusal::UploadFenced`]); the chunks that it had open are
 //! given up.
 //!
 //! Invariants: an identity has at most one resumable upload to a path; the row exists as long as the upload does.
@@ -15,9 +15,9 @@ use gabion_protocol::messages::master::{SizeHint, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::key::{self, Body, Inode, InodeKey, Key as _, KeyOnly, Resumable, ResumableKey, Upload, UploadLeaseKey};
-use super::reply::{Outcome, Refusal};
+use super::reply::Outcome;
 use super::rows::{Rows, RowsError};
-use super::tx::{ApplyError, Tx};
+use super::tx::{ApplyError, Tx, at_most};
 use super::uploads::{self, Owner};
 use super::{chunks, quotas, targets, upload_end, upload_targets};
 
@@ -56,24 +56,15 @@ pub(super) fn open(
             // It is stored in another way than the client asks for, so that nothing of it can be used.
             upload_end::end(tx, row.upload, inode, upload)?;
         }
-    } else if rows.len() == OWNERS_MAX {
-        let limit = OWNERS_MAX as u64;
-        return Err(Refusal::TooMany {
-            asked: limit + 1,
-            limit,
-        }
-        .into());
+    } else {
+        at_most(rows.len() + 1, OWNERS_MAX)?;
     }
     let ino = tx.next_ino()?;
     let upload = uploads::begin(tx, session, path, options, content);
     upload_targets::record(tx, ino, path, options)?;
     quotas::open(tx, ino, &upload, room, 0)?;
+    tx.put(&row(ino, &upload), &terms);
     uploads::insert_upload(tx, ino, options.mode, upload, Vec::new());
-    let row = ResumableKey {
-        path: path.clone(),
-        upload: ino,
-    };
-    tx.put(&row, &terms);
     Ok(answer(ino, UploadGeneration(1), &content))
 }
 

@@ -1,8 +1,9 @@
 //! Chunkservers: their registration, the replicas that they removed, and reports of damaged replicas.
 
-use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
+use gabion_protocol::ids::{ChunkId, ReplicaId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::master::{Damage as Found, Registration};
+use gabion_protocol::text;
 
 use super::key::{ChunkKey, Damage, DamageKey, Named, Server, ServerKey, ServerNameKey};
 use super::reply::{Outcome, Refusal};
@@ -26,19 +27,16 @@ pub(super) fn register(tx: &mut Tx<'_>, name: &str, registration: &Registration)
         return Err(Refusal::ServerName.into());
     }
     let named = tx.get(&ServerNameKey(name.to_owned()))?;
-    let server = match registration.server {
-        Some(server) => {
-            admit(tx, server, name, registration)?;
-            server
+    let known = match (registration.server, named) {
+        // The answer to its first registration was lost.
+        (None, Some(Named { server })) if tx.require(&ServerKey(server))?.incarnation == registration.incarnation => {
+            Some(server)
         }
-        None => match named {
-            Some(Named { server }) if tx.require(&ServerKey(server))?.incarnation == registration.incarnation => {
-                // The answer to its first registration was lost.
-                admit(tx, server, name, registration)?;
-                server
-            }
-            Some(_) | None => tx.next_server()?,
-        },
+        (server, _) => server,
+    };
+    let server = match known {
+        Some(server) => admit(tx, server, name, registration).map(|()| server)?,
+        None => tx.next_server()?,
     };
     if let Some(Named { server: other }) = named.filter(|named| named.server != server) {
         let mut row = tx.require(&ServerKey(other))?;
@@ -77,11 +75,7 @@ fn admit(tx: &Tx<'_>, server: ServerId, name: &str, registration: &Registration)
 }
 
 /// Deletes the rows of replicas that a chunkserver has removed as ordered.
-pub(super) fn dropped(
-    tx: &mut Tx<'_>,
-    server: ServerId,
-    done: &[(ChunkId, ReplicaNumber)],
-) -> Result<Outcome, ApplyError> {
+pub(super) fn dropped(tx: &mut Tx<'_>, server: ServerId, done: &[ReplicaId]) -> Result<Outcome, ApplyError> {
     at_most(done.len(), BATCH_ROWS_MAX)?;
     for (chunk, number) in done {
         chunks::dropped(tx, server, *chunk, *number)?;
@@ -100,11 +94,7 @@ pub(super) fn damage_found(tx: &mut Tx<'_>, server: ServerId, found: &[Found]) -
 }
 
 /// Deletes reports about replicas that their chunkserver has read again and found intact.
-pub(super) fn damage_cleared(
-    tx: &mut Tx<'_>,
-    server: ServerId,
-    intact: &[(ChunkId, ReplicaNumber)],
-) -> Result<Outcome, ApplyError> {
+pub(super) fn damage_cleared(tx: &mut Tx<'_>, server: ServerId, intact: &[ReplicaId]) -> Result<Outcome, ApplyError> {
     at_most(intact.len(), BATCH_ROWS_MAX)?;
     for (chunk, number) in intact {
         let report = DamageKey { chunk: *chunk, server };
@@ -154,14 +144,9 @@ fn store_report(
         let damage = Damage {
             number,
             confirmed,
-            what: clip(what),
+            what: text::cut(what, DAMAGE_TEXT_BYTES_MAX).to_owned(),
         };
         tx.put(&key, &damage);
     }
     Ok(())
-}
-
-/// Returns the beginning of a report's text, at most [`DAMAGE_TEXT_BYTES_MAX`] bytes.
-fn clip(text: &str) -> String {
-    gabion_protocol::text::cut(text, DAMAGE_TEXT_BYTES_MAX).to_owned()
 }

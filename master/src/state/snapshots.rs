@@ -14,7 +14,7 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
-use gabion_protocol::messages::master::{SnapshotAfter, SnapshotInfo, SnapshotPage};
+use gabion_protocol::messages::master::{Entry, SnapshotAfter, SnapshotInfo, SnapshotPage};
 use gabion_protocol::path::FsPath;
 
 use super::client_command::rules;
@@ -22,8 +22,8 @@ use super::command::ClientCommand;
 use super::history::preserve;
 use super::history::{self, SnapshotScope};
 use super::key::{
-    self, Extent, HistoryKey, InodeKey, Key, Kind, Pruning, PruningKey, Revision, Snapshot, SnapshotKey, SnapshotRef,
-    SnapshotRefs, SnapshotRefsKey, TotalKey, Value,
+    self, HistoryKey, Inode, InodeKey, Key, Pruning, PruningKey, Revision, Snapshot, SnapshotKey, SnapshotRef,
+    SnapshotRefsKey, TotalKey,
 };
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
@@ -31,10 +31,35 @@ use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::tx::{ApplyError, Tx};
 use super::{chunks, lookup, names};
 
+/// An inode, live or in a snapshot.
+#[derive(Debug, Clone)]
+pub struct Place {
+    /// The number of the inode.
+    pub ino: Ino,
+    /// The inode.
+    pub inode: Inode,
+    /// The revision of the snapshot; `None` for the live inode.
+    pub at: Option<Revision>,
+}
+
+impl Place {
+    /// Returns the inode `ino` as of the revision `at`. It must exist, because other rows refer to it.
+    pub(super) fn read(rows: &dyn Rows, ino: Ino, at: Option<Revision>) -> Result<Self, RowsError> {
+        let inode = history::require(rows, &InodeKey(ino), at)?;
+        Ok(Self { ino, inode, at })
+    }
+
+    /// Returns the entry that clients get for the inode, under the name `name`.
+    pub(crate) fn entry(&self, rows: &dyn Rows, name: &str) -> Result<Entry, RowsError> {
+        lookup::entry_at(rows, name, self.ino, &self.inode, self.at)
+    }
+}
+
 /// What a path leads to, live or in a snapshot.
+#[expect(clippy::large_enum_variant, reason = "nearly every path leads to an entry")]
 pub(super) enum ResolvedEntry {
     /// A file, directory or symlink: live, or as of a revision.
-    Entry { ino: Ino, at: Option<Revision> },
+    Entry(Place),
     /// The virtual directory that lists the snapshots of the directory `root`.
     List { root: Ino },
 }
@@ -65,7 +90,7 @@ pub(super) fn resolve_as_of(
     now: Option<Revision>,
 ) -> Result<ResolvedEntry, ApplyError> {
     match symlinks::walk_as_of(rows, path, last, now)?.end {
-        PathEnd::Entry { dentry, at } => Ok(ResolvedEntry::Entry { ino: dentry.ino, at }),
+        PathEnd::Entry { dentry, at } => Ok(ResolvedEntry::Entry(Place::read(rows, dentry.ino, at)?)),
         PathEnd::Snapshots { root } => Ok(ResolvedEntry::List { root }),
         PathEnd::Missing(path) => Err(Refusal::NotFound { path }.into()),
         PathEnd::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
@@ -94,7 +119,7 @@ pub(super) fn create(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -
         return Err(Refusal::Exists { path: shown }.into());
     }
     let snapshot = Snapshot {
-        moment: add_snapshot_ref(tx, row.root)?.moment,
+        moment: add_snapshot_ref(tx, row.root, None)?.moment,
         created_ms: wall_ms,
     };
     tx.put(&row, &snapshot);
@@ -122,23 +147,21 @@ pub(super) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str) -> Result<Outco
     Ok(Outcome::Done)
 }
 
-/// Adds a snapshot reference, which keeps what the directory `root` holds after this command.
-pub(super) fn add_snapshot_ref(tx: &mut Tx<'_>, root: Ino) -> Result<SnapshotRef, ApplyError> {
+/// Adds a snapshot reference, which keeps what the directory `root` holds after this command; or, if `at` is the
+/// revision of a snapshot, a second one for that snapshot. Refuses it if there are as many as are possible.
+pub(super) fn add_snapshot_ref(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>) -> Result<SnapshotRef, ApplyError> {
     let mut pins = preserve::pins(tx.rows())?;
-    check_number(&pins)?;
+    if pins.live.len() >= SNAPSHOTS_MAX {
+        return Err(Refusal::TooManySnapshots.into());
+    }
     let moment = tx.moment();
-    let pin = SnapshotRef { moment, root };
-    pins.live.push(pin);
+    let (place, pin) = match pins.live.iter().position(|pin| Some(pin.moment) == at) {
+        Some(place) => (place, pins.live[place]),
+        None => (pins.live.len(), SnapshotRef { moment, root }),
+    };
+    pins.live.insert(place, pin);
     tx.put(&SnapshotRefsKey, &pins);
     Ok(pin)
-}
-
-/// Refuses one more snapshot reference if there are as many as are possible.
-pub(super) fn check_number(pins: &SnapshotRefs) -> Result<(), Refusal> {
-    match pins.live.len() < SNAPSHOTS_MAX {
-        true => Ok(()),
-        false => Err(Refusal::TooManySnapshots),
-    }
 }
 
 /// Removes a snapshot reference, and has history pruned. Other references may keep the same revision.
@@ -174,21 +197,15 @@ pub(super) fn prune(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
     };
     let page = key::scan_after(tx.rows(), HistoryKey::ALL, after.as_ref(), limit)?;
     let is_last = page.len() < limit;
-    let mut unseen = Vec::new();
-    {
-        // The walk uses the rows as they were before this command: what the same tick has reclaimed goes into history
-        // only at its end, and until then its parents could not be found.
-        let mut reach = SnapshotScope::new(tx.base());
-        for (row, past) in &page {
-            if !preserve::is_seen(&mut reach, &pins, &row.key, past.since, Some(row.until))? {
-                unseen.push((row, past));
-            }
+    // The walk uses the rows as they were before this command: what the same tick has reclaimed goes into history
+    // only at its end, and until then its parents could not be found.
+    let mut reach = SnapshotScope::new(tx.base());
+    for (row, past) in &page {
+        if preserve::is_seen(&mut reach, &pins, &row.key, past.since, Some(row.until))? {
+            continue;
         }
-    }
-    for (row, past) in unseen {
-        if Kind::of(&row.key) == Some(Kind::Extent) {
-            let extent = Extent::decode(&past.value).map_err(|why| key::corrupt(&row.key, why))?;
-            chunks::remove_reference(tx, extent.chunk)?;
+        if let Some(chunk) = preserve::chunk_of(&row.key, past)? {
+            chunks::remove_reference(tx, chunk)?;
         }
         tx.delete(row);
     }

@@ -4,8 +4,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
-use super::key::{Body, Content, DentryKey, Inode};
-use super::names::{self, Making, Walk};
+use super::key::{Body, Content, Dentry, DentryKey, Inode};
+use super::names;
 use super::reply::{Outcome, Refusal};
 use super::symlinks::{self, FinalSymlink};
 use super::tx::{ApplyError, Tx};
@@ -47,19 +47,9 @@ pub(super) fn prepare_target(tx: &mut Tx<'_>, place: Place<'_>, wall_ms: i64) ->
     let Some((above, name)) = path.parent_and_name() else {
         return Err(Refusal::IsDirectory { path: path.clone() }.into());
     };
-    let making = place.parents.then_some(Making {
-        mode: names::PARENTS_MODE,
-        wall_ms,
-    });
-    let parent = names::directory(tx, &above, making)?;
+    let parent = names::directory(tx, &above, place.parents, wall_ms)?;
     if let Some(older) = tx.get(&DentryKey::new(parent, name))? {
-        let path = path.clone();
-        if older.directory {
-            return Err(Refusal::IsDirectory { path }.into());
-        }
-        if !place.replace {
-            return Err(Refusal::Exists { path }.into());
-        }
+        check_replaceable(older, &path, place.replace)?;
         names::discard(tx, older.ino)?;
     }
     Ok((parent, path))
@@ -86,13 +76,26 @@ pub(super) fn publish_file(
 pub(super) fn check_target(tx: &Tx<'_>, path: &FsPath, options: &UploadOptions) -> Result<(), ApplyError> {
     let place = Place::of(path, options.parents, options.replace);
     let path = symlinks::resolve_writable(tx.rows(), path, place.last)?;
-    let path = || path.clone();
-    match names::walk(tx.rows(), &path())? {
-        Walk::Found(dentry) if dentry.directory => Err(Refusal::IsDirectory { path: path() }.into()),
-        Walk::Found(_) if !options.replace => Err(Refusal::Exists { path: path() }.into()),
-        Walk::Found(_) => Ok(()),
-        Walk::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
-        Walk::Missing(missing) if missing == path() || options.parents => Ok(()),
-        Walk::Missing(path) => Err(Refusal::NotFound { path }.into()),
+    match occupant(tx, &path, options.parents)? {
+        Some(older) => Ok(check_replaceable(older, &path, options.replace)?),
+        None => Ok(()),
+    }
+}
+
+/// Returns what is at a path without symlinks. Refuses the command if the directory above is not there, unless it can be
+/// created and `parents` allows that.
+pub(super) fn occupant(tx: &Tx<'_>, path: &FsPath, parents: bool) -> Result<Option<Dentry>, ApplyError> {
+    match names::find(tx.rows(), path) {
+        Err(ApplyError::Refused(Refusal::NotFound { path: missing })) if missing == *path || parents => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Refuses a file or symlink in the place of `older` if that is a directory, or without `replace`.
+fn check_replaceable(older: Dentry, path: &FsPath, replace: bool) -> Result<(), Refusal> {
+    match (older.directory, replace) {
+        (true, _) => Err(Refusal::IsDirectory { path: path.clone() }),
+        (false, false) => Err(Refusal::Exists { path: path.clone() }),
+        (false, true) => Ok(()),
     }
 }

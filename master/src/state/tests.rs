@@ -172,6 +172,12 @@ impl Machine {
         let report = check(&self.rows).unwrap();
         assert!(report.findings.is_empty(), "{:#?}", report.findings);
     }
+
+    /// Returns how many chunks the index names as having more replicas than wanted.
+    fn surplus_chunks(&self) -> usize {
+        let is_surplus = |row: &&Vec<u8>| key::Kind::of(row) == Some(key::Kind::Surplus);
+        self.rows.0.keys().filter(is_surplus).count()
+    }
 }
 
 /// A client of a [`Machine`].

@@ -17,7 +17,7 @@ use super::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
     TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
 };
-use super::names::{self, Walk};
+use super::names;
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::symlinks::{self, FinalSymlink};
@@ -63,17 +63,11 @@ pub(super) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     tx.put(&path_key(&kept), &TrashPath { ino });
     tx.put(&TrashKey(ino), &kept);
     count(tx, weight, u64::wrapping_add)?;
-    let Weight {
-        files,
-        directories,
-        bytes,
-        ..
-    } = weight;
     Ok(Outcome::Trashed {
         ino,
-        files,
-        directories,
-        bytes,
+        files: weight.files,
+        directories: weight.directories,
+        bytes: weight.bytes,
         keep_ms,
     })
 }
@@ -135,15 +129,11 @@ pub(super) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
 pub(super) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
     let (ino, kept) = find(tx.rows(), what)?;
     let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&kept.path), FinalSymlink::Keep)?;
-    let Some((above, name)) = to.parent_and_name() else {
-        return Err(Refusal::Root.into());
-    };
-    let parent = match names::walk(tx.rows(), &above)? {
-        Walk::Found(dentry) if dentry.directory => dentry.ino,
-        Walk::Found(_) => return Err(Refusal::NotDirectory { path: above }.into()),
-        Walk::Blocked(path) => return Err(Refusal::NotDirectory { path }.into()),
-        Walk::Missing(directory) => return Err(Refusal::NoPlaceToRestore { directory }.into()),
-    };
+    let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
+    let parent = names::find_directory(tx.rows(), &above).map_err(|error| match error {
+        ApplyError::Refused(Refusal::NotFound { path }) => Refusal::NoPlaceToRestore { directory: path }.into(),
+        error => error,
+    })?;
     if tx.get(&DentryKey::new(parent, name))?.is_some() {
         return Err(Refusal::PlaceTaken { path: to.clone() }.into());
     }
@@ -163,23 +153,19 @@ pub(super) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> 
 pub(super) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, ApplyError> {
     at_most(entries.len(), limits::BATCH_ROWS_MAX)?;
     let before = total(tx.rows())?;
-    for TrashId { ino, removed } in entries {
-        let Some(kept) = tx.get(&TrashKey(*ino))? else {
+    for &TrashId { ino, removed } in entries {
+        let Some(kept) = tx.get(&TrashKey(ino))? else {
             continue;
         };
-        if kept.removed.0 != *removed || kept.deadline <= tx.now() {
+        if kept.removed.0 != removed || kept.deadline <= tx.now() {
             continue;
         }
-        forget(tx, *ino)?;
-        let mut row = ReclaimKey {
-            deadline: kept.deadline,
-            ino: *ino,
-        };
-        tx.delete(&row);
-        let inode = tx.require(&InodeKey(*ino))?;
-        if !unlinked::keep(tx, *ino, &inode)? {
-            row.deadline = tx.now();
-            tx.put(&row, &KeyOnly);
+        forget(tx, ino)?;
+        let due_at = |deadline| ReclaimKey { deadline, ino };
+        tx.delete(&due_at(kept.deadline));
+        let inode = tx.require(&InodeKey(ino))?;
+        if !unlinked::keep(tx, ino, &inode)? {
+            tx.put(&due_at(tx.now()), &KeyOnly);
         }
     }
     let after = total(tx.rows())?;

@@ -14,15 +14,14 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
 use gabion_protocol::messages::master::{SizeHint, TreeCopy as Step, TreeProgress, UploadOptions};
 use gabion_protocol::path::FsPath;
 
-use super::history::preserve;
 use super::key::{
     self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
-    InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, SnapshotRefsKey, Total, TotalKey, TreeCopy, TreeCopyKey,
+    InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy, TreeCopyKey,
 };
-use super::names::{self, Walk};
+use super::names;
 use super::reply::{Outcome, Refusal};
 use super::rows::RowsError;
-use super::snapshots::{self, ResolvedEntry};
+use super::snapshots::{self, Place, ResolvedEntry};
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::tx::{ApplyError, Tx};
@@ -75,20 +74,16 @@ fn begin(
         &symlinks::walk(tx.rows(), source, FinalSymlink::Follow)?.path,
         &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep)?,
     );
-    let not_directory = || Refusal::NotDirectory { path: source.clone() };
-    let ResolvedEntry::Entry { ino, at } = snapshots::resolve(tx.rows(), source, FinalSymlink::Follow)? else {
-        return Err(not_directory().into());
+    let original = match snapshots::resolve(tx.rows(), source, FinalSymlink::Follow)? {
+        ResolvedEntry::Entry(place) if place.inode.is_directory() => place,
+        _ => return Err(Refusal::NotDirectory { path: source.clone() }.into()),
     };
-    let original = history::require(tx.rows(), &InodeKey(ino), at)?;
-    if !original.is_directory() {
-        return Err(not_directory().into());
-    }
     if source.holds(to) {
         return Err(Refusal::IntoItself.into());
     }
     check_free(tx, to, options.parents)?;
-    let pin = pin(tx, ino, at)?;
-    let total = history::require(tx.rows(), &TotalKey(ino), Some(pin.moment))?;
+    let pin = snapshots::add_snapshot_ref(tx, original.ino, original.at)?;
+    let total = history::require(tx.rows(), &TotalKey(original.ino), Some(pin.moment))?;
     if !Weight::of_directory(&total).fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
@@ -112,7 +107,8 @@ fn begin(
         bytes: 0,
     };
     let parent = Parent::nowhere(tx.moment());
-    row.root = directory(tx, &mut row, (ino, &original), parent, wall_ms)?;
+    row.root = copy_inode(tx, &mut row, &original, parent, wall_ms)?;
+    copy_attributes(tx, original.ino, row.root, pin.moment, true)?;
     tx.put(&TreeCopyKey(copy), &row);
     let progress = progress(copy, UploadGeneration(1), &row, &total);
     Ok(Outcome::TreeCopied(progress))
@@ -120,26 +116,10 @@ fn begin(
 
 /// Refuses a copy if a directory could not appear at the path as the tree is.
 fn check_free(tx: &Tx<'_>, path: &FsPath, parents: bool) -> Result<(), ApplyError> {
-    match names::walk(tx.rows(), path)? {
-        Walk::Found(_) => Err(Refusal::Exists { path: path.clone() }.into()),
-        Walk::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
-        Walk::Missing(missing) if missing == *path || parents => Ok(()),
-        Walk::Missing(path) => Err(Refusal::NotFound { path }.into()),
+    match targets::occupant(tx, path, parents)? {
+        Some(_) => Err(Refusal::Exists { path: path.clone() }.into()),
+        None => Ok(()),
     }
-}
-
-/// Adds a snapshot reference for the source: of this command's revision, or of that of the snapshot from which the copy
-/// is made.
-fn pin(tx: &mut Tx<'_>, source: Ino, at: Option<Revision>) -> Result<SnapshotRef, ApplyError> {
-    let mut pins = preserve::pins(tx.rows())?;
-    let mut known = pins.live.iter().copied().enumerate();
-    let Some((place, pin)) = known.find(|(_, pin)| Some(pin.moment) == at) else {
-        return snapshots::add_snapshot_ref(tx, source);
-    };
-    snapshots::check_number(&pins)?;
-    pins.live.insert(place, pin);
-    tx.put(&SnapshotRefsKey, &pins);
-    Ok(pin)
 }
 
 /// Returns the progress that the client is told.
@@ -211,12 +191,7 @@ fn go_on(tx: &mut Tx<'_>, owner: Owner, limit: usize, wall_ms: i64) -> Result<Ou
     if !Weight::of_directory(&total).fits(path) {
         return Err(Refusal::PathsTooLong.into());
     }
-    let place = targets::Place {
-        path,
-        last: FinalSymlink::Keep,
-        parents: upload.parents,
-        replace: false,
-    };
+    let place = targets::Place::of(path, upload.parents, false);
     let (parent, path) = targets::prepare_target(tx, place, wall_ms)?;
     let name = path.name().unwrap_or_default();
     let root = tx.require(&InodeKey(row.root))?;
@@ -241,147 +216,96 @@ fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wa
     let page = history::scan_some::<DentryKey>(tx.rows(), &from, &end, limit, at, &mut left.looks)?;
     let mut looked_at = page.last.map(|last| key::decode::<DentryKey>(&last)).transpose()?;
     let mut is_last = looked_at.is_none();
-    let mut next = Vec::new();
+    let waiting = row.todo.len();
     for (DentryKey { name, .. }, dentry) in page.found {
-        if left.extents == 0 || next.len() >= DIRECTORIES_MAX || row.part.is_some() {
+        if left.extents == 0 || row.todo.len() - waiting >= DIRECTORIES_MAX || row.part.is_some() {
             (is_last, looked_at) = (false, None);
             break;
         }
         left.entries = left.entries.saturating_sub(1);
-        let inode = history::require(tx.rows(), &InodeKey(dentry.ino), at)?;
+        let original = Place::read(tx.rows(), dentry.ino, at)?;
         let since = tx.moment();
         let parent = Parent {
             ino: frame.target,
             name: name.clone(),
             since,
         };
-        let ino = match &inode.body {
-            Body::Directory => {
-                row.directories += 1;
-                let before = row.todo.len();
-                let made = directory(tx, row, (dentry.ino, &inode), parent, wall_ms)?;
-                next.extend(row.todo.drain(before..));
-                made
-            }
-            Body::File(content) => {
-                row.files += 1;
-                row.bytes = row.bytes.saturating_add(content.length);
-                file(tx, row, (dentry.ino, &inode, content), parent, (left, wall_ms))?
-            }
-            Body::Link { target } => {
-                row.files += 1;
-                row.bytes = row.bytes.saturating_add(target.len() as u64);
-                let body = inode.body.clone();
-                leaf(tx, row, (dentry.ino, &inode, body), parent, (left, wall_ms))?
-            }
-            Body::Upload(_) => return Err(key::corrupt(&InodeKey(dentry.ino).encode(), "an upload has a name")),
-        };
-        let copied = Dentry {
-            ino,
-            directory: dentry.directory,
-            since,
-        };
-        tx.put(&DentryKey::new(frame.target, &name), &copied);
+        let ino = copy_inode(tx, row, &original, parent, wall_ms)?;
+        copy_attributes(tx, original.ino, ino, row.pin.moment, left.attributes_have_past)?;
+        if let Some(part) = row.part {
+            row.part = go_on_with_file(tx, part, row.pin.moment, left)?;
+        }
+        row.directories += u64::from(dentry.directory);
+        row.files += u64::from(!dentry.directory);
+        tx.put(&DentryKey::new(frame.target, &name), &Dentry { ino, since, ..dentry });
         frame.last = name;
     }
     if let Some(DentryKey { name, .. }) = looked_at {
         frame.last = name;
     }
     if !is_last {
-        row.todo.push(frame);
+        row.todo.insert(waiting, frame);
     }
-    row.todo.append(&mut next);
     Ok(())
 }
 
-/// Returns the inode of a copy of `original`.
-fn copied(original: &Inode, body: Body, parent: Parent, time: Option<i64>) -> Inode {
-    let modified_ms = time.unwrap_or(original.modified_ms);
-    let copy = Inode::new(body, original.mode, modified_ms, parent.since);
-    Inode { parent, ..copy }
-}
-
-/// Creates the copy of a directory, whose entries are copied later.
-fn directory(
+/// Creates the copy of a file, directory or symlink and returns its number. Its bytes are counted in `row`, and its
+/// extents or entries are left there to be copied next.
+fn copy_inode(
     tx: &mut Tx<'_>,
     row: &mut TreeCopy,
-    (source, original): (Ino, &Inode),
+    original: &Place,
     parent: Parent,
     wall_ms: i64,
 ) -> Result<Ino, RowsError> {
-    let at = Some(row.pin.moment);
-    let target = tx.next_ino()?;
-    let copied_total = history::require(tx.rows(), &TotalKey(source), at)?;
-    let total = Total {
-        reserved: 0,
-        reserved_entries: 0,
-        since: Revision::default(),
-        modified_ms: copied_total.modified_ms.filter(|_| row.keep_times),
-        ..copied_total
-    };
-    tx.put(&TotalKey(target), &total);
-    let time = (!row.keep_times).then_some(wall_ms);
-    tx.put(&InodeKey(target), &copied(original, Body::Directory, parent, time));
-    attributes(tx, history::get(tx.rows(), &AttributesKey(source), at)?, target);
-    row.todo.push(Frame {
-        source,
-        target,
-        last: String::new(),
-    });
+    let (source, target) = (original.ino, tx.next_ino()?);
+    let Inode { mode, modified_ms, .. } = original.inode;
+    let mut body = original.inode.body.clone();
+    match &mut body {
+        Body::Directory => {
+            let total = history::require(tx.rows(), &TotalKey(source), Some(row.pin.moment))?;
+            let total = Total {
+                reserved: 0,
+                reserved_entries: 0,
+                since: Revision::default(),
+                modified_ms: total.modified_ms.filter(|_| row.keep_times),
+                ..total
+            };
+            tx.put(&TotalKey(target), &total);
+            row.todo.push(Frame {
+                source,
+                target,
+                last: String::new(),
+            });
+        }
+        Body::File(content) => {
+            content.degraded = 0;
+            row.bytes = row.bytes.saturating_add(content.length);
+            row.part = (content.extents > 0).then_some(PartFile {
+                source,
+                target,
+                next: 0,
+            });
+        }
+        Body::Link { target } => row.bytes = row.bytes.saturating_add(target.len() as u64),
+        Body::Upload(_) => return Err(key::corrupt(&InodeKey(source).encode(), "an upload has a name")),
+    }
+    let modified_ms = if row.keep_times { modified_ms } else { wall_ms };
+    let copy = Inode::new(body, mode, modified_ms, tx.moment());
+    tx.put(&InodeKey(target), &Inode { parent, ..copy });
     Ok(target)
 }
 
-fn attributes(tx: &mut Tx<'_>, found: Option<Attributes>, target: Ino) {
-    if let Some(attributes) = found {
+/// Gives `target` the attributes that `source` had at the revision `at`. History is searched only if `have_past`.
+fn copy_attributes(tx: &mut Tx<'_>, source: Ino, target: Ino, at: Revision, have_past: bool) -> Result<(), RowsError> {
+    let found = history::get(tx.rows(), &AttributesKey(source), have_past.then_some(at))?;
+    // If attributes were set after the copy's revision and history has none, there were none then: they would have been
+    // kept.
+    if let Some(attributes) = found.filter(|found| found.since <= at) {
         let since = tx.moment();
         tx.put(&AttributesKey(target), &Attributes { since, ..attributes });
     }
-}
-
-/// Creates the copy of a file, with as many of its extents as this step may still copy.
-fn file(
-    tx: &mut Tx<'_>,
-    row: &mut TreeCopy,
-    (source, original, content): (Ino, &Inode, &Content),
-    parent: Parent,
-    (left, wall_ms): (&mut Left, i64),
-) -> Result<Ino, RowsError> {
-    let at = row.pin.moment;
-    let content = Content {
-        degraded: 0,
-        ..*content
-    };
-    let body = Body::File(content);
-    let target = leaf(tx, row, (source, original, body), parent, (left, wall_ms))?;
-    if content.extents > 0 {
-        let part = PartFile {
-            source,
-            target,
-            next: 0,
-        };
-        row.part = go_on_with_file(tx, part, at, left)?;
-    }
-    Ok(target)
-}
-
-/// Creates the copy of a file or symlink, without extents.
-fn leaf(
-    tx: &mut Tx<'_>,
-    row: &TreeCopy,
-    (source, original, body): (Ino, &Inode, Body),
-    parent: Parent,
-    (left, wall_ms): (&Left, i64),
-) -> Result<Ino, RowsError> {
-    let at = row.pin.moment;
-    let target = tx.next_ino()?;
-    let time = (!row.keep_times).then_some(wall_ms);
-    tx.put(&InodeKey(target), &copied(original, body, parent, time));
-    let past = left.attributes_have_past.then_some(at);
-    let found = history::get(tx.rows(), &AttributesKey(source), past)?;
-    // If attributes were set after the copy's revision and history has none, there were none then: they would have been
-    // kept.
-    attributes(tx, found.filter(|found| found.since <= at), target);
-    Ok(target)
+    Ok(())
 }
 
 /// Copies more extents of a file. Returns what is left of it, or `None` if it is complete.

@@ -112,24 +112,41 @@ fn give_up(tx: &mut Tx<'_>, row: UnlinkedKey) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Returns the unlinked inode that `ino` is, or is below of, if it cannot be restored; `None` for all others.
-fn top(rows: &dyn Rows, ino: Ino) -> Result<Option<Ino>, RowsError> {
-    let mut at = ino;
+/// Where the parents of an inode lead.
+pub(super) enum Top {
+    /// To the root: the inode has a path.
+    Root,
+    /// To an inode without a name, which may be the inode itself.
+    Unnamed { ino: Ino, is_upload: bool },
+    /// Nowhere: the inode is gone, or a directory above it is reclaimed already and it will follow.
+    Gone,
+}
+
+/// Returns where the parents of `ino` lead.
+pub(super) fn top_of(rows: &dyn Rows, mut ino: Ino) -> Result<Top, RowsError> {
     for _ in 0..=DEPTH_MAX {
-        if at == Ino::ROOT {
-            return Ok(None);
+        if ino == Ino::ROOT {
+            return Ok(Top::Root);
         }
-        let Some(inode) = key::get(rows, &InodeKey(at))? else {
-            return Ok(None);
+        let Some(inode) = key::get(rows, &InodeKey(ino))? else {
+            break;
         };
         if inode.parent.ino == Parent::NOWHERE {
-            let is_upload = matches!(inode.body, Body::Upload(_)) || is_being_built(rows, at)?;
-            let is_lost = !is_upload && key::get(rows, &TrashKey(at))?.is_none();
-            return Ok(is_lost.then_some(at));
+            let is_upload = matches!(inode.body, Body::Upload(_));
+            return Ok(Top::Unnamed { ino, is_upload });
         }
-        at = inode.parent.ino;
+        ino = inode.parent.ino;
     }
-    Ok(None)
+    Ok(Top::Gone)
+}
+
+/// Returns the unlinked inode that `ino` is, or is below of, if it cannot be restored; `None` for all others.
+fn lost_top(rows: &dyn Rows, ino: Ino) -> Result<Option<Ino>, RowsError> {
+    let Top::Unnamed { ino, is_upload: false } = top_of(rows, ino)? else {
+        return Ok(None);
+    };
+    let is_lost = !is_being_built(rows, ino)? && key::get(rows, &TrashKey(ino))?.is_none();
+    Ok(is_lost.then_some(ino))
 }
 
 /// Returns whether `ino` has no name yet because a directory is being copied to it.
@@ -140,7 +157,7 @@ fn is_being_built(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError> {
 
 /// Keeps the unlinked file `ino`, which a client reads, for longer. Does nothing for other inodes.
 pub(super) fn extend(tx: &mut Tx<'_>, ino: Ino) -> Result<Outcome, RowsError> {
-    if let Some(top) = top(tx.rows(), ino)? {
+    if let Some(top) = lost_top(tx.rows(), ino)? {
         let until = tx.now().plus(stay_ms(&tx.world.cluster.settings));
         tx.put(&ReadersKey(top), &Readers { until });
     }
@@ -178,9 +195,7 @@ pub(super) fn reclaim_early(tx: &mut Tx<'_>, bytes: u64, with_readers: bool) -> 
 
 /// Returns at most `limit` unlinked inodes, those that have waited longest for readers first.
 fn oldest(rows: &dyn Rows, limit: usize) -> Result<Vec<(UnlinkedKey, Unlinked)>, RowsError> {
-    let Some(clock) = key::get(rows, &ClockKey)? else {
-        return Ok(Vec::new());
-    };
+    let clock = key::get(rows, &ClockKey)?.unwrap_or_default();
     let first = UnlinkedKey::prefix(clock.swept.trash);
     key::scan(rows, &first, &key::prefix_end(UnlinkedKey::ALL), limit)
 }
@@ -268,7 +283,7 @@ pub fn open_file(rows: &dyn Rows, ino: Ino) -> Result<Option<OpenFile>, RowsErro
     if !matches!(inode.body, Body::File(_)) || key::get(rows, &ReclaimProgressKey(ino))?.is_some() {
         return Ok(None);
     }
-    let needs_extension = match (top(rows, ino)?, lookup::cluster(rows)?) {
+    let needs_extension = match (lost_top(rows, ino)?, lookup::cluster(rows)?) {
         (Some(top), Some(cluster)) if lookup::level(rows)? >= LEVEL => {
             // Tokens that are issued for this request must not outlive the file.
             let end = lookup::now(rows)?.plus(read_token_ms(&cluster.settings));

@@ -72,13 +72,11 @@ fn forget(tx: &mut Tx<'_>, ino: Ino, upload: &Upload) -> Result<(), RowsError> {
 /// Gives an upload up. Does nothing if it is gone already.
 pub(super) fn abort(tx: &mut Tx<'_>, owner: Owner) -> Result<Outcome, ApplyError> {
     match owner.claim_any(tx) {
-        Ok((inode, upload)) => {
-            end(tx, owner.upload, inode, upload)?;
-            Ok(Outcome::Done)
-        }
-        Err(ApplyError::Refused(Refusal::UploadGone { .. })) => Ok(Outcome::Done),
-        Err(stop) => Err(stop),
+        Ok((inode, upload)) => end(tx, owner.upload, inode, upload)?,
+        Err(ApplyError::Refused(Refusal::UploadGone { .. })) => {}
+        Err(stop) => return Err(stop),
     }
+    Ok(Outcome::Done)
 }
 
 /// Ends an upload that never got a name: its chunks become garbage.

@@ -12,7 +12,7 @@ use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
 use super::key::{Upload, UploadTarget, UploadTargetKey};
-use super::names::{self, Walk};
+use super::names;
 use super::reply::Refusal;
 use super::rows::{Rows, RowsError};
 use super::targets::Place;
@@ -63,11 +63,6 @@ fn find(rows: &dyn Rows, path: &FsPath, replace: bool) -> Result<Option<UploadTa
     let Some((above, name)) = path.as_ref().and_then(FsPath::parent_and_name) else {
         return Ok(None);
     };
-    Ok(match names::walk(rows, &above)? {
-        Walk::Found(dentry) if dentry.directory => Some(UploadTarget {
-            directory: dentry.ino,
-            name: name.to_owned(),
-        }),
-        Walk::Found(_) | Walk::Missing(_) | Walk::Blocked(_) => None,
-    })
+    let (directory, name) = (if_allowed(names::find_directory(rows, &above))?, name.to_owned());
+    Ok(directory.map(|directory| UploadTarget { directory, name }))
 }

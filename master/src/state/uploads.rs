@@ -68,7 +68,7 @@ impl Owner {
 
     /// Returns the inode and its upload if the client owns it and `fits` accepts it, or else the refusal that says what
     /// became of it.
-    fn claim_if(self, tx: &Tx<'_>, fits: impl FnOnce(&Upload) -> bool) -> Result<(Inode, Upload), ApplyError> {
+    fn claim_if(self, tx: &Tx<'_>, fits: fn(&Upload) -> bool) -> Result<(Inode, Upload), ApplyError> {
         let upload = self.upload;
         let gone = Refusal::UploadGone { upload };
         let inode = tx.get(&InodeKey(upload))?.ok_or_else(|| gone.clone())?;
@@ -181,13 +181,7 @@ pub(super) fn insert_upload(
     upload: Upload,
     chunks: Vec<GrantedChunk>,
 ) -> Outcome {
-    let Upload {
-        lease,
-        content: Content {
-            replicas, chunk_bytes, ..
-        },
-        ..
-    } = upload;
+    let (lease, replicas, chunk_bytes) = (upload.lease, upload.content.replicas, upload.content.chunk_bytes);
     let inode = Inode::new(Body::Upload(upload), mode, 0, tx.moment());
     tx.put(&InodeKey(ino), &inode);
     tx.put(&UploadLeaseKey { deadline: lease, ino }, &KeyOnly);
@@ -228,8 +222,7 @@ pub(super) fn grant(
     let (inode, mut upload) = owner.claim(tx)?;
     at_most(abandoned.len(), OPEN_CHUNKS_MAX)?;
     for chunk in abandoned {
-        if let Some(at) = upload.open.iter().position(|open| open == chunk) {
-            upload.open.remove(at);
+        if take_open(&mut upload.open, *chunk).is_ok() {
             chunks::abandon(tx, *chunk)?;
         }
     }
@@ -284,18 +277,21 @@ pub(super) fn append(
     take_open(open, seal.chunk)?;
     check_seal(seal, content.length, content.chunk_bytes)?;
     let length = seal.length;
-    let end = content.length.checked_add(length);
-    if end.is_none_or(|end| end > limits::FILE_BYTES_MAX) {
-        return Err(Refusal::FileTooLong.into());
-    }
+    let end = end_in_file(content.length, length)?;
     let degraded = chunks::seal(tx, seal, ino)?;
     let offset = content.length;
     tx.put(&ExtentKey { ino, offset }, &Extent::whole(seal, tx.moment()));
     content.crc = checksum::joined([(content.crc, offset), (Some(seal.crc), length)]);
-    content.length = offset + length;
+    content.length = end;
     content.extents += 1;
     content.degraded += u64::from(degraded);
     Ok(())
+}
+
+/// Returns where `length` bytes end that begin at the offset `start`, or refuses them if no file may be so long.
+pub(super) fn end_in_file(start: u64, length: u64) -> Result<u64, Refusal> {
+    let end = start.checked_add(length).filter(|end| *end <= limits::FILE_BYTES_MAX);
+    end.ok_or(Refusal::FileTooLong)
 }
 
 /// Removes `chunk` from the open chunks, or refuses the command if it is none of them.

@@ -9,13 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gabion_protocol::ids::{ReplicaId, ReplicaNumber, ServerId};
+use gabion_protocol::ids::{ReplicaId, ServerId};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 
 use super::MovesInFlight;
 use crate::plan::repair::weight;
 use crate::plan::search::REPLICATIONS_MAX;
-use crate::state::key::{Chunk, ReplicaState};
+use crate::state::key::ReplicaState;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{balance, read, repair};
 
@@ -83,7 +83,7 @@ impl PendingTransfers {
                 moved: true,
             };
             flows.replicas.insert((id, row.source_replica), goes);
-            if is_copying(&chunk, row.target_replica) {
+            if chunk.replica_state(row.to, row.target_replica) == Some(ReplicaState::Copying) {
                 *flows.busy.from.entry(row.from).or_default() += weight(chunk.length);
                 *flows.busy.to.entry(row.to).or_default() += weight(chunk.length);
             }
@@ -117,19 +117,13 @@ impl PendingTransfers {
         let mut sums = Sums::default();
         for flow in self.replicas.values() {
             let sum = sums.entry(flow.server);
-            *if flow.is_incoming {
-                &mut sum.incoming
-            } else {
-                &mut sum.outgoing
-            } += flow.bytes;
+            match flow.is_incoming {
+                true => sum.incoming += flow.bytes,
+                false => sum.outgoing += flow.bytes,
+            }
         }
         sums
     }
-}
-
-fn is_copying(chunk: &Chunk, number: ReplicaNumber) -> bool {
-    let mut replicas = chunk.replicas.iter();
-    replicas.any(|replica| replica.number == number && replica.state == ReplicaState::Copying)
 }
 
 /// The bytes that arrive at one server and leave it, and those that did so short enough ago that its heartbeats may not
@@ -201,11 +195,10 @@ impl RecentTransfers {
         let is_small_move = |flow: &Flow| flow.moved && flow.bytes <= SMALL_CHUNK_BYTES;
         for (flow, _) in self.ended.iter().filter(|(flow, _)| !is_small_move(flow)) {
             let sum = sums.entry(flow.server);
-            *if flow.is_incoming {
-                &mut sum.received
-            } else {
-                &mut sum.freed
-            } += flow.bytes;
+            match flow.is_incoming {
+                true => sum.received += flow.bytes,
+                false => sum.freed += flow.bytes,
+            }
         }
         for ((server, _), bytes) in &self.small {
             sums.entry(*server).outgoing += bytes;
@@ -217,6 +210,7 @@ impl RecentTransfers {
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ChunkId;
+    use gabion_protocol::ids::ReplicaNumber;
 
     use super::*;
 

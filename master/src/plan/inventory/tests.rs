@@ -1,11 +1,13 @@
-use gabion_protocol::ids::{ClusterId, Generation, Ino, Timeline, VolumeId};
+use std::collections::BTreeMap;
+
+use gabion_protocol::ids::{ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
 use proptest::prelude::*;
 
 use super::*;
 use crate::state::Settings;
 use crate::state::key::{
-    Chunk, ChunkKey, Cluster, ClusterKey, Counters, CountersKey, Damage, Phase, Replica, ReplicaEntry, Unknown,
-    UnknownKey, Value as _,
+    Chunk, ChunkKey, Cluster, ClusterKey, Counters, CountersKey, Damage, DamageKey, Phase, Replica, ReplicaEntry,
+    Unknown, UnknownKey, Value as _,
 };
 use crate::state::rows::MemoryRows;
 

@@ -8,7 +8,7 @@
 //! in history keeps its reference to the chunk; values that are written while there are snapshots hold the revision at
 //! which they were set.
 
-use gabion_protocol::ids::Ino;
+use gabion_protocol::ids::{ChunkId, Ino};
 
 use super::read::SnapshotScope;
 use crate::state::chunks;
@@ -65,6 +65,13 @@ pub(in crate::state) fn pins(rows: &dyn Rows) -> Result<SnapshotRefs, RowsError>
 pub(in crate::state) fn inode_of(key: &[u8]) -> Option<Ino> {
     let number = key.get(1..9)?.first_chunk::<8>()?;
     Some(Ino(u64::from_be_bytes(*number)))
+}
+
+/// Returns the chunk to which the old value `past` of the row `key` keeps a reference; `None` unless it is an extent.
+pub(in crate::state) fn chunk_of(key: &[u8], past: &OldValue) -> Result<Option<ChunkId>, RowsError> {
+    let extent = (Kind::of(key) == Some(Kind::Extent)).then(|| Extent::decode(&past.value));
+    let extent = extent.transpose().map_err(|why| key::corrupt(key, why))?;
+    Ok(extent.map(|extent| extent.chunk))
 }
 
 /// Returns whether a snapshot sees a value that was valid from `since` until `until`, or until this command if that is
@@ -125,9 +132,8 @@ pub(in crate::state) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         tx.put_raw(key, value);
     }
     for (key, past) in kept {
-        if Kind::of(&key) == Some(Kind::Extent) {
-            let extent = Extent::decode(&past.value).map_err(|why| key::corrupt(&key, why))?;
-            chunks::add_reference(tx, extent.chunk)?;
+        if let Some(chunk) = chunk_of(&key, &past)? {
+            chunks::add_reference(tx, chunk)?;
         }
         tx.put(&HistoryKey { key, until }, &past);
     }

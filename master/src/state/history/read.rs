@@ -116,14 +116,8 @@ pub(in crate::state) fn scan_some<K: Key<Value: Versioned>>(
                 found.push((key::decode(&key)?, value));
                 last = Some(key);
             }
-            Next::Stopped(key) => {
-                last = Some(key);
-                break;
-            }
-            Next::End => {
-                last = None;
-                break;
-            }
+            Next::Stopped(key) => return Ok(Page { found, last: Some(key) }),
+            Next::End => return Ok(Page { found, last: None }),
         }
     }
     Ok(Page { found, last })

@@ -1,6 +1,7 @@
 //! Chunks: phase, checksum, references and all replicas.
 
 use gabion_protocol::ids::{Generation, Ino, ReplicaNumber, ServerId, StateTime};
+pub use gabion_protocol::messages::master::ReplicaState;
 use serde::{Deserialize, Serialize};
 
 /// A chunk.
@@ -50,17 +51,6 @@ pub struct Replica {
     pub state: ReplicaState,
 }
 
-/// The states of a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReplicaState {
-    /// It is being written, by a client's pipeline or for repair, balance or compaction.
-    Copying,
-    /// It holds the whole chunk.
-    Live,
-    /// Its chunkserver is ordered to remove it.
-    Dropping,
-}
-
 impl Chunk {
     /// Returns the state of the replica `number` on `server`; `None` if the chunk has no such replica.
     #[must_use]
@@ -73,16 +63,29 @@ impl Chunk {
     /// Returns whether `server` holds or makes the replica `number`, and is not ordered to remove it.
     #[must_use]
     pub fn keeps(&self, server: ServerId, number: ReplicaNumber) -> bool {
-        matches!(
-            self.replica_state(server, number),
-            Some(ReplicaState::Copying | ReplicaState::Live)
-        )
+        self.kept().any(|kept| (kept.server, kept.number) == (server, number))
+    }
+
+    /// Returns the replicas that are in `state`.
+    pub fn replicas_in(&self, state: ReplicaState) -> impl Iterator<Item = &Replica> + Clone {
+        self.replicas.iter().filter(move |replica| replica.state == state)
+    }
+
+    /// Returns the number of the replica that `server` has in `state`; `None` if it has none.
+    #[must_use]
+    pub fn replica_on(&self, server: ServerId, state: ReplicaState) -> Option<ReplicaNumber> {
+        Some(self.replicas_in(state).find(|replica| replica.server == server)?.number)
+    }
+
+    /// Returns the replicas that no server is ordered to remove.
+    pub fn kept(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(|r| r.state != ReplicaState::Dropping)
     }
 
     /// Returns the number of live replicas.
     #[must_use]
     pub fn live(&self) -> usize {
-        self.replicas.iter().filter(|r| r.state == ReplicaState::Live).count()
+        self.replicas_in(ReplicaState::Live).count()
     }
 
     /// Returns whether the chunk is sealed and has fewer live replicas than wanted.

@@ -33,6 +33,18 @@ impl Extent {
             since,
         }
     }
+
+    /// Returns `length` bytes of the extent, from `skip` on, as an extent that is set at the revision `since`.
+    #[must_use]
+    pub fn part(&self, skip: u64, length: u64, since: Revision) -> Self {
+        Self {
+            chunk: self.chunk,
+            chunk_offset: self.chunk_offset + skip,
+            length,
+            crc: None,
+            since,
+        }
+    }
 }
 
 impl ExtentKey {

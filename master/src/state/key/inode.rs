@@ -173,6 +173,15 @@ impl Inode {
     pub fn is_directory(&self) -> bool {
         matches!(self.body, Body::Directory)
     }
+
+    /// Returns the content of a file; `None` if the inode is something else.
+    #[must_use]
+    pub fn file(&self) -> Option<Content> {
+        match self.body {
+            Body::File(content) => Some(content),
+            Body::Directory | Body::Upload(_) | Body::Link { .. } => None,
+        }
+    }
 }
 
 /// A directory entry.

@@ -1,17 +1,11 @@
 //! Quotas, and the space that uploads reserve against them.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::SizeHint;
+use gabion_protocol::messages::master::{QuotaLimits, SizeHint};
 use serde::{Deserialize, Serialize};
 
 /// Limits for everything below a directory, without the directory itself. At least one of them is set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quota {
-    /// Bytes of all files at most.
-    pub bytes: Option<u64>,
-    /// Number of files and directories at most.
-    pub entries: Option<u64>,
-}
+pub type Quota = QuotaLimits;
 
 /// Space that an upload reserves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,17 +1,18 @@
 //! File handles, and paths relative to an inode: with these a client continues when names change.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{DEPTH_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Entry, FileHandle, TrashRef};
 use gabion_protocol::path::FsPath;
 
-use super::{Place, ReadError, entry, now, resolve};
+use super::{Place, ReadError, now, resolve};
 use crate::state::key;
-use crate::state::key::{InodeKey, Parent};
+use crate::state::key::InodeKey;
 use crate::state::reply::Refusal;
 use crate::state::rows::Rows;
 use crate::state::symlinks::{self, FinalSymlink};
 use crate::state::tx::if_allowed;
+use crate::state::unlinked::Top;
 use crate::state::{names, trash, unlinked};
 
 /// A file that is to be read, with the handle by which the client finds it again.
@@ -45,23 +46,14 @@ pub fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, Rea
 /// [`Refusal::FileGone`] if it was removed for good and is not kept open, or never had a name.
 pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
     let gone = || Refusal::FileGone { file: ino };
-    let inode = key::get(rows, &InodeKey(ino))?.ok_or_else(gone)?;
-    let (mut top, mut above) = (ino, inode.parent.ino);
-    for _ in 0..=DEPTH_MAX {
-        if top == Ino::ROOT {
-            let at = None;
-            return Ok(Place { ino, inode, at });
-        }
-        if above == Parent::NOWHERE {
-            if !unlinked::is_kept_open(rows, top, now(rows)?)? {
-                if_allowed(trash::find(rows, &TrashRef::Ino(top)))?.ok_or_else(gone)?;
-            }
-            return Ok(Place { ino, inode, at: None });
-        }
-        top = above;
-        above = key::get(rows, &InodeKey(above))?.ok_or_else(gone)?.parent.ino;
+    match unlinked::top_of(rows, ino)? {
+        Top::Root => {}
+        Top::Unnamed { ino: top, .. } if unlinked::is_kept_open(rows, top, now(rows)?)? => {}
+        Top::Unnamed { ino: top, .. } if if_allowed(trash::find(rows, &TrashRef::Ino(top)))?.is_some() => {}
+        Top::Unnamed { .. } | Top::Gone => return Err(gone().into()),
     }
-    Err(gone().into())
+    let inode = key::get(rows, &InodeKey(ino))?.ok_or_else(gone)?;
+    Ok(Place { ino, inode, at: None })
 }
 
 /// Returns the entry of the inode `ino`, whatever its name is.
@@ -70,7 +62,7 @@ pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
 /// As [`inode`].
 pub fn stat_inode(rows: &dyn Rows, ino: Ino) -> Result<Entry, ReadError> {
     let place = inode(rows, ino)?;
-    Ok(entry(rows, own_name(&place), ino, &place.inode)?)
+    Ok(place.entry(rows, own_name(&place))?)
 }
 
 /// Returns the name that the inode has in its directory.
@@ -87,31 +79,27 @@ pub(super) fn own_name(place: &Place) -> &str {
 /// # Errors
 /// As [`resolve`], [`absolute`] and [`inode`].
 pub fn open(rows: &dyn Rows, base: Option<Ino>, path: &FsPath) -> Result<Opened, ReadError> {
-    let (place, name, handle) = match base {
+    let path_from_root = match base {
         Some(ino) if path.is_root() => {
             let place = inode(rows, ino)?;
-            let name = own_name(&place).to_owned();
-            (place, name, of_inode(ino))
+            let (name, handle) = (own_name(&place).to_owned(), handle_of(ino));
+            return Ok(Opened { place, name, handle });
         }
-        _ => {
-            let name = path.name().unwrap_or("/").to_owned();
-            let path = match base {
-                Some(base) => &absolute(rows, base, path)?,
-                None => path,
-            };
-            let place = resolve(rows, path)?;
-            let handle = match place.at {
-                None => of_inode(place.ino),
-                Some(_) => in_snapshot(rows, path)?,
-            };
-            (place, name, handle)
-        }
+        Some(base) => &absolute(rows, base, path)?,
+        None => path,
     };
+    let place = resolve(rows, path_from_root)?;
+    let handle = match place.at {
+        None => handle_of(place.ino),
+        Some(_) => in_snapshot(rows, path_from_root)?,
+    };
+    let name = path.name().unwrap_or("/").to_owned();
     Ok(Opened { place, name, handle })
 }
 
 /// Returns the handle of a live inode.
-fn of_inode(base: Ino) -> FileHandle {
+#[must_use]
+pub fn handle_of(base: Ino) -> FileHandle {
     let path = FsPath::root();
     FileHandle { base, path }
 }

@@ -17,7 +17,7 @@ use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
 use crate::state::history;
-use crate::state::key::{self, AttributesKey, Body, Dentry, DentryKey, InodeKey, Key as _, Revision, TotalKey};
+use crate::state::key::{self, AttributesKey, Body, Dentry, DentryKey, Key as _, Revision, TotalKey};
 use crate::state::reply::Refusal;
 use crate::state::rows::{Rows, RowsError};
 
@@ -278,12 +278,11 @@ impl Walk<'_> {
     /// Returns the file or directory `ino` as the key `key`; `None` for a symlink.
     fn object(&self, ino: Ino, key: &str) -> Result<Option<ListedKey>, RowsError> {
         let Tree { rows, at } = self.tree;
-        let inode = history::require(rows, &InodeKey(ino), at)?;
-        if matches!(inode.body, Body::Link { .. }) {
+        let place = Place::read(rows, ino, at)?;
+        if matches!(place.inode.body, Body::Link { .. }) {
             return Ok(None);
         }
         let name = key.rsplit_terminator('/').next().unwrap_or_default();
-        let place = Place { ino, inode, at };
         Ok(Some(ListedKey {
             key: key.to_owned(),
             metadata: Some(metadata::of_place(rows, name, &place, &self.query.attributes)?),

@@ -8,9 +8,9 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::FsPath;
 
 use super::handles::own_name;
-use super::{Place, ReadError, absolute, children, entry_at, inode, snapshot_list};
+use super::{Place, ReadError, absolute, children, inode, snapshot_list};
 use crate::state::history;
-use crate::state::key::{self, AttributesKey, InodeKey, Parent, TotalKey};
+use crate::state::key::{AttributesKey, Parent, TotalKey};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::snapshots::{self, ResolvedEntry};
 use crate::state::symlinks::{self, FinalSymlink};
@@ -21,7 +21,7 @@ use crate::state::symlinks::{self, FinalSymlink};
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
     let Place { ino, ref inode, at } = *place;
-    let mut entry = entry_at(rows, name, ino, inode, at)?;
+    let mut entry = place.entry(rows, name)?;
     let mut changed_ms = inode.changed_ms;
     // Plain entries keep the time of the inode: programs of the first release compare it, and expect it to stand still.
     if inode.is_directory()
@@ -54,8 +54,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn of_inode(rows: &dyn Rows, ino: Ino, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
-    let inode = key::require(rows, &InodeKey(ino))?;
-    let place = Place { ino, inode, at: None };
+    let place = Place::read(rows, ino, None)?;
     of_place(rows, own_name(&place), &place, filter)
 }
 
@@ -68,19 +67,15 @@ pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter)
         let place = inode(rows, base)?;
         return Ok(of_place(rows, own_name(&place), &place, filter)?);
     };
-    Ok(
-        match snapshots::resolve(rows, &absolute(rows, base, path)?, FinalSymlink::Keep)? {
-            ResolvedEntry::Entry { ino, at } => {
-                let inode = history::require(rows, &InodeKey(ino), at)?;
-                of_place(rows, name, &Place { ino, inode, at }, filter)?
-            }
-            ResolvedEntry::List { root } => Metadata {
-                entry: snapshot_list(rows, root)?,
-                parent: Some(root),
-                ..of_inode(rows, root, &AttributeFilter::None)?
-            },
+    let path = absolute(rows, base, path)?;
+    Ok(match snapshots::resolve(rows, &path, FinalSymlink::Keep)? {
+        ResolvedEntry::Entry(place) => of_place(rows, name, &place, filter)?,
+        ResolvedEntry::List { root } => Metadata {
+            entry: snapshot_list(rows, root)?,
+            parent: Some(root),
+            ..of_inode(rows, root, &AttributeFilter::None)?
         },
-    )
+    })
 }
 
 /// Returns a page of the directory at `path` as [`super::list`] does, of at most `bytes_max` encoded bytes.
@@ -118,9 +113,6 @@ pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), Read
         MetadataRead::Stat => FinalSymlink::Keep,
         MetadataRead::List { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,
     };
-    Ok(symlinks::refuse_any(
-        rows,
-        &absolute(rows, query.base, &query.path)?,
-        last,
-    )?)
+    let path = absolute(rows, query.base, &query.path)?;
+    Ok(symlinks::refuse_any(rows, &path, last)?)
 }

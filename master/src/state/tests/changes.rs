@@ -226,7 +226,7 @@ fn chunks_want_what_their_file_is_told_to_have() {
     machine.check();
     assert_eq!(wanted(&machine), [2, 2, 2]);
     assert!(!stat(&machine).degraded);
-    assert_eq!(super::super::repair::surplus(&machine.rows, None, 10).unwrap().len(), 3);
+    assert_eq!(machine.surplus_chunks(), 3);
     // A chunk in two pieces keeps what it has: it might as well be shared with another file.
     client.run(&mut machine, copies(entry.ino, 3)).unwrap();
     splice_all(&mut client, &mut machine, (entry.ino, None), SpliceAt::Offset(12), 1, 3).unwrap();

@@ -310,7 +310,7 @@ fn a_copy_is_logged_then_made_then_live() {
     let done = made(&machine, id, number, 4);
     assert_eq!(refused(&mut machine, &done), []);
     assert_eq!(states(&machine, id)[3], (4, Live));
-    assert_eq!(repair::surplus(&machine.rows, None, 9).unwrap().len(), 1);
+    assert_eq!(machine.surplus_chunks(), 1);
     assert_eq!(refused(&mut machine, &done), [], "the report comes twice");
     assert_eq!(states(&machine, id)[3], (4, Live));
     machine.check();
