@@ -1,14 +1,15 @@
 //! Checks the invariants of the state: reads all rows, and compares each with those that it must agree with.
 //!
-//! This runs after every test program, and when a stopped master's directory is verified. It holds names, extents and
-//! chunks in memory, so it is not for a master that serves.
+//! This runs after every test program, and when a stopped master's directory is verified. It holds all
+//! rows in memory, so it is not for a master that serves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 
-use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
+use gabion_protocol::ids::{ChunkId, Ino, StateTime};
 
 use super::balance;
 use super::chunks;
+use super::history::preserve;
 use super::key::*;
 use super::rows::{Rows, RowsError};
 use super::symlinks;
@@ -28,6 +29,16 @@ mod uploads;
 const FINDINGS_MAX: usize = 1000;
 /// Rows that are read at a time.
 const PAGE_ROWS: usize = 4096;
+
+/// The kinds of index rows that follow from chunks.
+const INDEXES: [Kind; 6] = [
+    Kind::Replica,
+    Kind::Dropping,
+    Kind::Degraded,
+    Kind::Garbage,
+    Kind::Replication,
+    Kind::Surplus,
+];
 
 /// The result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -81,59 +92,19 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     Ok(report)
 }
 
-/// All rows that the checks compare, typed.
+/// All rows that decode.
 #[derive(Default)]
 struct Loaded {
     inodes: BTreeMap<Ino, Inode>,
-    dentries: BTreeMap<(Ino, String), Dentry>,
-    extents: BTreeMap<(Ino, u64), Extent>,
     chunks: BTreeMap<ChunkId, Chunk>,
-    totals: BTreeMap<Ino, Total>,
+    /// The rows of all other kinds, which are looked up less often, as they are stored.
+    others: BTreeMap<Vec<u8>, Vec<u8>>,
     /// When each inode is due to be reclaimed.
     trash: BTreeMap<Ino, StateTime>,
-    /// Unlinked inodes that clients may still read, each with its deadline.
-    unlinked: BTreeMap<Ino, (StateTime, Unlinked)>,
-    unlinked_twice: BTreeSet<Ino>,
-    readers: BTreeSet<Ino>,
-    kept_open: BTreeSet<Ino>,
-    kept: BTreeMap<Ino, TrashRecord>,
-    kept_paths: BTreeMap<TrashPathKey, Ino>,
-    trash_total: Option<TrashTotal>,
-    taken_apart: BTreeMap<Ino, Vec<u8>>,
+    /// Unlinked inodes that clients may still read, each with all its rows, of which there should be one.
+    unlinked: BTreeMap<Ino, Vec<Unlinked>>,
+    /// The uploads that have a row by deadline.
     leases: BTreeSet<Ino>,
-    resumable: Vec<(ResumableKey, Resumable)>,
-    upload_targets: BTreeMap<Ino, UploadTarget>,
-    attributes: BTreeMap<Ino, Attributes>,
-    write_leases: BTreeSet<Ino>,
-    quotas: BTreeSet<Ino>,
-    reservations: BTreeMap<Ino, Reservation>,
-    quotas_in_use: QuotasInUse,
-    tree_copies: BTreeMap<Ino, TreeCopy>,
-    file_copies: BTreeMap<Ino, FileCopy>,
-    fragmented: BTreeSet<Ino>,
-    merges: BTreeMap<ChunkId, Compaction>,
-    /// The index rows that follow from chunks, as they are stored.
-    index: BTreeMap<Vec<u8>, Vec<u8>>,
-    damage: Vec<(DamageKey, Damage)>,
-    unknown: Vec<(UnknownKey, Unknown)>,
-    doubts: BTreeMap<ServerId, UnknownStats>,
-    sessions: BTreeSet<[u8; 16]>,
-    due: BTreeSet<[u8; 16]>,
-    replies: Vec<(ReplyKey, Answered)>,
-    servers: BTreeMap<ServerId, Server>,
-    names: BTreeMap<String, ServerId>,
-    conditions: BTreeSet<ServerId>,
-    moves: BTreeMap<ChunkId, Move>,
-    history: Vec<(HistoryKey, OldValue)>,
-    snapshots: BTreeMap<(Ino, String), (Revision, Ino)>,
-    pins: Vec<SnapshotRef>,
-    is_pruning: bool,
-    clock: Option<Clock>,
-    health_log: HealthLog,
-    /// The number of each event in its key, and in its value.
-    events: Vec<(u64, u64)>,
-    /// The first key of each kind.
-    first: BTreeMap<Kind, Vec<u8>>,
 }
 
 impl Loaded {
@@ -151,7 +122,7 @@ impl Loaded {
             for (key, value) in page {
                 report.rows += 1;
                 match row_decodes(&key, &value) {
-                    Ok(kind) => state.take(kind, key, value),
+                    Ok(_) => state.take(key, value),
                     Err(why) => report.find(format!("row {key:02x?} does not decode: {why}")),
                 }
             }
@@ -159,111 +130,69 @@ impl Loaded {
     }
 
     /// Adds a row that can be decoded.
-    fn take(&mut self, kind: Kind, key: Vec<u8>, value: Vec<u8>) {
-        self.first.entry(kind).or_insert_with(|| key.clone());
-        let row = (key.as_slice(), value.as_slice());
-        match kind {
-            Kind::Inode => put(row, |InodeKey(ino), inode| self.inodes.insert(ino, inode)),
-            Kind::Dentry => put(row, |key: DentryKey, dentry| {
-                self.dentries.insert((key.parent, key.name), dentry)
-            }),
-            Kind::Extent => put(row, |key: ExtentKey, extent| {
-                self.extents.insert((key.ino, key.offset), extent)
-            }),
-            Kind::Chunk => put(row, |ChunkKey(id), chunk| self.chunks.insert(id, chunk)),
-            Kind::Total => put(row, |TotalKey(ino), total| self.totals.insert(ino, total)),
-            Kind::Reclaim => put(row, |key: ReclaimKey, _| self.trash.insert(key.ino, key.deadline)),
-            Kind::Unlinked => put(row, |key: UnlinkedKey, unlinked| {
-                if self.unlinked.insert(key.ino, (key.deadline, unlinked)).is_some() {
-                    self.unlinked_twice.insert(key.ino);
-                }
-            }),
-            Kind::Readers => put(row, |ReadersKey(ino), _| self.readers.insert(ino)),
-            Kind::KeptOpen => put(row, |KeptOpenKey(ino), _| self.kept_open.insert(ino)),
-            Kind::Trash => put(row, |TrashKey(ino), kept| self.kept.insert(ino, kept)),
-            Kind::TrashPath => put(row, |key, TrashPath { ino }| self.kept_paths.insert(key, ino)),
-            Kind::ReclaimProgress => put(row, |ReclaimProgressKey(ino), apart| {
-                self.taken_apart.insert(ino, apart.last)
-            }),
-            Kind::UploadLease => put(row, |key: UploadLeaseKey, _| self.leases.insert(key.ino)),
-            Kind::Attributes => put(row, |AttributesKey(ino), attributes| {
-                self.attributes.insert(ino, attributes)
-            }),
-            Kind::UploadTarget => put(row, |UploadTargetKey(ino), target| {
-                self.upload_targets.insert(ino, target)
-            }),
-            Kind::Resumable => put(row, |key, terms| self.resumable.push((key, terms))),
-            Kind::WriteLease => put(row, |WriteLeaseKey(ino), _| self.write_leases.insert(ino)),
-            Kind::Replica | Kind::Dropping | Kind::Degraded | Kind::Garbage | Kind::Replication | Kind::Surplus => {
-                self.index.insert(key, value);
+    fn take(&mut self, key: Vec<u8>, value: Vec<u8>) {
+        if let Some((InodeKey(ino), inode)) = typed(&key, &value) {
+            self.inodes.insert(ino, inode);
+        } else if let Some((ChunkKey(id), chunk)) = typed(&key, &value) {
+            self.chunks.insert(id, chunk);
+        } else {
+            if let Some(ReclaimKey { deadline, ino }) = Key::decode(&key) {
+                self.trash.insert(ino, deadline);
+            } else if let Some((UnlinkedKey { ino, .. }, unlinked)) = typed(&key, &value) {
+                self.unlinked.entry(ino).or_default().push(unlinked);
+            } else if let Some(UploadLeaseKey { ino, .. }) = Key::decode(&key) {
+                self.leases.insert(ino);
             }
-            Kind::Damage => put(row, |key: DamageKey, damage| self.damage.push((key, damage))),
-            Kind::Unknown => put(row, |key: UnknownKey, state| self.unknown.push((key, state))),
-            Kind::UnknownStats => put(row, |UnknownStatsKey(server), doubt| self.doubts.insert(server, doubt)),
-            Kind::Session => put(row, |SessionKey(id), _| self.sessions.insert(id.to_bytes())),
-            Kind::SessionDue => put(row, |key: SessionDueKey, _| self.due.insert(key.session.to_bytes())),
-            Kind::Reply => put(row, |key: ReplyKey, answered| self.replies.push((key, answered))),
-            Kind::Server => put(row, |ServerKey(id), server| self.servers.insert(id, server)),
-            Kind::ServerName => put(row, |ServerNameKey(name), named| self.names.insert(name, named.server)),
-            Kind::Condition => put(row, |ConditionKey(id), _| self.conditions.insert(id)),
-            Kind::Move => put(row, |MoveKey(id), row| self.moves.insert(id, row)),
-            Kind::Meta => {
-                put(row, |HealthLogKey, log| self.health_log = log);
-                put(row, |ClockKey, clock| self.clock = Some(clock));
-                put(row, |TrashTotalKey, total| self.trash_total = Some(total));
-                put(row, |SnapshotRefsKey, pins| self.pins = pins.live);
-                put(row, |PruningKey, _| self.is_pruning = true);
-                put(row, |QuotasInUseKey, in_use| self.quotas_in_use = in_use);
-            }
-            Kind::History => put(row, |key: HistoryKey, past| self.history.push((key, past))),
-            Kind::Quota => put(row, |QuotaKey(ino), _| self.quotas.insert(ino)),
-            Kind::Reservation => put(row, |ReservationKey(ino), held| self.reservations.insert(ino, held)),
-            Kind::TreeCopy => put(row, |TreeCopyKey(ino), copy| self.tree_copies.insert(ino, copy)),
-            Kind::FileCopy => put(row, |FileCopyKey(ino), copy| self.file_copies.insert(ino, copy)),
-            Kind::Event => put(row, |EventKey(number), stored| {
-                self.events.push((number, stored.event.number))
-            }),
-            Kind::Fragmented => put(row, |FragmentedKey(ino), _| self.fragmented.insert(ino)),
-            Kind::Compaction => put(row, |CompactionKey(id), row| self.merges.insert(id, row)),
-            Kind::Snapshot => put(row, |key: SnapshotKey, snapshot| {
-                self.snapshots.insert((key.root, key.name), (snapshot.moment, key.root))
-            }),
+            self.others.insert(key, value);
         }
+    }
+
+    /// Returns the stored rows whose key begins with `prefix`. Inodes and chunks are not among them.
+    fn stored(&self, prefix: &[u8]) -> btree_map::Range<'_, Vec<u8>, Vec<u8>> {
+        self.others.range(prefix.to_vec()..prefix_end(prefix))
+    }
+
+    /// Returns all rows with the key type `K`, which is not that of inodes or chunks.
+    fn all<K: Key>(&self) -> impl Iterator<Item = (K, K::Value)> {
+        self.stored(K::ALL).filter_map(|(key, value)| typed(key, value))
+    }
+
+    /// Returns the value under `key`, which is not that of an inode or chunk; `None` if there is no row.
+    fn get<K: Key>(&self, key: &K) -> Option<K::Value> {
+        K::Value::decode(self.others.get(&key.encode())?).ok()
+    }
+
+    /// Returns whether [`Self::get`] finds a row.
+    fn has(&self, key: &impl Key) -> bool {
+        self.others.contains_key(&key.encode())
     }
 
     /// Checks that the events are exactly those that their log counts.
     fn check_events(&self, report: &mut Report) {
-        let HealthLog { expired, last, .. } = self.health_log;
-        let expected = (expired..last).map(|before| (before + 1, before + 1));
-        if !expected.eq(self.events.iter().copied()) {
-            report.find(format!(
-                "the {} events are not those after {expired} up to {last}",
-                self.events.len()
-            ));
+        let HealthLog { expired, last, .. } = self.get(&HealthLogKey).unwrap_or_default();
+        let numbers = self.all().map(|(EventKey(number), row)| (number, row.event.number));
+        if !numbers.eq((expired..last).map(|before| (before + 1, before + 1))) {
+            let count = self.stored(EventKey::ALL).count();
+            report.find(format!("the {count} events are not those after {expired} up to {last}"));
         }
     }
 
     /// Checks that directory entries and parents agree, and that every inode is reached from the root, is an upload or
     /// is unlinked.
     fn check_names(&self, report: &mut Report) {
-        for ((parent, name), dentry) in &self.dentries {
-            let Some(inode) = self.inodes.get(&dentry.ino) else {
-                report.find(format!(
-                    "entry {name:?} of {parent} leads to inode {}, which is missing",
-                    dentry.ino
-                ));
+        for (DentryKey { parent, name }, Dentry { ino, directory, .. }) in self.all() {
+            let mut find = |what: &str| report.find(format!("entry {name:?} of {parent} {what}"));
+            let Some(inode) = self.inodes.get(&ino) else {
+                find(&format!("leads to inode {ino}, which is missing"));
                 continue;
             };
-            if inode.parent.ino != *parent || inode.parent.name != *name {
-                report.find(format!(
-                    "entry {name:?} of {parent} leads to inode {}, which hangs elsewhere",
-                    dentry.ino
-                ));
+            if inode.parent.ino != parent || inode.parent.name != name {
+                find(&format!("leads to inode {ino}, which hangs elsewhere"));
             }
-            if inode.is_directory() != dentry.directory || matches!(inode.body, Body::Upload(_)) {
-                report.find(format!("entry {name:?} of {parent} is of another kind than its inode"));
+            if inode.is_directory() != directory || is_upload(inode) {
+                find("is of another kind than its inode");
             }
-            if !self.inodes.get(parent).is_some_and(Inode::is_directory) {
+            if !self.inodes.get(&parent).is_some_and(Inode::is_directory) {
                 report.find(format!("entry {name:?} lies in {parent}, which is no directory"));
             }
         }
@@ -275,8 +204,8 @@ impl Loaded {
                     self.trash.contains_key(ino) || self.unlinked.contains_key(ino) || self.is_being_built(*ino)
                 }
                 Body::Directory | Body::File(_) | Body::Link { .. } => {
-                    let name = (inode.parent.ino, inode.parent.name.clone());
-                    self.dentries.get(&name).is_some_and(|dentry| dentry.ino == *ino)
+                    let name = DentryKey::new(inode.parent.ino, &inode.parent.name);
+                    self.get(&name).is_some_and(|dentry| dentry.ino == *ino)
                 }
             };
             if !placed {
@@ -291,12 +220,13 @@ impl Loaded {
             if (self.trash.contains_key(ino) || self.unlinked.contains_key(ino)) != is_trash {
                 report.find(format!("inode {ino} is trash and has a name, or neither"));
             }
-            if inode.is_directory() != self.totals.contains_key(ino) {
+            if inode.is_directory() != self.has(&TotalKey(*ino)) {
                 report.find(format!("inode {ino} has a total and is no directory, or the reverse"));
             }
         }
-        for ino in self.trash.keys().chain(self.totals.keys()) {
-            if !self.inodes.contains_key(ino) {
+        let totals = self.all().map(|(TotalKey(ino), _)| ino);
+        for ino in self.trash.keys().copied().chain(totals) {
+            if !self.inodes.contains_key(&ino) {
                 report.find(format!("a trash or total row names inode {ino}, which is missing"));
             }
         }
@@ -326,31 +256,20 @@ impl Loaded {
             reached.insert(*ino);
             for (directory, names, bytes) in path {
                 let total = walked.entry(directory).or_default();
-                match &inode.body {
-                    Body::Directory => total.directories += 1,
-                    Body::File(content) => {
-                        total.files += 1;
-                        total.bytes += content.length;
-                    }
-                    Body::Link { target } => {
-                        total.files += 1;
-                        total.bytes += target.len() as u64;
-                    }
-                    Body::Upload(_) => {}
-                }
+                count(total, inode);
                 total.deepest = total.deepest.max(names);
                 total.longest = total.longest.max(bytes);
             }
         }
         self.sum_reservations(&mut walked);
-        for (ino, total) in self.totals.iter().filter(|(ino, _)| reached.contains(*ino)) {
-            let walked = walked.get(ino).copied().unwrap_or_default();
+        for (TotalKey(ino), total) in self.all().filter(|(TotalKey(ino), _)| reached.contains(ino)) {
+            let walked = walked.get(&ino).copied().unwrap_or_default();
             let counts = |total: &Total| {
                 let reserved = (total.reserved, total.reserved_entries);
                 (total.files, total.directories, total.bytes, reserved)
             };
             let measured = total.deepest >= walked.deepest && total.longest >= walked.longest;
-            if counts(total) != counts(&walked) || !measured {
+            if counts(&total) != counts(&walked) || !measured {
                 report.find(format!(
                     "the total of directory {ino} is {total:?}, a scan finds {walked:?}"
                 ));
@@ -362,14 +281,12 @@ impl Loaded {
     /// are in states that their chunk allows.
     fn check_chunks(&self, report: &mut Report) {
         let mut references: BTreeMap<ChunkId, u64> = BTreeMap::new();
-        for extent in self.extents.values() {
+        for (_, extent) in self.all::<ExtentKey>() {
             *references.entry(extent.chunk).or_default() += 1;
         }
-        for (row, past) in &self.history {
-            if Kind::of(&row.key) == Some(Kind::Extent)
-                && let Ok(extent) = Extent::decode(&past.value)
-            {
-                *references.entry(extent.chunk).or_default() += 1;
+        for (row, past) in self.all::<HistoryKey>() {
+            if let Ok(Some(chunk)) = preserve::chunk_of(&row.key, &past) {
+                *references.entry(chunk).or_default() += 1;
             }
         }
         let mut open: BTreeSet<ChunkId> = BTreeSet::new();
@@ -378,7 +295,7 @@ impl Loaded {
                 open.extend(&upload.open);
             }
         }
-        open.extend(self.merges.keys());
+        open.extend(self.all().map(|(CompactionKey(id), _)| id));
         for (id, chunk) in &self.chunks {
             let named = references.get(id).copied().unwrap_or(0);
             if chunk.references != named {
@@ -397,25 +314,20 @@ impl Loaded {
                 report.find(format!("chunk {id} is not as its phase demands: {chunk:?}"));
             }
             let mut servers = BTreeSet::new();
-            for replica in chunk
-                .replicas
-                .iter()
-                .filter(|replica| replica.state != ReplicaState::Dropping)
-            {
+            for replica in chunk.kept() {
                 if !servers.insert(replica.server) {
                     report.find(format!("chunk {id} has two replicas on c{}", replica.server));
                 }
             }
-            if let Some(server) = chunk.replicas.iter().find(|r| !self.servers.contains_key(&r.server)) {
+            if let Some(Replica { server, .. }) = chunk.replicas.iter().find(|r| !self.has(&ServerKey(r.server))) {
                 report.find(format!(
-                    "chunk {id} has a replica on c{}, which is not registered",
-                    server.server
+                    "chunk {id} has a replica on c{server}, which is not registered"
                 ));
             }
         }
-        for (id, row) in &self.moves {
-            let chunk = self.chunks.get(id);
-            if !chunk.is_some_and(|chunk| balance::is_under_way(chunk, row)) {
+        for (MoveKey(id), row) in self.all() {
+            let chunk = self.chunks.get(&id);
+            if !chunk.is_some_and(|chunk| balance::is_under_way(chunk, &row)) {
                 report.find(format!("chunk {id} has a move that is over: {row:?}, {chunk:?}"));
             }
         }
@@ -424,7 +336,7 @@ impl Loaded {
                 "an upload or merge has the open chunk {id}, which is missing or not open"
             ));
         }
-        for (key, damage) in &self.damage {
+        for (key, damage) in self.all::<DamageKey>() {
             let chunk = self.chunks.get(&key.chunk);
             if !chunk.is_some_and(|chunk| chunk.keeps(key.server, damage.number)) {
                 report.find(format!(
@@ -442,7 +354,7 @@ impl Loaded {
             follow.extend(chunks::index(*id, chunk));
         }
         follow.extend(self.unknown_orders());
-        for (key, value) in &self.index {
+        for (key, value) in INDEXES.into_iter().flat_map(|kind| self.stored(&[kind as u8])) {
             if follow.remove(key).as_ref() != Some(value) {
                 report.find(format!("index row {key:02x?} does not follow from its chunk"));
             }
@@ -454,7 +366,7 @@ impl Loaded {
 
     /// Checks that no row lies before the time from which ticks search for due ones.
     fn check_clock(&self, report: &mut Report) {
-        let Some(clock) = self.clock else {
+        let Some(clock) = self.get(&ClockKey) else {
             report.find("there is no clock".to_owned());
             return;
         };
@@ -467,7 +379,8 @@ impl Loaded {
         ] {
             let mut limit = vec![kind as u8];
             limit.extend(swept.0.to_be_bytes());
-            if self.first.get(&kind).is_some_and(|first| *first < limit) || swept > clock.now {
+            let first = self.stored(&[kind as u8]).next();
+            if first.is_some_and(|(first, _)| *first < limit) || swept > clock.now {
                 report.find(format!("rows of {kind:?} lie before {swept}, where no tick looks"));
             }
         }
@@ -478,9 +391,20 @@ fn is_upload(inode: &Inode) -> bool {
     matches!(inode.body, Body::Upload(_))
 }
 
-/// Passes a row to `take` if it is one with the key type `K`.
-fn put<K: Key, R>((key, value): (&[u8], &[u8]), take: impl FnOnce(K, K::Value) -> R) {
-    if let (Some(key), Ok(value)) = (K::decode(key), K::Value::decode(value)) {
-        let _ = take(key, value);
-    }
+/// Returns a row decoded; `None` unless it is one with the key type `K`.
+fn typed<K: Key>(key: &[u8], value: &[u8]) -> Option<(K, K::Value)> {
+    Some((K::decode(key)?, K::Value::decode(value).ok()?))
+}
+
+/// Adds an inode to `total`, without what is below it.
+fn count(total: &mut Total, inode: &Inode) {
+    let (files, directories, bytes) = match &inode.body {
+        Body::Directory => (0, 1, 0),
+        Body::File(content) => (1, 0, content.length),
+        Body::Link { target } => (1, 0, target.len() as u64),
+        Body::Upload(_) => (0, 0, 0),
+    };
+    total.files += files;
+    total.directories += directories;
+    total.bytes += bytes;
 }

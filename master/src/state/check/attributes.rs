@@ -3,12 +3,13 @@
 use gabion_protocol::limits;
 
 use super::{Loaded, Report, is_upload};
+use crate::state::key::AttributesKey;
 
 impl Loaded {
     /// Checks the attributes of all inodes.
     pub(super) fn check_attributes(&self, report: &mut Report) {
-        for (ino, attributes) in &self.attributes {
-            if self.inodes.get(ino).is_none_or(is_upload) {
+        for (AttributesKey(ino), attributes) in self.all() {
+            if self.inodes.get(&ino).is_none_or(is_upload) {
                 report.find(format!("inode {ino} has attributes, and is no file or directory"));
             }
             if attributes.is_empty() || attributes.bytes() > limits::ATTRIBUTES_BYTES_MAX {

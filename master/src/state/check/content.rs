@@ -6,7 +6,7 @@ use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report};
-use crate::state::key::{Body, Content, Extent, Inode, Phase};
+use crate::state::key::{Body, CompactionKey, Content, Extent, ExtentKey, FragmentedKey, Inode, Phase, WriteLeaseKey};
 
 /// What a walk over a file's extents finds.
 #[derive(Default)]
@@ -59,9 +59,9 @@ impl Loaded {
     /// with zeros in the gaps.
     pub(super) fn check_extents(&self, report: &mut Report) {
         let mut files: BTreeMap<Ino, Walked> = BTreeMap::new();
-        for ((ino, offset), extent) in &self.extents {
-            files.entry(*ino).or_default().take(*offset, extent);
-            self.check_extent(*ino, *offset, extent, report);
+        for (ExtentKey { ino, offset }, extent) in self.all() {
+            files.entry(ino).or_default().take(offset, &extent);
+            self.check_extent(ino, offset, &extent, report);
         }
         for (ino, inode) in &self.inodes {
             let Some(content) = content(inode) else {
@@ -123,8 +123,8 @@ impl Loaded {
 
     /// Checks that each write lease belongs to a file.
     pub(super) fn check_write_leases(&self, report: &mut Report) {
-        for ino in &self.write_leases {
-            if !matches!(self.inodes.get(ino).map(|inode| &inode.body), Some(Body::File(_))) {
+        for (WriteLeaseKey(ino), _) in self.all() {
+            if self.inodes.get(&ino).and_then(Inode::file).is_none() {
                 report.find(format!("inode {ino} has a write lease and is no file"));
             }
         }
@@ -133,13 +133,13 @@ impl Loaded {
     /// Checks that only files are marked as fragmented, and that the large chunk of a compaction has as many replicas
     /// as its file wants.
     pub(super) fn check_merges(&self, report: &mut Report) {
-        for ino in &self.fragmented {
-            if !matches!(self.inodes.get(ino).map(|inode| &inode.body), Some(Body::File(_))) {
+        for (FragmentedKey(ino), _) in self.all() {
+            if self.inodes.get(&ino).and_then(Inode::file).is_none() {
                 report.find(format!("inode {ino} is noted as lying in small chunks and is no file"));
             }
         }
-        for (id, row) in &self.merges {
-            let chunk = self.chunks.get(id);
+        for (CompactionKey(id), row) in self.all() {
+            let chunk = self.chunks.get(&id);
             if !chunk.is_some_and(|chunk| chunk.owner == row.file && chunk.replicas.len() == usize::from(chunk.wanted))
             {
                 report.find(format!(

@@ -3,40 +3,40 @@
 use gabion_protocol::ids::Ino;
 
 use super::content::Walked;
-use super::{Loaded, Report};
+use super::{Loaded, Report, count};
 use crate::state::history::preserve;
 use crate::state::history::{self, SnapshotScope};
 use crate::state::key::{
-    self, Body, DentryKey, ExtentKey, InodeKey, Key, Revision, SnapshotRef, Total, TotalKey, Versioned,
+    self, Body, DentryKey, ExtentKey, FileCopyKey, HistoryKey, InodeKey, Key, PruningKey, Revision, SnapshotKey,
+    SnapshotRef, SnapshotRefsKey, Total, TotalKey, TreeCopyKey, Versioned,
 };
 use crate::state::rows::{Rows, RowsError};
-
-/// The revision of a value; `None` for the live one.
-type At = Option<Revision>;
 
 impl Loaded {
     /// Checks that snapshot references are those of snapshots and copies under way, that history holds only what they
     /// see, and that each shows a whole tree.
     pub(super) fn check_snapshots(&self, rows: &dyn Rows, report: &mut Report) -> Result<(), RowsError> {
-        let mut named: Vec<(Revision, Ino)> = self.snapshots.values().copied().collect();
-        named.extend(self.tree_copies.values().map(|copy| (copy.pin.moment, copy.pin.root)));
-        named.extend(self.file_copies.values().map(|copy| (copy.moment, Ino::ROOT)));
+        let pins = self.get(&SnapshotRefsKey).unwrap_or_default().live;
+        let snapshots = self.all::<SnapshotKey>().map(|(key, row)| (row.moment, key.root));
+        let tree_copies = self.all::<TreeCopyKey>().map(|(_, row)| (row.pin.moment, row.pin.root));
+        let file_copies = self.all::<FileCopyKey>().map(|(_, row)| (row.moment, Ino::ROOT));
+        let mut named: Vec<(Revision, Ino)> = snapshots.chain(tree_copies).chain(file_copies).collect();
         named.sort_unstable();
-        let pinned: Vec<(Revision, Ino)> = self.pins.iter().map(|pin| (pin.moment, pin.root)).collect();
+        let pinned: Vec<(Revision, Ino)> = pins.iter().map(|pin| (pin.moment, pin.root)).collect();
         if named != pinned {
             report.find(format!("snapshots are {named:?}, those that are kept are {pinned:?}"));
         }
         let mut reach = SnapshotScope::new(rows);
-        for (row, past) in &self.history {
+        for (row, past) in self.all::<HistoryKey>() {
             if past.since >= row.until {
                 report.find(format!("history row {row:02x?} ends before it begins"));
             }
-            let is_seen = preserve::is_seen(&mut reach, &self.pins, &row.key, past.since, Some(row.until))?;
-            if !is_seen && !self.is_pruning {
+            let is_seen = preserve::is_seen(&mut reach, &pins, &row.key, past.since, Some(row.until))?;
+            if !is_seen && !self.has(&PruningKey) {
                 report.find(format!("no snapshot sees history row {row:02x?}"));
             }
         }
-        for pin in &self.pins {
+        for pin in &pins {
             self.check_snapshot(rows, pin, report)?;
         }
         Ok(())
@@ -61,23 +61,21 @@ impl Loaded {
                         "a snapshot shows {row:?}, whose inode hangs elsewhere: {inode:?}"
                     ));
                 }
+                count(&mut sum, &inode);
                 match &inode.body {
-                    Body::Directory => {
-                        sum.directories += 1;
-                        found.push((dentry.ino, Some(next)));
-                    }
+                    Body::Directory => found.push((dentry.ino, Some(next))),
                     Body::File(content) => {
-                        sum.files += 1;
-                        sum.bytes += content.length;
-                        let walked = self.walk_file(rows, dentry.ino, at, content.length, report)?;
+                        let mut walked = Walked::default();
+                        for (key, extent) in all::<ExtentKey>(rows, dentry.ino, at)? {
+                            walked.take(key.offset, &extent);
+                            self.check_extent(key.ino, key.offset, &extent, report);
+                        }
+                        walked.reach(content.length);
                         if !walked.is(content) {
                             report.find(format!("a snapshot shows {row:?} as {content:?}, its extents differ"));
                         }
                     }
-                    Body::Link { target } => {
-                        sum.files += 1;
-                        sum.bytes += target.len() as u64;
-                    }
+                    Body::Link { .. } => {}
                     Body::Upload(_) => report.find(format!("a snapshot shows {row:?}, an upload")),
                 }
             }
@@ -101,30 +99,13 @@ impl Loaded {
         }
         Ok(())
     }
-
-    fn walk_file(
-        &self,
-        rows: &dyn Rows,
-        ino: Ino,
-        at: At,
-        length: u64,
-        report: &mut Report,
-    ) -> Result<Walked, RowsError> {
-        let mut walked = Walked::default();
-        for (row, extent) in all::<ExtentKey>(rows, ino, at)? {
-            walked.take(row.offset, &extent);
-            self.check_extent(ino, row.offset, &extent, report);
-        }
-        walked.reach(length);
-        Ok(walked)
-    }
 }
 
 /// Returns all entries of a directory, or all extents of a file.
 fn all<K: Key<First = Ino, Value: Versioned>>(
     rows: &dyn Rows,
     ino: Ino,
-    at: At,
+    at: Option<Revision>,
 ) -> Result<Vec<(K, K::Value)>, RowsError> {
     let prefix = K::prefix(ino);
     history::scan(rows, &prefix, &key::prefix_end(&prefix), usize::MAX, at)

@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 
 use super::{Body, Inode, Loaded, Report};
+use crate::state::key::{ResumableKey, UploadTargetKey};
 
 impl Loaded {
     /// Checks that target directories are recorded for uploads of files only.
     pub(super) fn check_upload_targets(&self, report: &mut Report) {
-        for (ino, target) in &self.upload_targets {
+        for (UploadTargetKey(ino), target) in self.all() {
             let is_upload = |inode: &Inode| matches!(&inode.body, Body::Upload(upload) if !upload.is_chunk_pool());
-            if !self.inodes.get(ino).is_some_and(is_upload) {
+            if !self.inodes.get(&ino).is_some_and(is_upload) {
                 report.find(format!("inode {ino} will appear in {target:?}, and is no upload"));
             }
         }
@@ -19,7 +20,7 @@ impl Loaded {
     /// Checks that each resumable upload exists, and that no identity has two to one path.
     pub(super) fn check_resumable(&self, report: &mut Report) {
         let mut owners = BTreeSet::new();
-        for (row, terms) in &self.resumable {
+        for (row, terms) in self.all::<ResumableKey>() {
             let of_path = self.inodes.get(&row.upload).is_some_and(
                 |inode| matches!(&inode.body, Body::Upload(upload) if upload.path == row.path && !upload.is_chunk_pool()),
             );
@@ -29,7 +30,7 @@ impl Loaded {
                     row.upload, row.path
                 ));
             }
-            if !owners.insert((&row.path, terms.owner.to_string())) {
+            if !owners.insert((row.path.clone(), terms.owner.to_string())) {
                 report.find(format!("{} has two uploads to resume to {:?}", terms.owner, row.path));
             }
         }
