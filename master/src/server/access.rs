@@ -82,7 +82,7 @@ pub(super) struct Signer<'a> {
     pub(super) token_ms: u64,
     /// How long a token to read is valid, in milliseconds.
     read_ms: u64,
-    servers: BTreeMap<ServerId, Option<(Server, Key)>>,
+    servers: BTreeMap<ServerId, (Server, Key)>,
 }
 
 impl<'a> Signer<'a> {
@@ -117,15 +117,13 @@ impl<'a> Signer<'a> {
 
     /// Returns the row and the key of the chunkserver `id`, or `None` if it is not registered.
     fn server(&mut self, id: ServerId) -> Result<Option<&(Server, Key)>, RowsError> {
-        if !self.servers.contains_key(&id) {
-            let row = read::server(self.rows, id)?;
-            let known = row.map(|server| {
-                let key = self.keys.of_server(&server.name);
-                (server, key)
-            });
-            self.servers.insert(id, known);
+        if !self.servers.contains_key(&id)
+            && let Some(server) = read::server(self.rows, id)?
+        {
+            let key = self.keys.of_server(&server.name);
+            self.servers.insert(id, (server, key));
         }
-        Ok(self.servers.get(&id).and_then(Option::as_ref))
+        Ok(self.servers.get(&id))
     }
 
     /// Returns `granted` with a signed write token for each replica.
@@ -176,14 +174,11 @@ impl<'a> Signer<'a> {
         damaged: &[ServerId],
         fleet: &FleetAtTime,
     ) -> Result<Vec<Replica>, RowsError> {
-        let Chunk {
-            generation, replicas, ..
-        } = chunk;
-        let mut readable = Vec::with_capacity(replicas.len());
-        for replica in replicas.iter().filter(|replica| replica.state == ReplicaState::Live) {
+        let mut readable = Vec::with_capacity(chunk.replicas.len());
+        for replica in chunk.replicas_in(ReplicaState::Live) {
             let grant = Grant {
                 chunk: id,
-                generation: *generation,
+                generation: chunk.generation,
                 replica: replica.number,
                 server: replica.server,
                 mode: Mode::Read,
@@ -235,13 +230,11 @@ impl<'a> Signer<'a> {
 
     /// Returns how to reach every chunkserver for which this signer has made a token.
     pub(super) fn accesses(&self) -> Vec<ServerAccess> {
-        let known = self
-            .servers
-            .iter()
-            .filter_map(|(id, known)| Some((*id, known.as_ref()?)));
-        known
-            .map(|(id, (server, _))| self.keys.access(id, server, self.asker, self.now))
-            .collect()
+        let mut accesses = Vec::with_capacity(self.servers.len());
+        for (id, (server, _)) in &self.servers {
+            accesses.push(self.keys.access(*id, server, self.asker, self.now));
+        }
+        accesses
     }
 }
 

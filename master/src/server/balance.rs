@@ -17,7 +17,7 @@ use gabion_protocol::process::monotonic;
 use super::access::FleetAtTime;
 use super::repair::log_refused;
 use super::rounds::{next_round, rest_after};
-use super::shared::{Master, read_many};
+use super::shared::{Master, batches, read_many};
 use crate::config::BalanceSettings;
 use crate::fleet::ServerHeartbeats;
 use crate::plan::balance::flows::{PendingTransfers, RecentTransfers, Sums};
@@ -80,11 +80,8 @@ pub(super) async fn lead(master: &Master, term: u64) {
             continue;
         }
         let began = monotonic();
-        let look = match master.plan_moves_blocking(std::mem::take(&mut memory)).await {
-            Ok((now, look)) => {
-                memory = now;
-                look
-            }
+        let look = match master.plan_moves_blocking(&mut memory).await {
+            Ok(look) => look,
             Err(error) => {
                 tracing::debug!(%error, "cannot look how full the chunkservers are");
                 pause = LOOK;
@@ -113,15 +110,13 @@ impl Master {
         })
     }
 
-    /// Runs one round on a thread that may wait for the disk. Returns `memory` for the next one, and the result.
-    async fn plan_moves_blocking(&self, mut memory: BalancerState) -> Result<(BalancerState, BalanceScan), WireError> {
-        let scene = self.scene().await?;
-        let view = self.raft.stale_view().await;
-        read_many(view, move |view| {
-            let look = plan_moves(view, &scene, &mut memory)?;
-            Ok((memory, look))
-        })
-        .await
+    /// Runs one round on a thread that may wait for the disk. If it fails, `memory` is forgotten.
+    async fn plan_moves_blocking(&self, memory: &mut BalancerState) -> Result<BalanceScan, WireError> {
+        let mut taken = std::mem::take(memory);
+        let (scene, view) = (self.scene().await?, self.raft.stale_view().await);
+        let (look, taken) = read_many(view, move |view| Ok((plan_moves(view, &scene, &mut taken)?, taken))).await?;
+        *memory = taken;
+        Ok(look)
     }
 
     /// Proposes `moves` in the term in which they were planned.
@@ -130,17 +125,15 @@ impl Master {
             return Ok(());
         }
         tracing::info!(replicas = moves.len(), "replicas are moved to emptier chunkservers");
-        let mut taken = Vec::with_capacity(moves.len());
         for one in &moves {
             tracing::debug!(chunk = %one.chunk, from = %one.from, to = %one.to, "a replica is moved");
             // The budget of this source was charged for the move.
             self.memory.repairs.assign(one.chunk, one.to, one.from);
-            taken.push(one.to);
+            self.fleet.placed(&[one.to]);
         }
-        self.fleet.placed(&taken);
         self.ensure_ids_unused().await?;
-        for moves in moves.chunks(REPAIR_BATCH_MAX).map(<[_]>::to_vec) {
-            log_refused(&self.propose_in_term(term, &Command::MoveReplicas { moves }).await?);
+        for command in batches(&moves, REPAIR_BATCH_MAX, |moves| Command::MoveReplicas { moves }) {
+            log_refused(&self.propose_in_term(term, &command).await?);
         }
         Ok(())
     }
@@ -148,11 +141,8 @@ impl Master {
     /// Returns how full the chunkservers are, and which replicas would be moved.
     pub(super) async fn balance_plan(&self, view: View) -> Result<Response, WireError> {
         let scene = self.scene().await?;
-        read_many(view, move |view| {
-            let plan = plan(view, &scene)?;
-            Ok(Response::BalancePlan(Box::new(plan)))
-        })
-        .await
+        let plan = read_many(view, move |view| Ok(plan(view, &scene)?)).await?;
+        Ok(Response::BalancePlan(Box::new(plan)))
     }
 }
 
@@ -186,6 +176,28 @@ impl BalanceInput {
         };
         let serving = self.fleet.candidates().filter(|candidate| !candidate.retired);
         ClusterUsage::new(serving.map(fill).collect())
+    }
+
+    /// Returns the planner of moves within `budget`; `None` if `trigger` finds the servers even enough.
+    fn balancer(
+        &self,
+        trigger: &mut BalanceTrigger,
+        usage: ClusterUsage,
+        flows: PendingTransfers,
+        budget: u64,
+    ) -> Option<Balancer<'_>> {
+        if flows.moving > 0 {
+            // Another leader may have begun these moves: its aim is kept.
+            *trigger = BalanceTrigger::begun();
+        }
+        let aim = trigger.target_deviation(&usage, self.policy.threshold_ppm)?;
+        Some(Balancer::new(
+            &self.fleet,
+            usage,
+            (aim, budget),
+            flows.busy,
+            &self.avoid,
+        ))
     }
 
     /// Returns why no replicas are moved from a server or to it; `None` if they are.
@@ -224,20 +236,9 @@ fn plan_moves(rows: &dyn Rows, scene: &BalanceInput, memory: &mut BalancerState)
         busy: flows.moving > 0,
     };
     let levels = scene.levels(&flows, &sums);
-    if flows.moving > 0 {
-        // Another leader may have begun these moves: its aim is kept.
-        memory.drive = BalanceTrigger::begun();
-    }
-    let Some(aim) = memory.drive.target_deviation(&levels, scene.policy.threshold_ppm) else {
+    let Some(mut balancer) = scene.balancer(&mut memory.drive, levels, flows, scene.policy.budget) else {
         return Ok(look);
     };
-    let mut balancer = Balancer::new(
-        &scene.fleet,
-        levels,
-        (aim, scene.policy.budget),
-        flows.busy,
-        &scene.avoid,
-    );
     let (moves, more) = memory.sweep.round(rows, &mut balancer, scene.heartbeats.now)?;
     look.busy |= more || !moves.is_empty();
     look.moves = moves;
@@ -269,15 +270,9 @@ fn plan(rows: &dyn Rows, scene: &BalanceInput) -> Result<BalancePlan, RowsError>
         moving_bytes: flows.moving_bytes,
     };
     // Like a leader that has just begun: while moves are in progress, it goes on until servers are within half the threshold.
-    let mut drive = if flows.moving > 0 {
-        BalanceTrigger::begun()
-    } else {
-        BalanceTrigger::default()
-    };
-    let Some(aim) = drive.target_deviation(&levels, scene.policy.threshold_ppm) else {
+    let Some(mut balancer) = scene.balancer(&mut BalanceTrigger::default(), levels, flows, NO_BUDGET) else {
         return Ok(plan);
     };
-    let mut balancer = Balancer::new(&scene.fleet, levels, (aim, NO_BUDGET), flows.busy, &scene.avoid);
     let mut sweep = Sweep::default();
     for _ in 0..PLAN_ROUNDS {
         let (moves, more) = sweep.round(rows, &mut balancer, scene.heartbeats.now)?;
@@ -296,18 +291,15 @@ fn plan(rows: &dyn Rows, scene: &BalanceInput) -> Result<BalancePlan, RowsError>
 /// Adds the move `one` of `length` bytes to the sum for its two servers.
 fn add(moves: &mut Vec<ServerMoves>, one: &ReplicaMove, length: u64) {
     let (from, to) = (one.from, one.to);
-    let at = moves.iter().position(|of| (of.from, of.to) == (from, to));
-    let at = at.unwrap_or_else(|| {
-        moves.push(ServerMoves {
+    match moves.iter_mut().find(|of| (of.from, of.to) == (from, to)) {
+        Some(sum) => (sum.copies, sum.bytes) = (sum.copies + 1, sum.bytes + length),
+        None => moves.push(ServerMoves {
             from,
             to,
-            copies: 0,
-            bytes: 0,
-        });
-        moves.len() - 1
-    });
-    moves[at].copies += 1;
-    moves[at].bytes += length;
+            copies: 1,
+            bytes: length,
+        }),
+    }
 }
 
 /// Returns the configured policy in the planner's units.

@@ -13,7 +13,7 @@ use gabion_protocol::process::monotonic;
 
 use super::access::FleetAtTime;
 use super::shared::{Master, read_many};
-use crate::plan::cluster_view::{ClusterView, Leaving, ServerAvailability};
+use crate::plan::cluster_view::{ChunkView, ClusterView, Leaving, ServerAvailability};
 use crate::plan::search::chunk_view;
 use crate::state::key::Replica;
 use crate::state::rows::{Rows, RowsError};
@@ -56,7 +56,7 @@ impl Master {
         let found = live.map(suspect).collect();
         self.propose(&Command::DamageSuspected { found }).await?;
         self.memory.repairs.prioritize(chunk, monotonic());
-        Ok(Response::ChunkReport(Box::new(self.chunk_report(chunk).await?)))
+        self.inspect_chunk(chunk).await
     }
 
     /// Returns what is known of `chunk` by the rows, the heartbeats and the reports of disks.
@@ -68,9 +68,7 @@ impl Master {
         });
         found.await?.ok_or_else(|| {
             let error = WireError::new(ErrorCode::NotFound, format!("no chunk {chunk}"));
-            error
-                .action(Action::GiveUp)
-                .help("see: gabion chunks PATH, gabion admin chunk list --state under")
+            error.help("see: gabion chunks PATH, gabion admin chunk list --state under")
         })
     }
 }
@@ -88,27 +86,19 @@ fn report(
         return Ok(None);
     };
     let view = view.marked(leaving);
-    let said = read::damaged(rows, id)?;
     let mut replicas = Vec::with_capacity(view.chunk.replicas.len());
     for replica in &view.chunk.replicas {
         let Replica { server, number, .. } = *replica;
         let row = read::server(rows, server)?;
         let Some(row) = row else { continue };
         let info = heartbeats.server_info(server, row);
-        let about = said
-            .iter()
-            .find(|(of, damage)| *of == server && damage.number == number);
+        let about = read::damage(rows, id, server)?.filter(|damage| damage.number == number);
         replicas.push(ReplicaReport {
             server,
             name: info.name,
             health: info.health,
-            repair_state: counts(
-                fleet,
-                view.damaged.contains(&server),
-                view.leaving.contains(&server),
-                replica,
-            ),
-            damage_report: about.map(|(_, damage)| (damage.what.clone(), damage.confirmed)),
+            repair_state: counts(fleet, &view, replica),
+            damage_report: about.map(|damage| (damage.what, damage.confirmed)),
         });
     }
     Ok(Some(ChunkReport {
@@ -120,16 +110,17 @@ fn report(
 }
 
 /// Returns how repair counts `replica`.
-fn counts(fleet: &ClusterView, is_damaged: bool, is_leaving: bool, replica: &Replica) -> ReplicaRepairState {
-    use crate::state::key::ReplicaState as State;
+fn counts(fleet: &ClusterView, view: &ChunkView, replica: &Replica) -> ReplicaRepairState {
+    let is_damaged = view.damaged.contains(&replica.server);
+    let is_leaving = view.leaving.contains(&replica.server);
     match (replica.state, fleet.standing(replica.server)) {
-        (State::Copying, _) => ReplicaRepairState::Copying,
-        (State::Dropping, _) => ReplicaRepairState::Dropping,
-        (State::Live, _) if is_damaged => ReplicaRepairState::Damaged,
-        (State::Live, ServerAvailability::Gone) => ReplicaRepairState::Gone,
-        (State::Live, ServerAvailability::Silent | ServerAvailability::Overdue) => ReplicaRepairState::Expected,
-        (State::Live, ServerAvailability::Leaving) => ReplicaRepairState::Leaving,
-        (State::Live, ServerAvailability::Present) if is_leaving => ReplicaRepairState::Leaving,
-        (State::Live, ServerAvailability::Present) => ReplicaRepairState::Present,
+        (ReplicaState::Copying, _) => ReplicaRepairState::Copying,
+        (ReplicaState::Dropping, _) => ReplicaRepairState::Dropping,
+        (ReplicaState::Live, _) if is_damaged => ReplicaRepairState::Damaged,
+        (ReplicaState::Live, ServerAvailability::Gone) => ReplicaRepairState::Gone,
+        (ReplicaState::Live, ServerAvailability::Silent | ServerAvailability::Overdue) => ReplicaRepairState::Expected,
+        (ReplicaState::Live, ServerAvailability::Leaving) => ReplicaRepairState::Leaving,
+        (ReplicaState::Live, ServerAvailability::Present) if is_leaving => ReplicaRepairState::Leaving,
+        (ReplicaState::Live, ServerAvailability::Present) => ReplicaRepairState::Present,
     }
 }

@@ -20,13 +20,12 @@ use super::memory::compactions::CompactionReports;
 use super::placement::seed;
 use super::rounds::{next_round, rest_after};
 use super::shared::{Master, read_many};
-use crate::plan::cluster_view::{ClusterView, ServerAvailability};
+use crate::plan::cluster_view::ClusterView;
 use crate::plan::compaction::sweep::{Found, Sweep, SweepInput};
 use crate::plan::compaction::{CompactionDecision, ReplicaResult, decide};
 use crate::plan::search::chunk_view;
 use crate::state::compaction::{self, CompactionStep};
-use crate::state::key::{Compaction, InputExtent};
-use crate::state::key::{Replica, ReplicaState};
+use crate::state::key::{Compaction, InputExtent, ReplicaState};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{Command, read};
 use crate::store::state_db::View;
@@ -66,11 +65,8 @@ pub(super) async fn run_while_leading(master: &Master, term: u64) {
             continue;
         }
         let began = monotonic();
-        let look = match master.scan_fragmented_files(std::mem::take(&mut memory)).await {
-            Ok((now, look)) => {
-                memory = now;
-                look
-            }
+        let look = match master.scan_fragmented_files(&mut memory).await {
+            Ok(look) => look,
             Err(error) => {
                 tracing::debug!(%error, "cannot look for what to merge");
                 continue;
@@ -84,16 +80,14 @@ pub(super) async fn run_while_leading(master: &Master, term: u64) {
 }
 
 impl Master {
-    /// Runs one round on a thread that may wait for the disk. Returns `memory` for the next one, and what it found.
-    async fn scan_fragmented_files(
-        &self,
-        mut memory: CompactorState,
-    ) -> Result<(CompactorState, CompactionScan), WireError> {
+    /// Runs one round on a thread that may wait for the disk. If it fails or has nothing to look at, `memory` is forgotten.
+    async fn scan_fragmented_files(&self, memory: &mut CompactorState) -> Result<CompactionScan, WireError> {
+        let mut taken = std::mem::take(memory);
         let any = self.read_stale(|view| {
             Ok(!compaction::under_way(view)?.is_empty() || !compaction::fragmented(view, None, 1)?.is_empty())
         });
         if !any.await? {
-            return Ok((CompactorState::default(), CompactionScan::default()));
+            return Ok(CompactionScan::default());
         }
         let view = self.raft.stale_view().await;
         let heard = self.memory.compactions.reports.lock().results.clone();
@@ -101,17 +95,14 @@ impl Master {
         let fleet = self.repair_fleet().await?;
         let (now, seed) = (monotonic(), seed());
         let looking = read_many(view, move |view| {
-            let look = scan(view, &fleet, &heard, &mut memory, may_begin, (now, seed))?;
-            Ok((memory, look))
+            let look = scan(view, &fleet, &heard, &mut taken, may_begin, (now, seed))?;
+            Ok((taken, look))
         });
-        let (memory, look) = looking.await?;
-        self.memory
-            .compactions
-            .reports
-            .lock()
-            .results
-            .retain(|(chunk, _), _| memory.since.contains_key(chunk));
-        Ok((memory, look))
+        let (taken, look) = looking.await?;
+        *memory = taken;
+        let mut reports = self.memory.compactions.reports.lock();
+        reports.results.retain(|(chunk, _), _| memory.since.contains_key(chunk));
+        Ok(look)
     }
 
     /// Proposes the results of a round in the term in which they were planned.
@@ -201,7 +192,9 @@ fn scan(
             CompactionDecision::GiveUp("it took too long")
         } else {
             let of = |number| heard.get(&(*id, number)).copied();
-            decide((*id, row), &chunk, of, |server| is_lost(fleet, server))
+            decide((*id, row), &chunk, of, |server| {
+                fleet.standing(server).needs_replacing()
+            })
         };
         if verdict != CompactionDecision::Wait {
             look.ends.push((row.file, verdict, *id));
@@ -220,14 +213,6 @@ fn scan(
         look.found = memory.sweep.round(rows, &scene)?;
     }
     Ok(look)
-}
-
-/// Returns whether a chunkserver has been silent for too long, or leaves: a compaction with a replica there is abandoned.
-fn is_lost(fleet: &ClusterView, server: ServerId) -> bool {
-    match fleet.standing(server) {
-        ServerAvailability::Present | ServerAvailability::Silent => false,
-        ServerAvailability::Overdue | ServerAvailability::Gone | ServerAvailability::Leaving => true,
-    }
 }
 
 /// Returns the orders to build large chunks on a chunkserver, each with the small chunks to read, the chunkservers that have
@@ -262,9 +247,8 @@ fn compact_order(
     let Some(chunk) = read::chunk(rows, id)? else {
         return Ok(None);
     };
-    let is_ours = |replica: &&Replica| replica.server == access.target && replica.state == ReplicaState::Copying;
-    let ours = chunk.replicas.iter().find(is_ours);
-    let Some(ours) = ours.filter(|replica| !built.contains(&(id, replica.number))) else {
+    let ours = chunk.replica_on(access.target, ReplicaState::Copying);
+    let Some(replica) = ours.filter(|number| !built.contains(&(id, *number))) else {
         return Ok(None);
     };
     let mut signer = access.signer(rows)?;
@@ -279,7 +263,7 @@ fn compact_order(
     Ok(Some(CompactOrder {
         chunk: id,
         generation: chunk.generation,
-        replica: ours.number,
+        replica,
         owner: row.file,
         file_offset: row.offset,
         pieces,

@@ -8,10 +8,11 @@ use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::limits::PLAN_EXAMPLES_MAX;
 use gabion_protocol::messages::master::{AdminStateChange, Op, Response, ServerPlan, ServerState};
 
+use super::access::FleetAtTime;
 use super::shared::{Master, read_many};
 use crate::plan::cluster_view::{ClusterView, ServerAvailability};
 use crate::plan::search::chunk_view;
-use crate::state::key::Phase;
+use crate::state::key::{Phase, Server};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{conditions, read};
 use crate::store::state_db::View;
@@ -24,16 +25,11 @@ impl Master {
     pub(super) async fn server_states(&self, view: View) -> Result<Response, WireError> {
         let fleet = self.fleet_now();
         read_many(view, move |view| {
-            let conditions = conditions::all(view)?;
             let servers = read::servers(view)?.into_iter();
-            let servers = servers.map(|(id, row)| ServerState {
-                condition: conditions.get(&id).copied().map(Into::into).unwrap_or_default(),
-                retired: row.retired,
-                info: fleet.server_info(id, row),
-            });
+            let servers = servers.map(|(id, row)| state(view, &fleet, id, row));
             Ok(Response::Servers {
                 now: read::now(view)?,
-                servers: servers.collect(),
+                servers: servers.collect::<Result<_, _>>()?,
             })
         })
         .await
@@ -54,13 +50,7 @@ impl Master {
             let Some(row) = read::server(view, server)? else {
                 return Ok(None);
             };
-            let condition = conditions::of(view, server)?;
-            let state = ServerState {
-                condition: condition.map(Into::into).unwrap_or_default(),
-                retired: row.retired,
-                info: heartbeats.server_info(server, row),
-            };
-            Ok(Some(walk(view, &fleet, state)?))
+            Ok(Some(walk(view, &fleet, state(view, &heartbeats, server, row)?)?))
         })
         .await
     }
@@ -85,11 +75,19 @@ impl Master {
     }
 }
 
+/// Returns the state of the chunkserver `id` from its rows and its heartbeats.
+fn state(rows: &dyn Rows, heartbeats: &FleetAtTime, id: ServerId, row: Server) -> Result<ServerState, RowsError> {
+    Ok(ServerState {
+        condition: conditions::of(rows, id)?.map(Into::into).unwrap_or_default(),
+        retired: row.retired,
+        info: heartbeats.server_info(id, row),
+    })
+}
+
 /// Counts the replicas of `server`, and the chunks that need them.
 fn walk(rows: &dyn Rows, fleet: &ClusterView, server: ServerState) -> Result<ServerPlan, RowsError> {
     let id = server.info.server;
     let others: Vec<_> = fleet.takers().filter(|other| other.server != id).collect();
-    let racks: std::collections::BTreeSet<&str> = others.iter().map(|other| other.rack.as_str()).collect();
     let mut plan = ServerPlan {
         server,
         chunks: 0,
@@ -102,7 +100,7 @@ fn walk(rows: &dyn Rows, fleet: &ClusterView, server: ServerState) -> Result<Ser
         wanted_max: 0,
         chunk_bytes_max: 0,
         others: others.iter().map(|other| other.server).collect(),
-        racks: racks.len() as u64,
+        racks: fleet.count_racks(others.iter().map(|other| other.server)) as u64,
         bytes_free: others.iter().map(|other| other.bytes_free).sum(),
         now: read::now(rows)?,
     };

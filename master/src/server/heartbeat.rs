@@ -44,28 +44,19 @@ impl Master {
             name: identity.id.clone(),
             registration,
         };
-        match self.propose(&command).await? {
-            Outcome::Registered { server } => {
-                tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
-                self.fleet.restarted(server, monotonic());
-                self.fleet.announce();
-                if boot_before != Some(boot) {
-                    let verb = if boot_before.is_some() {
-                        "started again"
-                    } else {
-                        "joined"
-                    };
-                    self.log_note(
-                        "SERVER_STARTED",
-                        &format!("{} has {verb} at {address}", identity.id),
-                        None,
-                    )
-                    .await;
-                }
-                Ok(Response::Registered { server })
-            }
-            other => Err(unexpected(&command, &other)),
+        let outcome = self.propose(&command).await?;
+        let Outcome::Registered { server } = outcome else {
+            return Err(unexpected(&command, &outcome));
+        };
+        tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
+        self.fleet.restarted(server, monotonic());
+        self.fleet.announce();
+        if boot_before != Some(boot) {
+            let verb = boot_before.map_or("joined", |_| "started again");
+            let text = format!("{} has {verb} at {address}", identity.id);
+            self.log_note("SERVER_STARTED", &text, None).await;
         }
+        Ok(Response::Registered { server })
     }
 
     /// Refuses another directory under the name of a chunkserver that is alive: a second process that was started by mistake
@@ -102,27 +93,21 @@ impl Master {
     /// has removed the server.
     pub(super) async fn heartbeat(&self, identity: &Identity, heartbeat: Heartbeat) -> Result<Response, WireError> {
         let server = heartbeat.server;
-        let (known, now) = self
-            .read_stale(move |view| {
-                let known = match conditions::was_removed(view, server)? {
-                    true => Known::Removed,
-                    false => read::server(view, server)?.map_or(Known::Not, Known::Row),
-                };
-                Ok((known, read::now(view)?))
-            })
-            .await?;
+        let known = self.read_stale(move |view| {
+            let was_removed = conditions::was_removed(view, server)?;
+            Ok((was_removed, read::server(view, server)?, read::now(view)?))
+        });
+        let (was_removed, row, now) = known.await?;
+        if was_removed {
+            let cannot = format!("c{server} ({}) may not serve", identity.id);
+            return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
+        }
         let epoch = self.epoch();
-        match known {
-            Known::Row(row) => check(identity, &row, server, heartbeat.incarnation)?,
-            Known::Removed => {
-                let cannot = format!("c{server} ({}) may not serve", identity.id);
-                return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
-            }
-            Known::Not if epoch.is_some() => return Err(unknown(server)),
+        match row {
+            Some(row) => check(identity, &row, server, heartbeat.incarnation)?,
+            None if epoch.is_some() => return Err(unknown(server)),
             // A follower may lag behind the registration: it neither records the heartbeat nor refuses it.
-            Known::Not => {
-                return Ok(self.heartbeat_reply(None, now, Vec::new()));
-            }
+            None => return Ok(self.heartbeat_reply(None, now, Vec::new())),
         }
         self.fleet
             .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
@@ -212,14 +197,6 @@ impl Master {
         };
         Ok(orders)
     }
-}
-
-/// What the rows say about a chunkserver that sends a heartbeat.
-enum Known {
-    Row(Server),
-    /// An operator has removed it, or its removal is under way.
-    Removed,
-    Not,
 }
 
 /// Checks that a heartbeat or report comes from the directory that is registered as `server`.

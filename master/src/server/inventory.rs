@@ -49,18 +49,12 @@ impl Master {
             return Ok(Response::InventoryAnswer { epoch, list });
         };
         self.ensure_ids_unused().await?;
-        let ready = self
-            .replica_digests
-            .known(server, Bucket::of(ChunkId::from_bytes([0; 14])))
-            .is_some();
-        if !ready {
+        let (inventories, digests) = (&self.memory.inventories, &self.replica_digests);
+        let ours = |bucket| digests.known(server, bucket);
+        if ours(Bucket::of(ChunkId::from_bytes([0; ChunkId::BYTES]))).is_none() {
             self.walk(server).await;
         }
-        if self
-            .memory
-            .inventories
-            .with(server, epoch.term, |tracker| tracker.loses_disk(report.complete))
-        {
+        if inventories.with(server, epoch.term, |tracker| tracker.loses_disk(report.complete)) {
             self.fleet.restarted(server, monotonic());
         }
         let stay = self.server_session(server, report.incarnation, epoch.term);
@@ -70,16 +64,12 @@ impl Master {
             return Ok(Response::InventoryAnswer { epoch, list });
         };
         let (quiet, now) = (self.config.inventory.quiet.0, monotonic());
-        let ours = |bucket| self.replica_digests.known(server, bucket);
-        let (judged, more_proved) = self.memory.inventories.with(server, epoch.term, |tracker| {
+        let (judged, more_proved) = inventories.with(server, epoch.term, |tracker| {
             tracker.start_session(stay.since);
             tracker.take(&report, ours, now);
             let judged = report.listed.as_ref();
             let judged = judged.is_some_and(|page| tracker.takes(page, quiet, now));
-            (
-                judged,
-                self.replica_digests.compare(server, stay, next, tracker.theirs()),
-            )
+            (judged, digests.compare(server, stay, next, tracker.theirs()))
         });
         if more_proved {
             // Surplus replicas may be dropped because this server has proved that it holds its own.
@@ -88,14 +78,14 @@ impl Master {
         if let Some(page) = report.listed.filter(|_| judged) {
             self.judge(server, page, stay).await?;
         }
-        let verified = self.replica_digests.verified_replicas(server, stay);
+        let verified = digests.verified_replicas(server, stay);
         let ask = |tracker: &mut Tracker| {
             let now = monotonic();
             tracker
                 .ask(quiet, now)
                 .or_else(|| tracker.ask_busy(quiet, &verified, now))
         };
-        let list = self.memory.inventories.with(server, epoch.term, ask);
+        let list = inventories.with(server, epoch.term, ask);
         let epoch = Some(epoch);
         Ok(Response::InventoryAnswer { epoch, list })
     }
@@ -133,11 +123,7 @@ impl Master {
     async fn judge(&self, server: ServerId, page: BucketPage, stay: ServerSession) -> Result<(), WireError> {
         let term = stay.term;
         let view = self.proven_view().await?;
-        let compared = read_many(view, move |view| {
-            let found = compare(view, server, &page)?;
-            Ok((page, found))
-        });
-        let (page, found) = compared.await?;
+        let (found, page) = read_many(view, move |view| Ok((compare(view, server, &page)?, page))).await?;
         let (proven, replicas, complete, listed) = self.memory.inventories.with(server, term, |tracker| {
             let proven = tracker.compared(&page, found, monotonic());
             (proven, tracker.replicas, tracker.complete, tracker.listed.take())
@@ -183,7 +169,7 @@ impl Master {
     /// # Errors
     /// A redirect to the leader.
     pub(super) async fn inventories(&self) -> Result<Vec<ServerInventory>, WireError> {
-        let epoch = self.epoch().ok_or_else(|| self.not_leader())?;
+        let epoch = self.leading()?;
         let rows = self.read_stale(|view| {
             let servers = read::servers(view)?.into_iter().filter(|(_, row)| !row.retired);
             servers

@@ -13,13 +13,13 @@ use gabion_protocol::config::Span;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::process::{monotonic, wall_ms};
-use tokio::time::MissedTickBehavior;
 
 use super::shared::Master;
 use super::{balance, compaction, levels, peer_heartbeats, reclaim, repair};
 use crate::config::Config;
 use crate::state::reply::Outcome;
 use crate::state::{Bootstrap, Command, LEVEL_FIRST, Settings, read};
+use crate::timer::every;
 
 /// A tick advances state time by at most this many periods: a longer gap is a pause of this process.
 const TICKS_MAX: u32 = 3;
@@ -56,21 +56,16 @@ pub(super) async fn follow(master: Arc<Master>) {
 /// Logs the first commands of a cluster, and then a tick in each period. Runs for ever.
 async fn lead(master: &Master, term: u64) {
     let period = master.config.timing.tick.0;
-    let mut timer = tokio::time::interval(period);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = every(period);
     let mut begun = false;
     let mut last = monotonic();
     loop {
         timer.tick().await;
-        if !begun {
-            match begin(master, term).await {
-                Ok(()) => begun = true,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot begin the cluster's state yet");
-                    continue;
-                }
-            }
+        if !begun && let Err(error) = begin(master, term).await {
+            tracing::warn!(%error, "cannot begin the cluster's state yet");
+            continue;
         }
+        begun = true;
         master.raft.finish_change().await;
         let now = monotonic();
         let advance = now.saturating_sub(last).min(period * TICKS_MAX);

@@ -10,10 +10,10 @@ use std::time::Duration;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{MasterLevel, UpgradeStatus};
-use tokio::time::{Instant, MissedTickBehavior};
 
 use super::shared::{Master, read_view};
 use crate::state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
+use crate::timer::every;
 
 /// Longest wait for the masters to report which level they know.
 const ASK: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ impl Master {
     pub(super) async fn raise_level(&self, level: u32) -> Result<(), WireError> {
         let command = Command::SetLevel { level };
         // Read before the masters are asked: their answers must not count for the leader of another term.
-        let term = self.raft.established_term().ok_or_else(|| self.not_leader())?;
+        let term = self.leading()?.term;
         let Ok(_alone) = self.memory.levels.rising.try_write() else {
             let message = format!("{} now: a master is being added", command.cannot());
             return Err(WireError::new(ErrorCode::Busy, message));
@@ -154,10 +154,9 @@ fn refusal(cannot: &str, status: &UpgradeStatus, level: u32) -> Option<WireError
 /// Raises the level of a cluster that holds nothing but its root as soon as every master knows the configured one, so that new
 /// clusters have all features. Runs for ever while this master leads.
 pub(super) async fn lead(master: &Master) {
-    let period = master.config.timing.tick.0;
+    let mut timer = every(master.config.timing.tick.0);
     // A cluster that is being created gets its level together with its state.
-    let mut timer = tokio::time::interval_at(Instant::now() + period, period);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    timer.reset();
     loop {
         timer.tick().await;
         let raised = match master.is_new_and_low().await {

@@ -7,7 +7,7 @@ use gabion_protocol::messages::master::{AttributeFilter, KeyQuery, MetadataQuery
 use gabion_protocol::path::FsPath;
 
 use super::access::Signer;
-use super::query::{PAGE_BYTES_MAX, refused};
+use super::query::{PAGE_BYTES_MAX, Read, at_path};
 use super::shared::{Master, read_many, read_view};
 use crate::state::Refusal;
 use crate::state::read::{self, key_listing, metadata};
@@ -27,40 +27,29 @@ impl Master {
         check_filter(&query.filter)?;
         match query.read.clone() {
             MetadataRead::Stat => {
-                read_view(
-                    view,
-                    reading("find", query, |view, query| {
-                        let found = metadata::stat(view, query.base, &query.path, &query.filter)?;
-                        Ok(Response::Metadata(Box::new(found)))
-                    }),
-                )
-                .await
+                let stat = reading("find", query, |view, query| {
+                    let found = metadata::stat(view, query.base, &query.path, &query.filter)?;
+                    Ok(Response::Metadata(Box::new(found)))
+                });
+                read_view(view, stat).await
             }
             MetadataRead::List { after, limit } => {
-                read_many(
-                    view,
-                    reading("list", query, move |view, query| {
-                        let path = read::absolute(view, query.base, &query.path)?;
-                        metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)
-                            .map(Response::MetadataPage)
-                    }),
-                )
-                .await
+                let list = reading("list", query, move |view, query| {
+                    let path = read::absolute(view, query.base, &query.path)?;
+                    metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)
+                        .map(Response::MetadataPage)
+                });
+                read_many(view, list).await
             }
             MetadataRead::Open { session } => {
                 let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
-                let find = reading("read", query, |view, query| {
-                    let opened = read::open(view, Some(query.base), &query.path)?;
-                    match metadata::of_place(view, &opened.name, &opened.place, &query.filter)? {
-                        found if found.entry.is_file() => Ok((opened, Box::new(found))),
-                        _ => Err(Refusal::IsDirectory {
-                            path: query.path.clone(),
-                        }
-                        .into()),
+                let open = reading("read", query, move |view, query| {
+                    let read::Opened { place, name, handle } = read::open(view, Some(query.base), &query.path)?;
+                    let metadata = Box::new(metadata::of_place(view, &name, &place, &query.filter)?);
+                    if !metadata.entry.is_file() {
+                        let path = query.path.clone();
+                        return Err(Refusal::IsDirectory { path }.into());
                     }
-                });
-                read_view(view, move |view| {
-                    let (read::Opened { place, handle, .. }, metadata) = find(view)?;
                     let mut signer = Signer::new(&keys, view, &asker, session)?;
                     let located = signer.locate(metadata.entry.clone(), place.at, (0, u32::MAX), &fleet)?;
                     Ok(Response::Opened {
@@ -68,8 +57,8 @@ impl Master {
                         located,
                         handle,
                     })
-                })
-                .await
+                });
+                read_view(view, open).await
             }
         }
     }
@@ -83,24 +72,20 @@ pub(super) async fn list_keys(view: View, path: FsPath, query: KeyQuery) -> Resu
         names: 4 * LIST_PAGE_MAX,
         bytes: PAGE_BYTES_MAX,
     };
-    read_many(view, move |view| {
-        let page = key_listing::list(view, &path, &query, budget);
-        page.map(Response::Keys)
-            .map_err(|error| refused(&format!("cannot list {path}"), error))
-    })
-    .await
+    let list = move |view: &View, path: &FsPath| key_listing::list(view, path, &query, budget).map(Response::Keys);
+    read_many(view, at_path("list", path, list)).await
 }
 
 /// Returns a function that checks `query` and has `read` answer it. A refusal says that the masters cannot `verb` its path.
-fn reading<T>(
+fn reading(
     verb: &'static str,
     query: MetadataQuery,
-    read: impl Fn(&View, &MetadataQuery) -> Result<T, read::ReadError>,
-) -> impl Fn(&View) -> Result<T, WireError> {
-    move |view| {
-        let found = metadata::check_symlinks(view, &query).and_then(|()| read(view, &query));
-        found.map_err(|error| refused(&format!("cannot {verb} {}", query.path), error))
-    }
+    read: impl Fn(&View, &MetadataQuery) -> Result<Response, read::ReadError> + Send + 'static,
+) -> Read {
+    at_path(verb, query.path.clone(), move |view, _| {
+        metadata::check_symlinks(view, &query)?;
+        read(view, &query)
+    })
 }
 
 /// Refuses a filter with too many names: each is compared with each attribute of each entry.

@@ -15,7 +15,7 @@
 //! | `records` | appends that chunkservers forward in batches for the writers of one file |
 //! | `placement` | chooses chunkservers for new chunks, and waits while there are too few |
 //! | `query` | reads |
-//! | `open_files` | reads of files that clients have open, whatever their names are |
+//! | `open_files` | where the bytes of files are; open ones are found whatever their names are |
 //! | `chunk` | reports on one chunk, and has it checked and repaired first |
 //! | `heartbeat` | chunkservers' registrations, heartbeats and orders |
 //! | `order_results` | logs what chunkservers report of their orders |

@@ -117,15 +117,12 @@ impl Master {
     /// `recount`, the chunks are as they were last counted.
     pub(super) async fn make_overview(&self, recount: bool) -> Result<(Overview, HealthLog), WireError> {
         let counting = async {
-            let (counter, at) = (&self.memory.replica_counts, self.fleet_now());
-            match recount {
-                true => {
-                    counter
-                        .count(self.raft.stale_view().await, &at.fleet, at.now, GATHER_MAX)
-                        .await
-                }
-                false => counter.last(),
+            let counter = &self.memory.replica_counts;
+            if !recount {
+                return counter.last();
             }
+            let (at, view) = (self.fleet_now(), self.raft.stale_view().await);
+            counter.count(view, &at.fleet, at.now, GATHER_MAX).await
         };
         let (counts, peers) = tokio::join!(counting, self.raft.peer_levels(GATHER_MAX));
         let status = self.status_with(Arc::clone(&counts), self.fleet_now()).await?;
@@ -156,14 +153,10 @@ impl Master {
         let own_refusal = self.raft.metrics().refused.filter(|_| !overview.is_from_leader());
         for master in &mut overview.masters {
             if let Some(peer) = peers.get(&master.info.id.0) {
-                let is_refusal = |error: &&WireError| error.code == ErrorCode::StaleDirectory && own_refusal.is_none();
+                let is_refusal = matches!(&peer.silent, Some(error) if error.code == ErrorCode::StaleDirectory);
                 master.level = peer.known;
                 master.silent = peer.silent.as_ref().map(|error| error.message.clone());
-                master.refused = peer
-                    .silent
-                    .as_ref()
-                    .filter(is_refusal)
-                    .map(|error| error.message.clone());
+                master.refused = master.silent.clone().filter(|_| is_refusal && own_refusal.is_none());
             } else if master.info.id == self.id {
                 (master.level, master.refused) = (Some(LEVEL_KNOWN), own_refusal.clone());
             }
@@ -192,9 +185,7 @@ impl Master {
             server.admin_state = stored
                 .conditions
                 .get(&id)
-                .copied()
-                .map(AdminState::from)
-                .unwrap_or_default();
+                .map_or(AdminState::InService, |of| (*of).into());
             server.damaged = counts.confirmed_damage.get(&id).copied().unwrap_or(0);
             if let Some(inventory) = inventories.get(&id) {
                 (server.is_inventory_stopped, server.forgotten) = (inventory.stopped, inventory.forgotten);

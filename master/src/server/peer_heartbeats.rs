@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::process::monotonic;
-use tokio::time::MissedTickBehavior;
 
 use super::shared::Master;
+use crate::timer::every;
 
 /// Interval of the checks for a pause: several fall within the shortest pause that is detected.
 const AWAKE: Duration = Duration::from_millis(250);
@@ -19,8 +19,7 @@ const ASK: Duration = Duration::from_millis(400);
 
 /// Detects when this process stood still and could receive no heartbeats. Runs for ever.
 pub(super) async fn watch_for_pauses(master: Arc<Master>) {
-    let mut timer = tokio::time::interval(AWAKE);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = every(AWAKE);
     loop {
         timer.tick().await;
         if let Some(paused) = master.fleet.awake(monotonic()) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ServerId;
-use gabion_protocol::messages::master::{AdminState as Standing, Health};
+use gabion_protocol::messages::master::Health;
 use gabion_protocol::process::monotonic;
 use tokio::time::Instant;
 
@@ -29,15 +29,8 @@ impl Master {
         Ok(match place(wanted, &candidates) {
             Ok(chains) => {
                 let short = chains.iter().any(|chain| chain.len() < usize::from(wanted.wanted));
-                let first_heartbeats_due = if short {
-                    self.first_beats_due(&servers, now)
-                } else {
-                    None
-                };
-                let is_full = |candidate: &Candidate| {
-                    let serves = !candidate.retired && candidate.condition == Standing::InService;
-                    serves && candidate.health == Health::Alive && candidate.bytes_free < wanted.chunk_bytes
-                };
+                let first_heartbeats_due = short.then(|| self.first_beats_due(&servers, now)).flatten();
+                let is_full = |of: &Candidate| of.is_serving() && of.bytes_free < wanted.chunk_bytes;
                 Ok(PlacedChains {
                     lacks_room: short && candidates.iter().any(is_full),
                     chains,
@@ -200,7 +193,5 @@ struct PlacedChains {
 
 /// Returns a random seed for a placement.
 pub(super) fn seed() -> u64 {
-    let mut bytes = [0; 8];
-    getrandom::fill(&mut bytes).expect("the operating system provides randomness");
-    u64::from_be_bytes(bytes)
+    getrandom::u64().expect("the operating system provides randomness")
 }

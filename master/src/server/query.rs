@@ -1,24 +1,22 @@
 //! Reads: from the leader's current state, or, if the client accepts stale data, from the state that this master has.
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::ids::{Ino, MasterId, ServerId, SessionId};
+use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryOptions, Response, Status};
 use gabion_protocol::path::FsPath;
 
-use super::access::{FleetAtTime, Signer};
+use super::access::FleetAtTime;
 use super::memory::replica_counts::ReplicaCounts;
-use super::open_files::OpenPart;
+use super::open_files::FilePart;
 use super::shared::{Master, read_many, read_view, read_with};
 use crate::plan::search::REPLICATIONS_MAX;
 use crate::raft::{MasterNode, Metrics};
-use crate::state::key::Body;
 use crate::state::read::{self, ReadError};
 use crate::state::repair;
 use crate::store::state_db::View;
@@ -30,18 +28,10 @@ const COUNT_WAIT: Duration = Duration::from_secs(2);
 pub(super) const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 4 * 3;
 
 /// Begins the error message of a query that names a file by its inode: the client knows the file by a path, and adds that.
-const CANNOT_ASK: &str = "cannot find the file";
+pub(super) const CANNOT_ASK: &str = "cannot find the file";
 
-/// The fields of [`Query::Locate`], and the base inode of its options.
-struct Place {
-    /// The inode that the path begins at; the root if `None`.
-    base: Option<Ino>,
-    path: FsPath,
-    ino: Option<Ino>,
-    offset: u64,
-    limit: u32,
-    session: SessionId,
-}
+/// Answers a query from rows alone. It is boxed, so that what runs it is compiled once and not for each query.
+pub(super) type Read = Box<dyn Fn(&View) -> Result<Response, WireError> + Send>;
 
 impl Master {
     /// Answers `query`. An open file is found also after its name is gone.
@@ -54,20 +44,8 @@ impl Master {
         query: Query,
         freshness: Freshness,
     ) -> Result<Response, WireError> {
-        let open = OpenPart::of(&query, freshness, true);
-        match (self.answer(asker, query, freshness).await, open) {
-            (Err(error), Some(part)) => self.locate_open(asker, part, error).await.map(Response::Located),
-            (answer, _) => answer,
-        }
-    }
-
-    async fn answer(&self, asker: &Identity, query: Query, freshness: Freshness) -> Result<Response, WireError> {
-        if let Query::StateHash { index } = query {
-            // The hash is that of this master's own state, whichever master leads.
-            return self.state_hash(index).await;
-        }
-        let view = self.view_for(freshness).await?;
-        Ok(match self.read(asker, view, None, query).await? {
+        let answer = self.query_with_options(asker, query, freshness, QueryOptions { base: None });
+        Ok(match answer.await? {
             Response::LocatedFile { located, .. } => Response::Located(located),
             answer => answer,
         })
@@ -85,67 +63,79 @@ impl Master {
         freshness: Freshness,
         QueryOptions { base }: QueryOptions,
     ) -> Result<Response, WireError> {
-        let open = OpenPart::of(&query, freshness, base.is_none());
-        match (self.answer_with_options(asker, query, freshness, base).await, open) {
-            (Err(error), Some(part)) => {
-                let handle = part.handle();
-                let located = self.locate_open(asker, part, error).await?;
-                Ok(Response::LocatedFile { located, handle })
-            }
-            (answer, _) => answer,
+        if let (Query::StateHash { index }, None) = (&query, base) {
+            // The hash is that of this master's own state, whichever master leads.
+            return self.state_hash(*index).await;
         }
+        let view = match freshness {
+            Freshness::Linearizable => self.view().await?,
+            Freshness::Stale => self.raft.stale_view().await,
+        };
+        let (view, query) = match (query, base) {
+            (Query::Stat { path }, Some(ino)) if path.is_root() => {
+                let stat = move |view: &View| read::stat_inode(view, ino).map_err(|error| refused(CANNOT_ASK, error));
+                return read_view(view, stat).await.map(Response::Entry);
+            }
+            (query @ Query::Locate { .. }, _) | (query, None) => (view, query),
+            (query, Some(ino)) => from_root(view, ino, query).await?,
+        };
+        self.answer(asker, view, query, freshness, base).await
     }
 
-    async fn answer_with_options(
+    /// Answers `query` from `view`, which has this `freshness`. `base` is the inode at which the path of [`Query::Locate`]
+    /// begins, if not at the root.
+    async fn answer(
         &self,
         asker: &Identity,
+        view: View,
         query: Query,
         freshness: Freshness,
         base: Option<Ino>,
     ) -> Result<Response, WireError> {
-        if base.is_none() && matches!(query, Query::StateHash { .. }) {
-            return self.answer(asker, query, freshness).await;
-        }
-        let view = self.view_for(freshness).await?;
-        match (query, base) {
-            (Query::Stat { path }, Some(ino)) if path.is_root() => {
-                read_view(view, move |view| {
-                    let found = read::stat_inode(view, ino);
-                    found.map(Response::Entry).map_err(|error| refused(CANNOT_ASK, error))
-                })
-                .await
-            }
-            (query, Some(ino)) if !matches!(query, Query::Locate { .. }) => {
-                let (view, query) = from_root(view, ino, query).await?;
-                self.read(asker, view, None, query).await
-            }
-            (query, base) => self.read(asker, view, base, query).await,
-        }
-    }
-
-    /// Returns the rows to read: of the leader with every acknowledged command, or those that this master has.
-    async fn view_for(&self, freshness: Freshness) -> Result<View, WireError> {
-        match freshness {
-            Freshness::Linearizable => self.view().await,
-            Freshness::Stale => Ok(self.raft.stale_view().await),
-        }
-    }
-
-    /// Answers `query` from `view`. `base` is the inode at which the path of [`Query::Locate`] begins, if not at the root.
-    async fn read(&self, asker: &Identity, view: View, base: Option<Ino>, query: Query) -> Result<Response, WireError> {
-        match query {
-            Query::Stat { path } => {
-                let entry = find("find", path, view, |view, path| read::stat(view, path));
-                entry.await.map(Response::Entry)
-            }
-            Query::List { path, after, limit } => {
-                read_many(view, move |view| {
-                    let page = read::list(view, &path, after.as_deref(), limit);
-                    page.map(|page| Response::Page(fitting(page)))
-                        .map_err(|error| refused(&format!("cannot list {path}"), error))
-                })
-                .await
-            }
+        let reads_many = matches!(
+            query,
+            Query::List { .. } | Query::Trash { .. } | Query::Snapshots { .. } | Query::Repairs
+        );
+        let read: Read = match query {
+            Query::Stat { path } => at_path("find", path, |view, path| read::stat(view, path).map(Response::Entry)),
+            Query::List { path, after, limit } => at_path("list", path, move |view, path| {
+                read::list(view, path, after.as_deref(), limit).map(|page| Response::Page(fitting(page)))
+            }),
+            Query::Attributes { path } => at_path("find", path, |view, path| {
+                read::attributes(view, path).map(Response::Attributes)
+            }),
+            Query::Resolve { path } => at_path("find", path, |view, path| {
+                read::follow(view, path).map(|(path, entry)| Response::Resolved { path, entry })
+            }),
+            Query::Place { path } => at_path("find", path, |view, path| {
+                read::place(view, path).map(|(path, taken)| Response::Place { path, taken })
+            }),
+            Query::Quota { path } => at_path("get the quota of", path, |view, path| {
+                read::quota(view, path).map(Response::Quota)
+            }),
+            Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
+                Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
+                None => Err(WireError::new(ErrorCode::NotFound, format!("no chunk {chunk}"))),
+            }),
+            Query::Trash { after, limit } => Box::new(move |view| {
+                let mut page = read::trash(view, after, limit)?;
+                page.more |= cut(&mut page.entries);
+                Ok(Response::Trash(page))
+            }),
+            Query::Trashed { what } => Box::new(move |view| {
+                let found = read::trashed(view, &what).map(Response::TrashEntry);
+                found.map_err(|error| refused(&format!("cannot find {what} in the trash"), error))
+            }),
+            Query::Snapshots { path, after, limit } => Box::new(move |view| {
+                let page = read::snapshots(view, path.as_ref(), after.as_ref(), limit);
+                let mut page = page.map_err(|error| refused("cannot list snapshots", error))?;
+                page.more |= cut(&mut page.snapshots);
+                Ok(Response::Snapshots(page))
+            }),
+            Query::Repairs => Box::new(|view| {
+                let copying = repair::replications(view, REPLICATIONS_MAX)?.len() as u64;
+                Ok(Response::Repairs { copying })
+            }),
             Query::Locate {
                 path,
                 ino,
@@ -153,112 +143,37 @@ impl Master {
                 limit,
                 session,
             } => {
-                let place = Place {
+                let part = FilePart {
                     base,
-                    path,
                     ino,
-                    offset,
-                    limit,
+                    range: (offset, limit),
                     session,
+                    freshness,
                 };
-                self.locate(asker, view, place).await
+                return self.locate(asker, view, path, part).await;
             }
-            Query::Chunk { chunk } => {
-                read_view(view, move |view| match read::chunk(view, chunk)? {
-                    Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
-                    None => Err(WireError::new(ErrorCode::NotFound, format!("no chunk {chunk}"))),
-                })
-                .await
+            Query::Status => {
+                let fleet = self.fleet_now();
+                let counts = self.replica_counts(view, &fleet).await;
+                return Ok(Response::Status(Box::new(self.status_with(counts, fleet).await?)));
             }
-            Query::Metadata(query) => self.metadata(asker, view, query).await,
-            Query::Keys { path, keys } => super::metadata::list_keys(view, path, keys).await,
-            Query::Status => self.status(view).await,
-            Query::StateHash { index } => self.state_hash(index).await,
-            Query::Trash { after, limit } => {
-                read_many(view, move |view| {
-                    let mut page = read::trash(view, after, limit)?;
-                    page.more |= cut(&mut page.entries);
-                    Ok(Response::Trash(page))
-                })
-                .await
+            Query::Reclaimable => {
+                let bytes = self.replica_counts(view, &self.fleet_now()).await.reclaimable;
+                return Ok(Response::Reclaimable { bytes });
             }
-            Query::Trashed { what } => {
-                read_view(view, move |view| {
-                    let found = read::trashed(view, &what);
-                    found
-                        .map(Response::TrashEntry)
-                        .map_err(|error| refused(&format!("cannot find {what} in the trash"), error))
-                })
-                .await
-            }
-            Query::Attributes { path } => {
-                let found = find("find", path, view, |view, path| read::attributes(view, path));
-                found.await.map(Response::Attributes)
-            }
-            Query::Resolve { path } => {
-                let (path, entry) = find("find", path, view, |view, path| read::follow(view, path)).await?;
-                Ok(Response::Resolved { path, entry })
-            }
-            Query::Place { path } => {
-                let (path, taken) = find("find", path, view, |view, path| read::place(view, path)).await?;
-                Ok(Response::Place { path, taken })
-            }
-            Query::Servers => self.server_states(view).await,
-            Query::ServerPlan { server } => self.server_plan(view, server).await,
-            Query::Snapshots { path, after, limit } => {
-                read_many(view, move |view| {
-                    let page = read::snapshots(view, path.as_ref(), after.as_ref(), limit);
-                    let mut page = page.map_err(|error| refused("cannot list snapshots", error))?;
-                    page.more |= cut(&mut page.snapshots);
-                    Ok(Response::Snapshots(page))
-                })
-                .await
-            }
-            Query::Quota { path } => {
-                let quota = find("get the quota of", path, view, |view, path| read::quota(view, path));
-                quota.await.map(Response::Quota)
-            }
-            Query::Troubled { trouble, after } => self.troubled(view, trouble, after).await,
-            Query::Merges => self.merges(view).await,
-            Query::BalancePlan => self.balance_plan(view).await,
-            Query::Reclaimable => self.reclaimable(view).await,
-            Query::Repairs => {
-                read_many(view, |view| {
-                    let copying = repair::replications(view, REPLICATIONS_MAX)?.len() as u64;
-                    Ok(Response::Repairs { copying })
-                })
-                .await
-            }
+            Query::Metadata(query) => return self.metadata(asker, view, query).await,
+            Query::Keys { path, keys } => return super::metadata::list_keys(view, path, keys).await,
+            Query::StateHash { index } => return self.state_hash(index).await,
+            Query::Servers => return self.server_states(view).await,
+            Query::ServerPlan { server } => return self.server_plan(view, server).await,
+            Query::Troubled { trouble, after } => return self.troubled(view, trouble, after).await,
+            Query::Merges => return self.merges(view).await,
+            Query::BalancePlan => return self.balance_plan(view).await,
+        };
+        match reads_many {
+            true => read_many(view, read).await,
+            false => read_view(view, read).await,
         }
-    }
-
-    /// Returns where the bytes of a file are, with the handle by which it can be asked for again.
-    async fn locate(&self, asker: &Identity, view: View, place: Place) -> Result<Response, WireError> {
-        let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
-        read_view(view, move |view| {
-            let cannot = match place.base {
-                None => format!("cannot read {}", place.path),
-                Some(_) => CANNOT_ASK.to_owned(),
-            };
-            let opened = read::open(view, place.base, &place.path).map_err(|error| refused(&cannot, error))?;
-            let (found, handle) = (opened.place, opened.handle);
-            let (ino, at) = (found.ino, found.at);
-            if place.ino.is_some_and(|expected| expected != ino) {
-                let error = WireError::new(ErrorCode::Conflict, format!("{cannot}: it was replaced meanwhile"));
-                return Err(error.help("begin again with the new file"));
-            }
-            if !matches!(found.inode.body, Body::File(_)) {
-                return Err(WireError::new(
-                    ErrorCode::IsDirectory,
-                    format!("{cannot}: it is a directory"),
-                ));
-            }
-            let entry = read::entry_at(view, &opened.name, ino, &found.inode, at)?;
-            let mut signer = Signer::new(&keys, view, &asker, place.session)?;
-            let located = signer.locate(entry, at, (place.offset, place.limit), &fleet)?;
-            Ok(Response::LocatedFile { located, handle })
-        })
-        .await
     }
 
     /// Returns state time for a new session, the cluster's defaults, and the masters' addresses. Only the leader
@@ -301,21 +216,6 @@ impl Master {
     async fn replica_counts(&self, view: View, fleet: &FleetAtTime) -> Arc<ReplicaCounts> {
         let counter = &self.memory.replica_counts;
         counter.count(view, &fleet.fleet, fleet.now, COUNT_WAIT).await
-    }
-
-    /// Returns how many bytes of removed data can still be reclaimed.
-    async fn reclaimable(&self, view: View) -> Result<Response, WireError> {
-        let counts = self.replica_counts(view, &self.fleet_now()).await;
-        Ok(Response::Reclaimable {
-            bytes: counts.reclaimable,
-        })
-    }
-
-    /// Returns the status of the cluster.
-    async fn status(&self, view: View) -> Result<Response, WireError> {
-        let fleet = self.fleet_now();
-        let counts = self.replica_counts(view, &fleet).await;
-        Ok(Response::Status(Box::new(self.status_with(counts, fleet).await?)))
     }
 
     /// Returns the status of the cluster with these counts of its chunks and these heartbeats.
@@ -363,10 +263,7 @@ async fn from_root(mut view: View, base: Ino, mut query: Query) -> Result<(View,
         return Err(WireError::new(ErrorCode::InvalidArgument, message));
     };
     let below = path.clone();
-    let absolute = move |view: &View| {
-        let path = read::absolute(view, base, &below);
-        path.map_err(|error| refused(CANNOT_ASK, error))
-    };
+    let absolute = move |view: &View| read::absolute(view, base, &below).map_err(|error| refused(CANNOT_ASK, error));
     let (view, found) = match view.in_memory(&absolute) {
         Some(found) => (view, found),
         None => read_with(view, absolute).await?,
@@ -429,17 +326,13 @@ fn masters(metrics: &Metrics) -> Vec<MasterInfo> {
     voters.chain(metrics.learners.iter().map(info(false))).collect()
 }
 
-/// Reads `what` from a few rows. The message of a refusal says that the masters cannot `verb` it.
-async fn find<W: Display + Send + 'static, T: Send + 'static>(
+/// Returns the read of `path` by `read`. The message of a refusal says that the masters cannot `verb` it.
+pub(super) fn at_path(
     verb: &'static str,
-    what: W,
-    view: View,
-    read: fn(&View, &W) -> Result<T, ReadError>,
-) -> Result<T, WireError> {
-    read_view(view, move |view| {
-        read(view, &what).map_err(|error| refused(&format!("cannot {verb} {what}"), error))
-    })
-    .await
+    path: FsPath,
+    read: impl Fn(&View, &FsPath) -> Result<Response, ReadError> + Send + 'static,
+) -> Read {
+    Box::new(move |view| read(view, &path).map_err(|error| refused(&format!("cannot {verb} {path}"), error)))
 }
 
 /// Turns an error of a read into one for the client. The message of a refusal begins with `cannot`.

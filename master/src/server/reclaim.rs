@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
-use tokio::time::MissedTickBehavior;
 
 use super::shared::Master;
 use crate::plan::room::{ServerSpace, shortage};
 use crate::state::reply::Outcome;
 use crate::state::unlinked::{self, Waiting};
 use crate::state::{Command, read};
+use crate::timer::every;
 
 /// Interval at which free space is checked: chunkservers report it as often.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -91,8 +91,7 @@ impl Master {
 
 /// Frees space early for as long as this master leads in `term`.
 pub(super) async fn lead(master: &Master, term: u64) {
-    let mut timer = tokio::time::interval(INTERVAL);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = every(INTERVAL);
     loop {
         tokio::select! {
             _ = timer.tick() => {}

@@ -6,7 +6,6 @@
 //! it has been in progress, and the servers that failed to make one. Proposals are bound to the term in which they were
 //! planned.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -249,14 +248,10 @@ pub(super) fn replicate_orders(
         let first = assigned.get(&(key.chunk, access.target));
         found.extend(replicate_order(rows, &key, access, &mut signer, first)?);
     }
-    let accesses: BTreeMap<ServerId, _> = signer
-        .accesses()
-        .into_iter()
-        .map(|access| (access.server, access))
-        .collect();
+    let accesses = signer.accesses();
     let orders = found.into_iter().map(|(mut order, tokens)| {
         let sources = tokens.into_iter().filter_map(|token| {
-            let access = accesses.get(&token.grant.server)?.clone();
+            let access = accesses.iter().find(|of| of.server == token.grant.server)?.clone();
             Some(ReplicaSource { access, token })
         });
         order.sources = sources.take(REPLICATION_SOURCES_MAX).collect();

@@ -177,19 +177,18 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     });
     let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
-    let watching: [BoxFuture<'static, ()>; 6] = [
+    let watching: [BoxFuture<'static, ()>; 7] = [
         Box::pin(leader::follow(Arc::clone(&master))),
         Box::pin(health::watch(Arc::clone(&master))),
         Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(space::watch(Arc::clone(&master))),
         Box::pin(async move { raft.step_down_if_log_stalls().await }),
         Box::pin(peer_heartbeats::watch_for_pauses(Arc::clone(&master))),
+        Box::pin(count_leader_changes(Arc::clone(&master))),
     ];
     for task in watching {
         tasks.spawn(leading.clone().run_until_cancelled_owned(task));
     }
-    let counting = count_leader_changes(Arc::clone(&master));
-    tasks.spawn(leading.clone().run_until_cancelled_owned(counting));
     let connections = ConnectionLimiter::new(seats);
     http.show(MasterSource {
         master: Arc::clone(&master),

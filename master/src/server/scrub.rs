@@ -92,7 +92,7 @@ impl Master {
     }
 
     /// Returns this master's epoch, or a redirect if it does not lead.
-    fn leading(&self) -> Result<Epoch, WireError> {
+    pub(super) fn leading(&self) -> Result<Epoch, WireError> {
         self.epoch().ok_or_else(|| self.not_leader())
     }
 }

@@ -9,14 +9,14 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::messages::master::Op;
 use gabion_protocol::process::monotonic;
-use tokio::time::MissedTickBehavior;
 
 use super::memory::space::LastAnswers;
 use super::shared::Master;
+use crate::space::Level;
 use crate::space::judge::{Voter, WritePolicy, verdict};
-use crate::space::{DiskSpace, Level};
 use crate::state::client_command::rules;
 use crate::state::read;
+use crate::timer::every;
 
 /// Interval at which a disk is checked: a burst of writes within that time does not use up what is left below the low
 /// watermark.
@@ -28,8 +28,7 @@ const APPLY_MAX: Duration = Duration::from_secs(5);
 
 /// Checks this master's disk, and while it leads those of all voters. Runs for ever.
 pub(super) async fn watch(master: Arc<Master>) {
-    let mut timer = tokio::time::interval(LOOK);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = every(LOOK);
     let mut last_answers: Option<LastAnswers> = None;
     loop {
         timer.tick().await;
@@ -72,21 +71,14 @@ impl Master {
         if !rules(op).needs_space {
             return Ok(());
         }
-        let (decided, voters) = {
-            let rooms = self.memory.space.0.lock();
-            if matches!(rooms.0, WritePolicy::Open | WritePolicy::HandOver(_)) {
-                return Ok(());
-            }
-            rooms.clone()
-        };
         let cannot = || rules(op).cannot();
-        let error = match decided {
-            WritePolicy::Open | WritePolicy::HandOver(_) => return Ok(()),
-            WritePolicy::HandOverFirst(heir) => {
+        let error = match &*self.memory.space.0.lock() {
+            (WritePolicy::Open | WritePolicy::HandOver(_), _) => return Ok(()),
+            (WritePolicy::HandOverFirst(heir), _) => {
                 let message = format!("{} now: m{heir} is about to lead instead of m{}", cannot(), self.id);
                 WireError::new(ErrorCode::Busy, message).why(format!("the disk of m{} is full", self.id))
             }
-            WritePolicy::Closed => refusal(&cannot(), &voters),
+            (WritePolicy::Closed, voters) => refusal(&cannot(), voters),
         };
         // The command may be in the log and not applied yet, from an earlier attempt that the client gave up.
         if !self.raft.applied_all(APPLY_MAX).await {
@@ -112,14 +104,9 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
         let said = match voter {
             Voter::Unknown => "not asked yet".to_owned(),
             Voter::Silent => "does not answer".to_owned(),
-            Voter::Said(DiskSpace {
-                level,
-                free,
-                needed,
-                dir,
-            }) => {
-                let (free, needed) = (mib(*free), mib(*needed));
-                match level {
+            Voter::Said(space) => {
+                let (free, needed, dir) = (mib(space.free), mib(space.needed), &space.dir);
+                match space.level {
                     Level::Enough => format!("{free} MiB free in {dir}, enough"),
                     Level::Low | Level::Spent => {
                         low.push(format!("m{id} ({dir})"));
@@ -141,6 +128,7 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::space::DiskSpace;
 
     fn said(level: Level) -> Voter {
         Voter::Said(DiskSpace {

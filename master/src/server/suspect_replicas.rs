@@ -33,14 +33,11 @@ impl Master {
         }
         self.read_stale(move |view| {
             let mut orders = Vec::new();
-            for (chunk, replica) in &replicas {
-                let open = read::damage(view, *chunk, server)?
-                    .is_some_and(|damage| !damage.confirmed && damage.number == *replica);
+            for &(chunk, replica) in &replicas {
+                let open = read::damage(view, chunk, server)?
+                    .is_some_and(|damage| !damage.confirmed && damage.number == replica);
                 if open && orders.len() < ORDERS_MAX {
-                    orders.push(Order::Verify {
-                        chunk: *chunk,
-                        replica: *replica,
-                    });
+                    orders.push(Order::Verify { chunk, replica });
                 }
             }
             Ok(orders)

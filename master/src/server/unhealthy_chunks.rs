@@ -59,9 +59,7 @@ fn page(
             continue;
         }
         let Some(view) = chunk_view(rows, id)? else { continue };
-        if let Some(chunk) = classify(rows, fleet, trouble, &view)? {
-            found.push(chunk);
-        }
+        found.extend(classify(rows, fleet, trouble, &view)?);
         if found.len() == CHUNKS {
             return Ok((found, Some(id)));
         }
@@ -76,11 +74,7 @@ fn classify(
     trouble: ChunkProblem,
     view: &ChunkView,
 ) -> Result<Option<UnhealthyChunk>, RowsError> {
-    let live = view
-        .chunk
-        .replicas
-        .iter()
-        .filter(|replica| replica.state == ReplicaState::Live);
+    let live = view.chunk.replicas_in(ReplicaState::Live);
     let (mut reachable, mut hoped) = (Vec::new(), 0);
     for replica in live.filter(|replica| !view.damaged.contains(&replica.server)) {
         match health(rows, fleet, replica.server)? {

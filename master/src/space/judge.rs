@@ -163,9 +163,10 @@ impl Voter {
 }
 
 /// What a leader does about commands that need space.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum WritePolicy {
     /// It accepts all commands.
+    #[default]
     Open,
     /// It still accepts all commands, but hands leadership over to this voter, which has space.
     HandOver(u64),

@@ -75,10 +75,7 @@ impl Disks {
         let known = |disk: &[u8; 16]| disks.iter().any(|told| told.disk == Some(*disk));
         let orders = wanted.iter().filter(|((of, disk), _)| *of == server && known(disk));
         orders
-            .map(|((_, disk), (drain, _))| DiskOrder {
-                disk: *disk,
-                drain: *drain,
-            })
+            .map(|(&(_, disk), &(drain, _))| DiskOrder { disk, drain })
             .collect()
     }
 

@@ -163,10 +163,7 @@ fn add(count: &mut ReplicaCounts, chunk: &Chunk, good: impl Fn(ServerId) -> bool
     if chunk.phase != Phase::Sealed {
         return;
     }
-    let live = chunk
-        .replicas
-        .iter()
-        .filter(|replica| replica.state == ReplicaState::Live);
+    let live = chunk.replicas_in(ReplicaState::Live);
     let replicas = live.clone().filter(|replica| good(replica.server)).count();
     if count.replicas.len() <= replicas {
         count.replicas.resize(replicas + 1, 0);

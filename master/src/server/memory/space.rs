@@ -11,14 +11,8 @@ use crate::space::judge::{Voter, WritePolicy};
 const SAID: Duration = Duration::from_secs(10);
 
 /// The leader's last decision, and the answers of the voters that led to it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SpaceStatus(pub(crate) Mutex<(WritePolicy, BTreeMap<u64, Voter>)>);
-
-impl Default for SpaceStatus {
-    fn default() -> Self {
-        Self(Mutex::new((WritePolicy::Open, BTreeMap::new())))
-    }
-}
 
 /// The last answer of each voter, and when it came.
 pub(crate) struct LastAnswers {

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::ReplicaNumber;
+use gabion_protocol::ids::ChunkId;
 use gabion_protocol::inventory::Bucket;
 use gabion_protocol::messages::master::{BucketPage, BucketRequest, InventoryReport};
 
@@ -79,6 +80,7 @@ struct Differing {
 /// The part of a bucket that is being compared.
 #[derive(Debug, Clone)]
 struct Asked {
+    bucket: Bucket,
     ask: BucketRequest,
     at: Duration,
     /// The differences when this page was listed for the first time.
@@ -196,7 +198,9 @@ impl Tracker {
             if now.saturating_sub(asked.at) < LIST_MAX {
                 return Some(asked.ask);
             }
-            self.give_up(now);
+            // The server did not answer.
+            self.back_off(asked.bucket, now);
+            self.asked = None;
         }
         let due = |differing: &Differing| now.saturating_sub(differing.since) >= quiet && differing.next <= now;
         let due = self.differing.iter().filter(|(_, differing)| due(differing));
@@ -228,13 +232,7 @@ impl Tracker {
     }
 
     /// Requests the part of `bucket` after the chunk `after`; `before` is the result of the earlier pages.
-    fn begin(
-        &mut self,
-        bucket: Bucket,
-        after: Option<gabion_protocol::ChunkId>,
-        before: Pages,
-        now: Duration,
-    ) -> BucketRequest {
+    fn begin(&mut self, bucket: Bucket, after: Option<ChunkId>, before: Pages, now: Duration) -> BucketRequest {
         self.number += 1;
         let ask = BucketRequest {
             bucket: bucket.number(),
@@ -242,6 +240,7 @@ impl Tracker {
             number: self.number,
         };
         self.asked = Some(Asked {
+            bucket,
             ask,
             at: now,
             first: None,
@@ -257,11 +256,10 @@ impl Tracker {
             return false;
         };
         if asked.before.busy.is_none() && Duration::from_millis(page.quiet_ms) < quiet {
-            let bucket = Bucket::new(asked.ask.bucket);
-            self.asked = None;
-            if let Some(differing) = bucket.and_then(|bucket| self.differing.get_mut(&bucket)) {
+            if let Some(differing) = self.differing.get_mut(&asked.bucket) {
                 differing.since = now;
             }
+            self.asked = None;
             return false;
         }
         true
@@ -273,9 +271,7 @@ impl Tracker {
         let Some(asked) = self.asked.as_mut().filter(|asked| asked.ask == page.ask) else {
             return Differences::default();
         };
-        let Some(bucket) = Bucket::new(asked.ask.bucket) else {
-            return Differences::default();
-        };
+        let bucket = asked.bucket;
         if let Some(first_new) = asked.before.busy {
             let mut pages = asked.before;
             pages.clear &= found.missing.iter().all(|(_, number)| *number >= first_new);
@@ -323,13 +319,6 @@ impl Tracker {
             self.forgotten.remove(&bucket);
         }
         self.back_off(bucket, now);
-    }
-
-    /// Ends a comparison that the server did not answer.
-    fn give_up(&mut self, now: Duration) {
-        if let Some(bucket) = self.asked.take().and_then(|asked| Bucket::new(asked.ask.bucket)) {
-            self.back_off(bucket, now);
-        }
     }
 
     /// Sets the time of the next comparison of `bucket`, and doubles the wait after it.
