@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gabion_client::terminal::people::{Names, UserNames};
-use gabion_client::{AttributeChange, Metadata};
+use gabion_client::{AttributeChange, Attributes, Metadata};
 use nix::unistd::{getegid, geteuid};
 
 use crate::nodes::Node;
@@ -51,15 +51,10 @@ impl Owners {
             (None, "") => own,
             (None, name) => names.number(name).unwrap_or(NOBODY),
         };
-        (
-            number(self.forced.0, &self.names.users, &metadata.attributes.owner, self.own.0),
-            number(
-                self.forced.1,
-                &self.names.groups,
-                &metadata.attributes.group,
-                self.own.1,
-            ),
-        )
+        let Attributes { owner, group, .. } = &metadata.attributes;
+        let uid = number(self.forced.0, &self.names.users, owner, self.own.0);
+        let gid = number(self.forced.1, &self.names.groups, group, self.own.1);
+        (uid, gid)
     }
 
     /// Returns the change that sets the given ones of user and group.

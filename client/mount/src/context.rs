@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_client::terminal::Failure;
-use gabion_client::{At, Client, ErrorCode, FsPath, Ino};
+use gabion_client::{
+    At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata,
+};
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use tokio::sync::Semaphore;
 
@@ -72,10 +74,7 @@ impl Context {
             required.map_err(|error| error.context("cannot mount without --read-only"))?;
         }
         // Masters of the first release do not know this query, on which every request rests.
-        client
-            .at(root.base)
-            .stat(&root.path, gabion_client::AttributeFilter::None)
-            .await?;
+        client.at(root.base).stat(&root.path, AttributeFilter::None).await?;
         Ok(Self {
             writer: Client::connect(config).await?,
             directory: directory.clone(),
@@ -101,5 +100,24 @@ impl Context {
     /// Returns the calls whose paths begin where that of `place` does.
     pub(crate) fn at(&self, place: &Place) -> At {
         self.client.at(place.base)
+    }
+
+    /// Returns what the masters have at `place`. Fails as [`At::stat`] does.
+    pub(crate) async fn stat(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
+        self.at(place).stat(&place.path, filter).await
+    }
+
+    /// Opens the file at `place` for reading, and returns it with its metadata. Fails as [`At::open`] does.
+    pub(crate) async fn open(&self, place: &Place) -> Result<(FileReader, Metadata), Error> {
+        self.at(place).open(&place.path, AttributeFilter::None).await
+    }
+
+    /// Sets attributes of what is at `place`, and returns it. Fails as [`At::update`] does.
+    pub(crate) async fn update(&self, place: &Place, attributes: AttributeUpdate) -> Result<Metadata, Error> {
+        let options = ChangeOptions {
+            attributes,
+            ..ChangeOptions::default()
+        };
+        self.at(place).update(&place.path, options).await
     }
 }

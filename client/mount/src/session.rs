@@ -179,11 +179,8 @@ impl Requests {
         new: NewEntry<'_>,
         by: Owner,
     ) -> Result<Found> {
-        self.serve(
-            request,
-            self.fs.make(Node(parent.0), text(name)?, new, (by.uid, by.gid)),
-        )
-        .await
+        let making = self.fs.make(Node(parent.0), text(name)?, new, (by.uid, by.gid));
+        self.serve(request, making).await
     }
 }
 
@@ -214,11 +211,8 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        Ok(self.entry(
-            &self
-                .serve(request, self.fs.look_up(Node(parent.0), text(name)?))
-                .await?,
-        ))
+        let looking = self.fs.look_up(Node(parent.0), text(name)?);
+        Ok(self.entry(&self.serve(request, looking).await?))
     }
 
     async fn forget(&self, forgets: &[Forget]) {
@@ -293,11 +287,8 @@ impl AsyncFilesystem for Requests {
         owner: Owner,
     ) -> Result<EntryResponse> {
         let mode = mode.bits().into();
-        Ok(self.entry(
-            &self
-                .make(request, parent, name, NewEntry::Directory { mode }, owner)
-                .await?,
-        ))
+        let new = NewEntry::Directory { mode };
+        Ok(self.entry(&self.make(request, parent, name, new, owner).await?))
     }
 
     async fn symlink(
@@ -309,11 +300,8 @@ impl AsyncFilesystem for Requests {
         owner: Owner,
     ) -> Result<EntryResponse> {
         let target = text(target.as_os_str())?;
-        Ok(self.entry(
-            &self
-                .make(request, parent, name, NewEntry::Symlink { target }, owner)
-                .await?,
-        ))
+        let new = NewEntry::Symlink { target };
+        Ok(self.entry(&self.make(request, parent, name, new, owner).await?))
     }
 
     async fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr) -> Result<EntryResponse> {
@@ -451,17 +439,9 @@ impl AsyncFilesystem for Requests {
         let zeroes = mode.intersects(FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_ZERO_RANGE);
         let keeps_length = mode.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE);
         let handle = self.handle(handle)?;
-        self.serve(
-            request,
-            self.fs.allocate(
-                &handle,
-                offset..offset + length,
-                zeroes,
-                keeps_length,
-                request.uid() != Some(0),
-            ),
-        )
-        .await
+        let (range, drops_privileges) = (offset..offset + length, request.uid() != Some(0));
+        let allocating = self.fs.allocate(&handle, range, zeroes, keeps_length, drops_privileges);
+        self.serve(request, allocating).await
     }
 
     async fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, to: Whence) -> Result<u64> {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::{BoxFuture, Shared, try_join};
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use gabion_client::{AttributeFilter, AttributeUpdate, ChangeOptions, Error, File, FileReader, KeptOpen, Metadata};
+use gabion_client::{AttributeUpdate, Error, File, FileReader, KeptOpen, Metadata};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -270,12 +270,8 @@ impl OpenFile {
         let Some(attributes) = left else {
             return Ok(());
         };
-        let options = ChangeOptions {
-            attributes,
-            ..ChangeOptions::default()
-        };
         let sent = Instant::now();
-        let answer = self.context.at(&self.place).update(&self.place.path, options).await;
+        let answer = self.context.update(&self.place, attributes).await;
         self.context.cache.changed(self.node);
         let state = &mut *self.state.lock();
         state.view.answered(answer.map_err(by_inode)?, sent);
@@ -323,12 +319,7 @@ impl OpenFile {
             return Ok(reader);
         }
         let asked = Instant::now();
-        let opened = self
-            .context
-            .at(&self.place)
-            .open(&self.place.path, AttributeFilter::None)
-            .await;
-        let (reader, found) = opened.map_err(by_inode)?;
+        let (reader, found) = self.context.open(&self.place).await.map_err(by_inode)?;
         self.place.check(&found)?;
         let reader = self.learn(&found, asked, Some(reader));
         if self.state.lock().view.stale_from.is_some() {

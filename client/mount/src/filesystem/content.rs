@@ -40,18 +40,14 @@ impl Filesystem {
         }
         let _not_removed = self.removal(node).read().await;
         let open = self.files.get(node);
-        let (at, asked) = (self.context.at(&place), Instant::now());
-        let answer = match flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-            true => at
-                .stat(&place.path, AttributeFilter::None)
-                .await
-                .map(|found| (None, found)),
-            false => at
-                .open(&place.path, AttributeFilter::None)
-                .await
-                .map(|(reader, found)| (Some(reader), found)),
+        let asked = Instant::now();
+        let (reader, found) = if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
+            let found = self.context.stat(&place, AttributeFilter::None).await;
+            (None, found.map_err(by_inode)?)
+        } else {
+            let (reader, found) = self.context.open(&place).await.map_err(by_inode)?;
+            (Some(reader), found)
         };
-        let (reader, found) = answer.map_err(by_inode)?;
         if found.parent.is_none() && !place.is_in_snapshot() && !open.as_ref().is_some_and(|file| file.is_kept()) {
             // Another client has removed it, and its name may lead to another file.
             return Err(Errno::ESTALE);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Health, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate, Health, Metadata};
 use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
@@ -83,12 +83,7 @@ impl Filesystem {
 
     async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
         let place = self.context.nodes.place(node)?;
-        let found = self
-            .context
-            .at(&place)
-            .stat(&place.path, filter)
-            .await
-            .map_err(by_inode)?;
+        let found = self.context.stat(&place, filter).await.map_err(by_inode)?;
         place.check(&found).map(|()| found)
     }
 
@@ -155,11 +150,7 @@ impl Filesystem {
 
     async fn update(&self, node: Node, attributes: AttributeUpdate) -> Result<Metadata> {
         let place = self.context.nodes.place(node)?.writable()?;
-        let options = ChangeOptions {
-            attributes,
-            ..ChangeOptions::default()
-        };
-        let answer = self.context.at(&place).update(&place.path, options).await;
+        let answer = self.context.update(&place, attributes).await;
         self.changed(node);
         answer.map_err(by_inode)
     }
@@ -209,15 +200,9 @@ impl Filesystem {
 
     /// Never goes with buffered edits, which a refusal would take along.
     async fn change_xattr(&self, node: Node, change: AttributeChange) -> Result<()> {
-        self.update(
-            node,
-            AttributeUpdate {
-                changes: vec![change],
-                ..AttributeUpdate::default()
-            },
-        )
-        .await
-        .map(drop)
+        let mut update = AttributeUpdate::default();
+        update.changes.push(change);
+        self.update(node, update).await.map(drop)
     }
 
     /// Returns the room for bytes and for files: that of the cluster with its usual number of replicas, or that of a

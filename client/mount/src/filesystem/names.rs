@@ -34,11 +34,7 @@ impl Filesystem {
     }
 
     async fn find(&self, place: &Place) -> Result<Metadata> {
-        self.context
-            .at(place)
-            .stat(&place.path, AttributeFilter::None)
-            .await
-            .map_err(by_name)
+        self.context.stat(place, AttributeFilter::None).await.map_err(by_name)
     }
 
     pub(crate) async fn look_up(&self, directory: Node, name: &str) -> Result<Found> {
