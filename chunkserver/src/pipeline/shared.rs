@@ -112,8 +112,8 @@ impl Pipeline {
             let place = match &mut places {
                 Ok(places) => places
                     .next()
-                    .unwrap_or_else(|| Err(unsettled("the masters did not say"))),
-                Err(error) => Err(unsettled(&error.to_string())),
+                    .unwrap_or_else(|| Err(WireError::new(ErrorCode::Protocol, "the masters did not say"))),
+                Err(error) => Err(error.clone()),
             };
             let answer = place.map(|place| Response::Appended { chunk, place });
             // Not an error of a server in the chain: the writer asks the masters itself and gets the result again.

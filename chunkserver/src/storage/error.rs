@@ -196,10 +196,10 @@ impl DiskError {
     pub fn to_wire(&self) -> WireError {
         let (code, help) = match self {
             Self::Locked { .. } => (ErrorCode::Conflict, "stop the other process, or use another directory"),
-            Self::WrongCluster { .. } => (ErrorCode::WrongCluster, "check data_dirs and the key file"),
+            Self::WrongCluster { .. } => (ErrorCode::WrongCluster, "check dirs and the key file"),
             Self::Identity { .. } => (
                 ErrorCode::StaleDirectory,
-                "check data_dirs; restore the file or use an empty directory",
+                "check dirs; restore the file or use an empty directory",
             ),
             Self::NotMounted { .. } => (
                 ErrorCode::DiskFailed,
