@@ -80,7 +80,7 @@ impl DiskRecord {
                 "{directory} of {name} is drained: it holds no replica, take it out"
             )),
             "draining" => Some(format!(
-                "{directory} of {name} is drained: its replicas are made anew on other servers"
+                "{directory} of {name} is being drained: its replicas are made anew on other servers"
             )),
             "out_of_service" => Some(format!("{directory} of {name} is out of service: {why}")),
             _ => None,

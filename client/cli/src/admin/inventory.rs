@@ -113,9 +113,7 @@ fn table(record: &StatusRecord) -> Table {
 }
 
 pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Result<(), Failure> {
-    let mut servers = context.operator.inventories().await?;
-    // If several had the name, the oldest is taken.
-    servers.reverse();
+    let servers = context.operator.inventories().await?;
     let (wanted, help) = (&arguments.server, "see: gabion admin status");
     let server = find_server(&servers, |server| (server.server, &server.name), wanted, help)?;
     let name = text::printable(&server.name);

@@ -101,7 +101,7 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
         "plan: m{} ({}) copies the state, then gets a vote{replaced}\n{}",
         add.id,
         add.raft,
-        votes(&status, 1, add.replaces.iter().count())
+        votes(&status, 1, add.replaces)
     ));
     if !add.apply {
         return context.not_applied();
@@ -120,7 +120,7 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
 pub(crate) async fn remove(context: &Context, remove: RaftRemove) -> Result<(), Failure> {
     let status = context.operator.status().await?;
     require_member(&status, remove.id)?;
-    let (id, votes) = (MasterId(remove.id), votes(&status, 0, 1));
+    let (id, votes) = (MasterId(remove.id), votes(&status, 0, Some(remove.id)));
     context.say(&format!("plan: m{id} is removed; its id is never used again\n{votes}"));
     if !remove.apply {
         return context.not_applied();
@@ -145,9 +145,10 @@ fn require_member(status: &Status, id: u64) -> Result<(), Failure> {
 }
 
 /// Describes what a change does to the number of voters.
-fn votes(status: &Status, added: usize, removed: usize) -> String {
-    let now = status.masters.iter().filter(|master| master.voter).count();
-    let then = (now + added).saturating_sub(removed);
+fn votes(status: &Status, added: usize, removed: Option<u64>) -> String {
+    let voters = status.masters.iter().filter(|master| master.voter);
+    let now = voters.clone().count();
+    let then = added + voters.filter(|master| Some(master.id.0) != removed).count();
     let spare = then.saturating_sub(1) / 2;
     format!("      voters: {now} now, {then} then, of which {spare} may fail")
 }
@@ -204,8 +205,15 @@ mod tests {
             under_replicated: 0,
             damaged: 0,
         };
-        assert_eq!(votes(&status, 0, 1), "      voters: 3 now, 2 then, of which 0 may fail");
-        assert_eq!(votes(&status, 1, 1), "      voters: 3 now, 3 then, of which 1 may fail");
+        assert_eq!(
+            votes(&status, 0, Some(1)),
+            "      voters: 3 now, 2 then, of which 0 may fail"
+        );
+        assert!(votes(&status, 0, Some(4)).contains("3 then"), "it has no vote");
+        assert_eq!(
+            votes(&status, 1, Some(1)),
+            "      voters: 3 now, 3 then, of which 1 may fail"
+        );
         assert_eq!(require_member(&status, 9).unwrap_err().exit_code(), 3);
     }
 }
