@@ -191,6 +191,7 @@ impl FileWriter {
 
     /// Notes that a call begins whose future must not be dropped before it is ready.
     pub(super) fn begin(&mut self) -> Result<(), Error> {
+        self.check_failed()?;
         if std::mem::replace(&mut self.has_call_in_progress, true) {
             let error = Error::interrupted("an earlier call was given up, and its bytes may be lost");
             return Err(self.fail(error));
