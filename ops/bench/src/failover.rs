@@ -18,6 +18,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::nodes::Nodes;
 use crate::report;
+use crate::s3::SmallObjects;
 
 /// Which processes are hit, and how.
 #[derive(Debug, Clone, Args)]
@@ -34,6 +35,9 @@ pub(crate) struct Failover {
     /// What happens to it.
     #[arg(long, value_enum, default_value = "kill")]
     pub(crate) fault: Fault,
+    /// Write and read through an S3 gateway, without repeating any request.
+    #[arg(long)]
+    s3: bool,
 }
 
 /// Time from a fault until the victim recovers: longer than any expected stall.
@@ -136,11 +140,19 @@ type Finished = (Vec<Instant>, u64);
 pub(crate) async fn run(client: Client, arguments: &Failover, script: &Path) -> Result<Stalls> {
     let stop = Arc::new(AtomicBool::new(false));
     let top = FsPath::parse("/gabion-bench/failover")?;
+    let files = Arc::new(match arguments.s3 {
+        true => Files::S3(
+            SmallObjects::start(&top.join(&std::process::id().to_string())?)
+                .await?
+                .into(),
+        ),
+        false => Files::Native(client.clone(), top.clone()),
+    });
     for number in 0..READ_FILES {
-        put(&client, &top.join(&format!("read-{number}"))?, &[9; 4096]).await?;
+        files.put(&format!("read-{number}")).await?;
     }
-    let writer = tokio::spawn(write_loop(client.clone(), top.clone(), Arc::clone(&stop)));
-    let reader = tokio::spawn(read_loop(client.clone(), top.clone(), Arc::clone(&stop)));
+    let [writer, reader] =
+        [true, false].map(|writes| tokio::spawn(repeat(Arc::clone(&files), writes, Arc::clone(&stop))));
     let nodes = Nodes::new(&arguments.cluster, script);
     let mut faults = Vec::new();
     for round in 0..arguments.kills {
@@ -194,40 +206,45 @@ pub(crate) async fn put(client: &Client, path: &FsPath, content: &[u8]) -> Resul
     file.finish().await.map(|_| ())
 }
 
-/// Writes files until `stop` is set, and returns when each was acknowledged.
-async fn write_loop(client: Client, top: FsPath, stop: Arc<AtomicBool>) -> Finished {
-    let mut finished = (Vec::new(), 0);
-    while !stop.load(Ordering::Relaxed) {
-        let path = top
-            .join(&format!("written-{}", finished.0.len()))
-            .unwrap_or_else(|_| top.clone());
-        let done = put(&client, &path, &[7; 4096]).await;
-        note(&mut finished, done);
-    }
-    finished
+/// The way to the files.
+enum Files {
+    Native(Client, FsPath),
+    S3(Box<SmallObjects>),
 }
 
-/// Reads files until `stop` is set, and returns when each had been read and verified.
-async fn read_loop(client: Client, top: FsPath, stop: Arc<AtomicBool>) -> Finished {
-    let mut finished = (Vec::new(), 0);
-    let mut next = (0..READ_FILES).cycle();
-    while !stop.load(Ordering::Relaxed) {
-        let number = next.next().unwrap_or_default();
-        let path = top.join(&format!("read-{number}")).unwrap_or_else(|_| top.clone());
-        let done = client.read(&path).await.map(|_| ());
-        note(&mut finished, done);
-    }
-    finished
-}
-
-fn note(finished: &mut Finished, done: Result<(), gabion_client::Error>) {
-    match done {
-        Ok(()) => finished.0.push(Instant::now()),
-        Err(error) => {
-            eprintln!("{}", error.report());
-            finished.1 += 1;
+impl Files {
+    async fn put(&self, name: &str) -> Result<()> {
+        match self {
+            Self::Native(client, top) => Ok(put(client, &top.join(name)?, &[7; 4096]).await?),
+            Self::S3(objects) => objects.put(name).await,
         }
     }
+
+    async fn get(&self, name: &str) -> Result<()> {
+        match self {
+            Self::Native(client, top) => Ok(client.read(&top.join(name)?).await.map(drop)?),
+            Self::S3(objects) => objects.get(name).await,
+        }
+    }
+}
+
+/// Writes or reads one file after the other until `stop` is set, and returns when each was done.
+async fn repeat(files: Arc<Files>, writes: bool, stop: Arc<AtomicBool>) -> Finished {
+    let (mut finished, mut failed) = (Vec::new(), 0);
+    for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let done = match writes {
+            true => files.put(&format!("written-{number}")).await,
+            false => files.get(&format!("read-{}", number % READ_FILES)).await,
+        };
+        match done {
+            Ok(()) => finished.push(Instant::now()),
+            Err(error) => {
+                eprintln!("{error:#}");
+                failed += 1;
+            }
+        }
+    }
+    (finished, failed)
 }
 
 /// Returns the longest time between two completed operations from the fault to the end of its watch, seconds.

@@ -118,6 +118,37 @@ async fn compare(top: &FsPath, directory: &FsPath, arguments: &S3) -> Result<Vec
     Ok(rows)
 }
 
+/// A gateway of its own with one bucket, for small objects. It ends when this is dropped.
+pub(crate) struct SmallObjects {
+    _gateway: Measurement,
+    target: Target,
+    payload: Payload,
+}
+
+impl SmallObjects {
+    /// Starts the gateway on the directory `root`.
+    pub(crate) async fn start(root: &FsPath) -> Result<Self> {
+        let (_gateway, url, key) = start_gateway(root).await?;
+        let target = Target::S3(Arc::new(Bucket::create(&url, "objects", key).await?));
+        let payload = Payload::new(random_bytes(SMALL_BYTES), true);
+        Ok(Self {
+            _gateway,
+            target,
+            payload,
+        })
+    }
+
+    pub(crate) async fn put(&self, key: &str) -> Result<()> {
+        self.target
+            .run(Operation::Put { is_signed: true }, key, self.payload.clone())
+            .await
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<()> {
+        self.target.run(Operation::Get, key, self.payload.clone()).await
+    }
+}
+
 /// Starts the gateway that lies beside this program, and returns it with its URL and key.
 async fn start_gateway(root: &FsPath) -> Result<(Measurement, String, AccessKey)> {
     let program = std::env::current_exe()?.with_file_name("gabion-s3");
