@@ -1,0 +1,38 @@
+# Packs the files that ops/package has laid out, as they are. It behaves as the .deb, whose scripts in debian/ say why.
+%global __os_install_post %{nil}
+%global debug_package %{nil}
+%global _build_id_links none
+%global _binary_payload w6.gzdio
+
+Name: gabion
+Version: %{gabion_version}
+Release: 1
+Summary: Distributed file system
+License: Apache-2.0
+Requires(pre): /usr/sbin/useradd
+Recommends: fuse3
+
+%description
+Gabion keeps files on the disks of many machines, several times each, and
+goes on when any of them fails. This package has its servers and its tools.
+
+%install
+mkdir -p "%{buildroot}/etc/gabion" "%{buildroot}/usr/sbin"
+cp -a "%{gabion_files}/." "%{buildroot}/usr"
+ln -s ../bin/gabion-mount "%{buildroot}/usr/sbin/mount.gabion"
+
+%pre
+getent passwd gabion >/dev/null ||
+  useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin --comment 'Gabion servers' gabion
+
+%preun
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'gabion-*.service' || true; fi
+
+%files
+%dir /etc/gabion
+/usr/bin/gabion*
+/usr/sbin/mount.gabion
+/usr/lib/systemd/system/gabion*
+/usr/lib/sysusers.d/gabion.conf
+/usr/share/doc/gabion
+/usr/share/*/*/*gabion*
