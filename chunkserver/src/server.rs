@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::hello::{Hello, Target};
 use gabion_protocol::keys::{Key, KeyFile, Role, connection_key};
-use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, accept_limited};
+use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, next_socket};
 use gabion_protocol::{ErrorCode, Incarnation, WireError};
 use gabion_status::HttpPort;
 use tokio::net::TcpListener;
@@ -209,32 +209,13 @@ impl Server {
             stop: stop.clone(),
         });
         let mut handshakes = Handshakes::default();
-        loop {
-            let accepted = tokio::select! {
-                accepted = self.listener.accept() => accepted,
-                () = stop.cancelled() => return,
-            };
-            let socket = match accepted {
-                Ok((socket, _)) => socket,
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    // Most likely there are too many open files: one is freed when a connection ends.
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                    continue;
-                }
-            };
-            let handshake = handshakes.begin();
-            let (seats, acceptor) = (seats.clone(), self.acceptor.clone());
+        while let Some((socket, _)) = stop.run_until_cancelled(next_socket(&self.listener)).await {
+            let accepting = handshakes.accept(socket, &self.acceptor, &seats);
             let (pipeline, stop, tasks) = (self.pipeline.clone(), stop.clone(), tasks.clone());
             let handle = async move {
-                let accepted = accept_limited(socket, &acceptor, &seats);
-                let greeted = handshake.run_until_cancelled(accepted).await;
-                // Frees its place for another handshake.
-                handshake.cancel();
-                match greeted {
-                    Some(Ok((connection, incoming, _seat))) => serve(pipeline, connection, incoming, stop, tasks).await,
-                    Some(Err(error)) => tracing::debug!(%error, "a peer was not admitted"),
-                    None => tracing::debug!("a handshake made room for a newer one"),
+                match accepting.await {
+                    Ok((connection, incoming, _permit)) => serve(pipeline, connection, incoming, stop, tasks).await,
+                    Err(error) => tracing::debug!(%error, "a peer was not admitted"),
                 }
             };
             // Not tracked: a connection lives as long as its peer likes. What must end in order are the requests on it.

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::net::next_socket;
 use gabion_protocol::process::monotonic;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -34,8 +35,6 @@ use crate::{errors, screen, store};
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long bytes are discarded that arrive after the last response.
 const LINGER_TIME: Duration = Duration::from_secs(5);
-/// The pause after a failed `accept`, which fails again at once while the process has no file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The path that load balancers ask for. It is no valid name of a bucket.
 const HEALTH_PATH: &str = "/_health";
 
@@ -83,20 +82,13 @@ impl Server {
 
     async fn accept_all(self: &Arc<Self>, listener: TcpListener, tasks: &TaskTracker) -> Infallible {
         loop {
-            match listener.accept().await {
-                Ok((socket, _)) => {
-                    let permit = Arc::clone(&self.connections).acquire_owned().await;
-                    let server = Arc::clone(self);
-                    tasks.spawn(async move {
-                        server.serve_connection(socket).await;
-                        drop(permit);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
-            }
+            let (socket, _) = next_socket(&listener).await;
+            let permit = Arc::clone(&self.connections).acquire_owned().await;
+            let server = Arc::clone(self);
+            tasks.spawn(async move {
+                server.serve_connection(socket).await;
+                drop(permit);
+            });
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -35,8 +34,6 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Most requests of one connection that are handled at the same time, appends on streams not included.
 const REQUESTS_MAX: usize = 64;
-/// Wait after a connection could not be accepted, most often for lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What is needed to serve other masters.
 pub(crate) struct Service {
@@ -83,29 +80,17 @@ impl Service {
 
     /// Accepts and serves connections. Never returns.
     pub(crate) async fn run(self: Arc<Self>, listener: TcpListener) {
-        let acceptor = Arc::new(self.acceptor());
+        let acceptor = self.acceptor();
         let seats = ConnectionLimiter::new(ConnectionLimits::of_this_process());
         let mut handshakes = Handshakes::default();
         loop {
-            let socket = match listener.accept().await {
-                Ok((socket, _)) => socket,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-            let handshake = handshakes.begin();
-            let (service, acceptor, seats) = (Arc::clone(&self), Arc::clone(&acceptor), seats.clone());
+            let (socket, _) = net::next_socket(&listener).await;
+            let accepting = handshakes.accept(socket, &acceptor, &seats);
+            let service = Arc::clone(&self);
             tokio::spawn(async move {
-                let accepted = net::accept_limited(socket, &acceptor, &seats);
-                let accepted = handshake.run_until_cancelled(accepted).await;
-                // Makes room for another handshake.
-                handshake.cancel();
-                match accepted {
-                    Some(Ok((connection, incoming, _seat))) => service.serve(connection, incoming).await,
-                    Some(Err(error)) => tracing::debug!(%error, "a handshake failed"),
-                    None => tracing::debug!("a handshake made room for a newer one"),
+                match accepting.await {
+                    Ok((connection, incoming, _permit)) => service.serve(connection, incoming).await,
+                    Err(error) => tracing::debug!(%error, "a handshake failed"),
                 }
             });
         }

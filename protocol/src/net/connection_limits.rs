@@ -26,7 +26,7 @@ pub struct Handshakes(VecDeque<CancellationToken>);
 impl Handshakes {
     /// Returns the token of a new handshake, which is cancelled when the handshake must end. The caller cancels it when
     /// the handshake has ended by itself.
-    pub fn begin(&mut self) -> CancellationToken {
+    pub(super) fn begin(&mut self) -> CancellationToken {
         if self.0.len() >= HANDSHAKES_MAX {
             self.0.retain(|running| !running.is_cancelled());
         }

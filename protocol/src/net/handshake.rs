@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 
 use super::connection::{Connection, Incoming, Peer, Side};
-use super::connection_limits::{ConnectionLimiter, ConnectionPermit};
 use super::first;
 use super::reader::FrameReader;
 use crate::buffer::Pool;
@@ -56,20 +55,8 @@ pub struct Dialer {
     pub target: Target,
 }
 
-/// Decides whether a peer may connect, and which key it must prove.
-pub trait Admit: Send + Sync {
-    /// Returns the key that the sender of `hello` must prove.
-    ///
-    /// # Errors
-    /// The reason why the peer may not connect, which is sent to it.
-    fn admit(&self, hello: &Hello) -> Result<Key, WireError>;
-}
-
-impl<F: Fn(&Hello) -> Result<Key, WireError> + Send + Sync> Admit for F {
-    fn admit(&self, hello: &Hello) -> Result<Key, WireError> {
-        self(hello)
-    }
-}
+/// Returns the key that the sender of a [`Hello`] must prove, or the reason why it may not connect, which is sent to it.
+pub type Admit = dyn Fn(&Hello) -> Result<Key, WireError> + Send + Sync;
 
 /// How a server introduces itself when it accepts a connection, and which peers may connect.
 #[derive(Clone)]
@@ -83,7 +70,7 @@ pub struct Acceptor {
     /// Identifies this run of the process.
     pub incarnation: Incarnation,
     /// Decides which peers may connect.
-    pub admit: Arc<dyn Admit>,
+    pub admit: Arc<Admit>,
 }
 
 impl std::fmt::Debug for Acceptor {
@@ -171,7 +158,7 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         version: challenge.version,
         address: address.to_owned(),
     };
-    Ok(link.start(peer, Side::Dialer, None))
+    Ok(Connection::start(peer, Side::Dialer, link.reader, link.writer, None))
 }
 
 /// Runs the handshake with a peer that has connected. Returns the connection and the frames of the streams that the
@@ -184,22 +171,8 @@ pub async fn accept(socket: TcpStream, acceptor: &Acceptor) -> Result<(Connectio
     Ok((connection, incoming))
 }
 
-/// As [`accept`], if `seats` has a connection left for the peer's role. The connection must be closed before the permit
-/// is dropped.
-///
-/// # Errors
-/// As [`accept`], and [`ErrorCode::Busy`] if the role has no connection left.
-pub async fn accept_limited(
-    socket: TcpStream,
-    acceptor: &Acceptor,
-    seats: &ConnectionLimiter,
-) -> Result<(Connection, Incoming, ConnectionPermit), WireError> {
-    let accepted = accept_if(socket, acceptor, |identity| seats.acquire(identity)).await;
-    accepted.inspect_err(|error| seats.count_refusal(error.code))
-}
-
 /// Runs the handshake with a timeout. `take` is called when the peer has proved its identity, and can still refuse it.
-async fn accept_if<T>(
+pub(super) async fn accept_if<T>(
     socket: TcpStream,
     acceptor: &Acceptor,
     take: impl FnOnce(&Identity) -> Result<T, WireError>,
@@ -227,7 +200,7 @@ async fn server_handshake<T>(
     let hello: Hello = link.receive(Kind::Hello).await?;
     let admitted = check_target(&hello, acceptor.cluster, &acceptor.identity)
         .and_then(|()| choose_version(&hello))
-        .and_then(|version| Ok((version, acceptor.admit.admit(&hello)?)));
+        .and_then(|version| Ok((version, (acceptor.admit)(&hello)?)));
     let (version, key) = match admitted {
         Ok(admitted) => admitted,
         Err(error) => return Err(link.refuse(Kind::Challenge, error).await),
@@ -254,7 +227,8 @@ async fn server_handshake<T>(
         address,
     };
     let (sender, incoming) = mpsc::channel(SEND_QUEUE_FRAMES);
-    Ok((link.start(peer, Side::Acceptor, Some(sender)), incoming, taken))
+    let connection = Connection::start(peer, Side::Acceptor, link.reader, link.writer, Some(sender));
+    Ok((connection, incoming, taken))
 }
 
 /// A socket during its handshake.
@@ -283,9 +257,8 @@ impl HandshakeSocket {
     async fn send<M: Serialize>(&mut self, kind: Kind, message: &M) -> Result<(), WireError> {
         let mut bytes = bytes::BytesMut::new();
         Head::write(kind, 0, 0, &encode(message), 0, &mut bytes);
-        write(&mut self.writer, &bytes)
-            .await
-            .map_err(|error| broken(&self.address, &error))
+        let written = self.writer.write_all(&bytes).await;
+        written.map_err(|error| broken(&self.address, &error))
     }
 
     /// Sends `error` as the answer of this kind, and returns it, or why it could not be sent. An error has the same
@@ -310,14 +283,6 @@ impl HandshakeSocket {
         }
         decode(&frame.message).map_err(|error| broken(&self.address, &error))
     }
-
-    fn start(self, peer: Peer, side: Side, incoming: Option<mpsc::Sender<crate::frame::Frame>>) -> Connection {
-        Connection::start(peer, side, self.reader, self.writer, incoming)
-    }
-}
-
-async fn write(half: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> std::io::Result<()> {
-    half.write_all(bytes).await
 }
 
 fn broken(address: &str, why: &dyn std::fmt::Display) -> WireError {

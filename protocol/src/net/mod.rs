@@ -14,6 +14,7 @@ mod connection;
 mod connection_limits;
 mod first;
 mod handshake;
+mod listener;
 mod pause;
 mod reader;
 mod timeout;
@@ -21,7 +22,8 @@ mod writer;
 
 pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
-pub use handshake::{Acceptor, Admit, Dialer, Dialing, accept, accept_limited, dial};
+pub use handshake::{Acceptor, Admit, Dialer, Dialing, accept, dial};
+pub use listener::{Accepting, next_socket};
 pub use writer::Outgoing;
 
 #[cfg(test)]

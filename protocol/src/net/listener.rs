@@ -1,0 +1,51 @@
+//! Accepts the connections of a server, within its limits.
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+
+use super::connection::{Connection, Incoming};
+use super::connection_limits::{ConnectionLimiter, ConnectionPermit, Handshakes};
+use super::handshake::{Acceptor, accept_if};
+use crate::error::{ErrorCode, WireError};
+
+/// Wait after a failure to accept a connection. Its cause is mostly a lack of file descriptors, and no event tells
+/// when there are some again.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Returns the next socket of `listener` with the peer's address. After a failure it warns and tries again. Cancel-safe.
+pub async fn next_socket(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) => tracing::warn!(%error, "cannot accept a connection"),
+        }
+        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+    }
+}
+
+/// A connection that is being accepted. It must be closed before its permit is dropped.
+pub type Accepting = Pin<Box<dyn Future<Output = Result<(Connection, Incoming, ConnectionPermit), WireError>> + Send>>;
+
+impl Handshakes {
+    /// Returns the handshake with the peer of `socket`, which the task of that connection awaits.
+    ///
+    /// # Errors
+    /// It fails as [`accept`](super::accept) does, and with [`ErrorCode::Busy`] if `limiter` has no connection left for the
+    /// peer's role, or if a newer handshake has taken its place.
+    pub fn accept(&mut self, socket: TcpStream, acceptor: &Acceptor, limiter: &ConnectionLimiter) -> Accepting {
+        let (handshake, acceptor, limiter) = (self.begin(), acceptor.clone(), limiter.clone());
+        Box::pin(async move {
+            let accepting = accept_if(socket, &acceptor, |identity| limiter.acquire(identity));
+            let ended = handshake.run_until_cancelled(accepting).await;
+            // Frees its place for another handshake.
+            handshake.cancel();
+            match ended {
+                Some(accepted) => accepted.inspect_err(|error| limiter.count_refusal(error.code)),
+                None => Err(WireError::new(ErrorCode::Busy, "a handshake made room for a newer one")),
+            }
+        })
+    }
+}
