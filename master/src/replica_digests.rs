@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::inventory::expected;
-use crate::state::key::{Damage, DamageKey, Key as _, Kind, ReplicaEntry, ReplicaKey, UnknownKey, prefix_end};
+use crate::state::key::{DamageKey, Key, Kind, ReplicaKey, UnknownKey, Value as _, prefix_end};
 use crate::state::rows::{Changes, RowKey, Rows, RowsError, changes_of_kind};
 use crate::store::state_db::View;
 pub(crate) use verification::ServerSession;
@@ -334,7 +334,7 @@ fn sum(view: &View, server: ServerId) -> Result<Digests, RowsError> {
     let mut damaged: BTreeMap<ChunkId, ReplicaNumber> = BTreeMap::new();
     let kind = vec![Kind::Damage as u8];
     view.for_each_between(&kind, &prefix_end(&kind), |key, value| {
-        let (key, damage) = decoded::<DamageKey, Damage>(key, value)?;
+        let (key, damage) = decoded::<DamageKey>(key, value)?;
         if key.server == server && damage.confirmed {
             damaged.insert(key.chunk, damage.number);
         }
@@ -343,7 +343,7 @@ fn sum(view: &View, server: ServerId) -> Result<Digests, RowsError> {
     let mut digests = Digests::default();
     let held = ReplicaKey::prefix(server);
     view.for_each_between(&held, &prefix_end(&held), |key, value| {
-        let (key, held) = decoded::<ReplicaKey, ReplicaEntry>(key, value)?;
+        let (key, held) = decoded::<ReplicaKey>(key, value)?;
         if held.live && damaged.get(&key.chunk) != Some(&held.number) {
             digests.add(key.chunk, held.number);
         }
@@ -358,11 +358,8 @@ fn sum(view: &View, server: ServerId) -> Result<Digests, RowsError> {
     Ok(digests)
 }
 
-fn decoded<K: crate::state::key::Key<Value = V>, V: crate::state::key::Value>(
-    key: &[u8],
-    value: &[u8],
-) -> Result<(K, V), RowsError> {
-    let both = K::decode(key).zip(V::decode(value).ok());
+fn decoded<K: Key>(key: &[u8], value: &[u8]) -> Result<(K, K::Value), RowsError> {
+    let both = K::decode(key).zip(K::Value::decode(value).ok());
     both.ok_or_else(|| malformed(key))
 }
 

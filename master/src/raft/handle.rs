@@ -180,8 +180,7 @@ impl RaftHandle {
                 ProposeError::RetrySoon("the leader waits for a majority to answer".to_owned())
             }
             ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
-                let known = forward.leader_id.filter(|id| *id != self.id()).zip(forward.leader_node);
-                let leader: Option<KnownLeader> = known;
+                let leader = forward.leader_id.filter(|id| *id != self.id()).zip(forward.leader_node);
                 ProposeError::NotLeader {
                     leader,
                     term: self.0.leadership.borrow().term,
@@ -347,14 +346,11 @@ impl RaftHandle {
     /// not answer within `deadline` are reported as silent.
     pub async fn rooms(&self, deadline: Duration) -> BTreeMap<u64, Voter> {
         let answers = self.ask_voters(&Request::Space, deadline).await.into_iter();
-        let voter = |answer| match answer {
+        let voter = |answer: Result<Response, WireError>| match answer {
             Ok(Response::Space(room)) => Voter::Said(room),
             // An earlier release answers so.
             Ok(_) => Voter::Unknown,
-            Err(WireError {
-                code: ErrorCode::Protocol,
-                ..
-            }) => Voter::Unknown,
+            Err(error) if error.code == ErrorCode::Protocol => Voter::Unknown,
             Err(_) => Voter::Silent,
         };
         let mut all: BTreeMap<u64, Voter> = answers.map(|(id, answer)| (id, voter(answer))).collect();
@@ -439,8 +435,6 @@ impl RaftHandle {
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         let watched = self.watched();
-        let stats = &self.0.stats;
-        let micros = |counter: &AtomicU64| Duration::from_micros(counter.load(Ordering::Relaxed));
         let members = watched.membership_config.membership();
         let nodes = |ids: Vec<u64>| {
             ids.into_iter()
@@ -469,13 +463,8 @@ impl RaftHandle {
                 .flatten()
                 .map(|(id, matched)| (*id, matched.map_or(0, |id| id.index)))
                 .collect(),
-            quorum_age: quorum_age(&watched),
             voters: nodes(members.voter_ids().collect()),
             learners: nodes(members.learner_ids().collect()),
-            log_syncs: stats.syncs.load(Ordering::Relaxed),
-            log_entries: stats.entries.load(Ordering::Relaxed),
-            log_sync_time: micros(&stats.sync_micros),
-            log_sync_max: micros(&stats.sync_micros_max),
             state_bytes: self.0.machine.states.current().bytes(),
             refused: self.0.links.refused.lock().clone(),
             failed: watched.running_state.err().map(|fatal| fatal.to_string()),

@@ -46,7 +46,7 @@ pub enum LogError {
 
 impl LogError {
     /// Returns the function that turns RocksDB's error into one of the log in `path`.
-    pub(super) fn database(path: &Path) -> impl Fn(rocksdb::Error) -> Self {
+    pub(crate) fn database(path: &Path) -> impl Fn(rocksdb::Error) -> Self {
         move |source| Self::Database {
             path: path.to_owned(),
             source,

@@ -9,33 +9,13 @@ use super::codec;
 use super::log_chain::{Chain, LogError};
 use super::log_keys;
 use super::log_store::Tail;
-use super::types::{Entry, LogId, Vote};
+use super::types::Entry;
 
-/// Last entry and vote of a log that was read and found intact.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Verified {
-    pub(crate) last: Option<LogId>,
-    pub(crate) vote: Option<Vote>,
-}
-
-/// Reads and verifies the whole log in `db`, and calls `each` for every entry. Returns its last entry and its vote.
+/// Reads and verifies the whole log in `db`, and calls `each` for every entry. Returns what is needed to continue it.
 ///
 /// # Errors
 /// [`LogError`] if the log is damaged or has a gap, or the error of `each`.
-pub(crate) fn verify(
-    db: &DB,
-    path: &Path,
-    each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,
-) -> Result<Verified, LogError> {
-    let tail = scan(db, path, each)?;
-    Ok(Verified {
-        last: tail.last,
-        vote: tail.vote,
-    })
-}
-
-/// Reads and verifies the whole log in `db` as [`verify`] does, and returns what the log store needs to continue it.
-pub(super) fn scan(
+pub(crate) fn scan(
     db: &DB,
     path: &Path,
     each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,

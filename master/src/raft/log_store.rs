@@ -38,13 +38,13 @@ const READ_BYTES_MAX: usize = gabion_protocol::limits::RAFT_BATCH_BYTES_MAX;
 
 /// The state of the log that is known without reading the database.
 #[derive(Default)]
-pub(super) struct Tail {
-    pub(super) vote: Option<Vote>,
+pub(crate) struct Tail {
+    pub(crate) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     /// Whether `committed` has changed since it was last handed to the writer.
     committed_is_new: bool,
     pub(super) purged: Option<LogId>,
-    pub(super) last: Option<LogId>,
+    pub(crate) last: Option<LogId>,
     /// Index of the first entry in the log, or of the first that an empty log would hold.
     pub(super) first: u64,
     /// The CRC of the last entry, 0 if the log holds none.

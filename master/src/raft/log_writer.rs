@@ -65,16 +65,8 @@ pub(crate) enum Operation {
 /// Counters of the writer thread, since the start of the process.
 #[derive(Debug, Default)]
 pub(crate) struct WriterStats {
-    /// Number of syncs.
-    pub(crate) syncs: AtomicU64,
-    /// Number of entries made durable.
-    pub(crate) entries: AtomicU64,
-    /// Microseconds spent in synced writes.
-    pub(crate) sync_micros: AtomicU64,
     /// How long each synced write took.
     pub(crate) sync_durations: Durations,
-    /// Microseconds of the slowest synced write.
-    pub(crate) sync_micros_max: AtomicU64,
     /// Microseconds from which on a synced write is too slow for Raft's time settings; 0 to count no slow writes.
     pub(crate) slow_from: AtomicU64,
     /// Number of writes that were too slow since [`Self::take_slow`] was last called, and microseconds of the slowest.
@@ -91,9 +83,6 @@ impl WriterStats {
     fn sync(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.sync_durations.record(took);
-        self.syncs.fetch_add(1, Ordering::Relaxed);
-        self.sync_micros.fetch_add(micros, Ordering::Relaxed);
-        self.sync_micros_max.fetch_max(micros, Ordering::Relaxed);
         let slow_from = self.slow_from.load(Ordering::Relaxed);
         if slow_from > 0 && micros >= slow_from {
             let mut slow = self.slow.lock();
@@ -121,11 +110,10 @@ pub(crate) fn run(db: &DB, mut queue: mpsc::Receiver<Operation>, stats: &Arc<Wri
     while let Some(first) = queue.blocking_recv() {
         let mut pending = Pending::default();
         pending.add(first);
-        while pending.batch.size_in_bytes() < BATCH_BYTES_MAX {
-            match queue.try_recv() {
-                Ok(operation) => pending.add(operation),
-                Err(_) => break,
-            }
+        while pending.batch.size_in_bytes() < BATCH_BYTES_MAX
+            && let Ok(operation) = queue.try_recv()
+        {
+            pending.add(operation);
         }
         pending.write(db, stats, space);
     }
@@ -135,7 +123,6 @@ pub(crate) fn run(db: &DB, mut queue: mpsc::Receiver<Operation>, stats: &Arc<Wri
 struct Pending {
     batch: WriteBatch,
     needs_sync: bool,
-    entries: u64,
     written_append: Option<u64>,
     last_index: Option<u64>,
     flushed: Vec<IOFlushed<TypeConfig>>,
@@ -146,7 +133,6 @@ impl Pending {
     fn add(&mut self, operation: Operation) {
         match operation {
             Operation::Append { appended, flushed } => {
-                self.entries += appended.rows.len() as u64;
                 let last = appended.rows.last();
                 self.last_index = last.and_then(|(key, _)| log_keys::entry_index(key));
                 for (key, value) in appended.rows {
@@ -203,7 +189,6 @@ impl Pending {
         if self.needs_sync {
             stats.sync(started.elapsed());
         }
-        stats.entries.fetch_add(self.entries, Ordering::Relaxed);
         stats.writing_since.store(0, Ordering::Relaxed);
         if let Some(index) = self.last_index {
             stats.durable_index.store(index, Ordering::Relaxed);

@@ -1,7 +1,6 @@
 //! The metrics of a master's Raft, for operators, taken from what openraft publishes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::types::MasterNode;
 
@@ -28,20 +27,10 @@ pub struct Metrics {
     pub purged: u64,
     /// Index up to which each other member's log is known to match the leader's; only on the leader.
     pub matched: BTreeMap<u64, u64>,
-    /// Time since a majority last answered; only on the leader.
-    pub quorum_age: Option<Duration>,
     /// Voting members.
     pub voters: BTreeMap<u64, MasterNode>,
     /// Members that do not vote.
     pub learners: BTreeMap<u64, MasterNode>,
-    /// Number of synced writes of the log since the process started.
-    pub log_syncs: u64,
-    /// Number of log entries made durable since the process started.
-    pub log_entries: u64,
-    /// Total time spent in synced writes.
-    pub log_sync_time: Duration,
-    /// Duration of the slowest synced write.
-    pub log_sync_max: Duration,
     /// Bytes of state rows on disk.
     pub state_bytes: u64,
     /// Why a peer refuses this master's directory, if one does: the master must be replaced under a new id.

@@ -285,7 +285,8 @@ async fn whoever_has_an_answer_finds_what_it_speaks_of() {
 async fn a_killed_leader_loses_nothing_and_comes_back() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many(0..1000).await;
-    let syncs = cluster.leader().await.metrics().log_syncs;
+    let buckets = cluster.leader().await.sync_durations().counts();
+    let syncs: u64 = buckets.iter().map(|(_, count)| count).sum();
     assert!(
         syncs < 500,
         "{syncs} syncs for 1000 concurrent entries: nothing was grouped"

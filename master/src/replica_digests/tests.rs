@@ -247,7 +247,7 @@ fn a_million_copies() {
             let counter = part * 1000 + at;
             let (server, number) = (SERVERS[0], ReplicaNumber(counter));
             let chunk = chunk(counter);
-            let held = ReplicaEntry { number, live: true };
+            let held = key::ReplicaEntry { number, live: true };
             (RowKey::new(&ReplicaKey { server, chunk }.encode()), Some(held.encode()))
         });
         db.store(&mut held.collect(), &applied(part + 2)).unwrap();

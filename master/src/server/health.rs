@@ -9,11 +9,9 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::Severity;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::MUTE_MS_MAX;
-use gabion_protocol::messages::master::TrafficReport;
-use gabion_protocol::messages::master::{Health, Response};
+use gabion_protocol::messages::master::{Health, Response, TrafficReport};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::text::printable;
-use tokio::time::MissedTickBehavior;
 
 use super::events::note_command;
 use super::memory::activity::Reading;
@@ -22,6 +20,7 @@ use crate::plan::events::EventPlanner;
 use crate::state::events::{self, HealthChange};
 use crate::state::key::Mute;
 use crate::state::{Command, read};
+use crate::timer::every;
 
 /// Interval at which the health is checked.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -30,8 +29,7 @@ const REPORTS: Duration = Duration::from_secs(5);
 
 /// Checks the health in each period while this master leads or no master does. Runs for ever.
 pub(super) async fn watch(master: Arc<Master>) {
-    let mut timer = tokio::time::interval(PERIOD);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = every(PERIOD);
     let mut planner = None;
     loop {
         timer.tick().await;

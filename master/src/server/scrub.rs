@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
-use gabion_protocol::ids::{Epoch, ServerId};
+use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{Health, Response, ScrubReport};
 use gabion_protocol::process::monotonic;
@@ -89,10 +89,5 @@ impl Master {
         let (serving, now) = (self.serving().await?.into_iter(), monotonic());
         let shown = serving.map(|(server, row)| self.memory.scrubs.shown(server, row.name, epoch.term, now));
         Ok(Response::ScrubStatus(shown.collect()))
-    }
-
-    /// Returns this master's epoch, or a redirect if it does not lead.
-    pub(super) fn leading(&self) -> Result<Epoch, WireError> {
-        self.epoch().ok_or_else(|| self.not_leader())
     }
 }

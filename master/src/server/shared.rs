@@ -174,6 +174,11 @@ impl Master {
         Some(Epoch { term, leader: self.id })
     }
 
+    /// Returns this master's epoch, or a redirect if it does not lead.
+    pub(super) fn leading(&self) -> Result<Epoch, WireError> {
+        self.epoch().ok_or_else(|| self.not_leader())
+    }
+
     /// Returns all masters, voters and learners, with the addresses for clients and chunkservers.
     pub(super) fn members(&self) -> Vec<(MasterId, String)> {
         let members = self.raft.client_addresses().into_iter();

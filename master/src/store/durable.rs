@@ -3,7 +3,7 @@
 //!
 //! Invariant: after a crash a published name has its complete content or does not exist.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -55,11 +55,7 @@ pub(crate) fn publish(temporary: &Path, name: &Path) -> Result<(), StoreError> {
 pub(crate) fn write_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     let temporary = temporary_name(path);
     let write = || {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&temporary)?;
+        let mut file = File::create(&temporary)?;
         file.write_all(bytes)?;
         file.sync_all()
     };

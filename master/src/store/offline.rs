@@ -86,13 +86,10 @@ pub fn verify(
     // The same as when a master opens the log: with the default a flipped bit in the WAL would count as its end, and
     // the entries before it as a valid log.
     options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
-    let log = DB::open_for_read_only(&options, &log_path, false).map_err(|source| LogError::Database {
-        path: log_path.clone(),
-        source,
-    })?;
+    let log = DB::open_for_read_only(&options, &log_path, false).map_err(LogError::database(&log_path))?;
     let (mut first, mut entries, mut commands) = (None, 0, 0);
     let mut undecodable = None;
-    let verified = log_scan::verify(&log, &log_path, &mut |entry| {
+    let verified = log_scan::scan(&log, &log_path, &mut |entry| {
         first.get_or_insert(entry.log_id.index);
         entries += 1;
         if let EntryPayload::Normal(logged) = &entry.payload {
