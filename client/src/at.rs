@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::edit::{edit, metadata};
-use crate::error::{Context as _, unexpected_from_master};
+use crate::error::{Context as _, unpack};
 use crate::inner::Inner;
 use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
 
@@ -105,34 +105,19 @@ impl At {
         limit: u32,
         filter: AttributeFilter,
     ) -> Result<MetadataPage, Error> {
-        let what = || format!("cannot list {path}");
         let after = after.map(str::to_owned);
-        match self
-            .query(path, filter, MetadataRead::List { after, limit })
-            .await
-            .context(what)?
-        {
-            Response::MetadataPage(page) => Ok(page),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.query(path, filter, MetadataRead::List { after, limit }).await;
+        unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {path}"))
     }
 
     /// Opens the file that `path` leads to for reading, and returns it with its metadata of the same moment.
     pub async fn open(&self, path: &FsPath, filter: AttributeFilter) -> Result<(FileReader, Metadata), Error> {
         let what = || format!("cannot open {path}");
         let session = self.inner.masters.session().await.context(what)?.id();
-        match self
-            .query(path, filter, MetadataRead::Open { session })
-            .await
-            .context(what)?
-        {
-            Response::Opened {
-                metadata,
-                located,
-                handle,
-            } => Ok((FileReader::new(&self.inner, path, located, Some(handle)), *metadata)),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = self.query(path, filter, MetadataRead::Open { session }).await;
+        let opened = unpack!(answer, Response::Opened { metadata, located, handle } => (metadata, located, handle));
+        let (metadata, located, handle) = opened.context(what)?;
+        Ok((FileReader::new(&self.inner, path, located, Some(handle)), *metadata))
     }
 
     /// Creates a directory and returns it.
@@ -213,17 +198,13 @@ impl At {
 
     /// Deletes a file, symlink or empty directory for good.
     pub async fn delete(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
-        self.command("remove", path, EditAction::Remove, options)
-            .await
-            .map(drop)
+        self.remove(path, EditAction::Remove, options).await
     }
 
     /// Moves a file, symlink or empty directory to the trash, where a file can be read by its inode but not written.
     /// [`ChangeOptions::keep_open`] counts only if the cluster keeps no trash.
     pub async fn move_to_trash(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
-        self.command("remove", path, EditAction::MoveToTrash, options)
-            .await
-            .map(drop)
+        self.remove(path, EditAction::MoveToTrash, options).await
     }
 
     async fn rename(
@@ -251,18 +232,13 @@ impl At {
         action: EditAction,
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
-        Ok(metadata(self.command(verb, path, action, options).await?)?)
+        let answer = self.send(self.base, path, action, options).await;
+        Ok(metadata(answer.context(|| format!("cannot {verb} {path}"))?)?)
     }
 
-    async fn command(
-        &self,
-        verb: &str,
-        path: &FsPath,
-        action: EditAction,
-        options: ChangeOptions,
-    ) -> Result<Response, Error> {
+    async fn remove(&self, path: &FsPath, action: EditAction, options: ChangeOptions) -> Result<(), Error> {
         let answer = self.send(self.base, path, action, options).await;
-        answer.context(|| format!("cannot {verb} {path}"))
+        answer.map(drop).context(|| format!("cannot remove {path}"))
     }
 
     async fn send(

@@ -11,7 +11,7 @@ use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::endpoint::Endpoint;
 use super::in_doubt::InDoubt;
-use super::request::{Answerer, answerer, may_be_repeated};
+use super::request::{may_be_repeated, needs_leader};
 use super::{Masters, SILENT, can_retry_elsewhere};
 use crate::policy::route::{Route, repeat_after};
 use crate::random;
@@ -60,7 +60,6 @@ impl Masters {
 struct PendingRequest<'a> {
     masters: &'a Masters,
     request: Arc<Request>,
-    answerer: Answerer,
     started: Instant,
     wait: Duration,
     /// Counts masters that may have carried it out without answering.
@@ -98,7 +97,6 @@ struct Attempt {
 
 impl<'a> PendingRequest<'a> {
     fn new(masters: &'a Masters, request: Request, wait: Duration, doubts: InDoubt) -> Self {
-        let answerer = answerer(&request);
         let (count, leader) = {
             let fleet = masters.fleet.lock();
             (fleet.endpoints.len(), fleet.leader)
@@ -107,7 +105,6 @@ impl<'a> PendingRequest<'a> {
         Self {
             masters,
             request: Arc::new(request),
-            answerer,
             started: Instant::now(),
             wait,
             doubts,
@@ -219,7 +216,7 @@ impl<'a> PendingRequest<'a> {
 
     fn answered_by(&self, position: usize) {
         let mut fleet = self.masters.fleet.lock();
-        if self.answerer == Answerer::Leader {
+        if needs_leader(&self.request) {
             fleet.leader = Some(position);
         }
         for (silent, tried) in fleet.endpoints.iter().zip(&self.tried) {
@@ -340,15 +337,11 @@ impl<'a> PendingRequest<'a> {
             .fold(error, |error, (tried, endpoint)| {
                 let answer = match (&tried.error, tried.asked) {
                     (_, Some(asked)) => format!("no answer within {} ms", asked.elapsed().as_millis()),
-                    (Some(refusal), None) => refusal.leader.as_ref().map_or_else(
-                        || {
-                            refusal
-                                .tried
-                                .first()
-                                .map_or_else(|| refusal.message.clone(), |own| own.result.clone())
-                        },
-                        |leader| format!("follower, names {leader} as the leader"),
-                    ),
+                    (Some(refusal), None) => match (&refusal.leader, refusal.tried.first()) {
+                        (Some(leader), _) => format!("follower, names {leader} as the leader"),
+                        (None, Some(own)) => own.result.clone(),
+                        (None, None) => refusal.message.clone(),
+                    },
                     (None, None) => return error,
                 };
                 error.tried(endpoint.label(), answer)

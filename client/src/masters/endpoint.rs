@@ -15,7 +15,7 @@ use super::in_doubt::InDoubt;
 use crate::connection::CachedConnection;
 
 /// The client address of a master, and the connection to it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Endpoint {
     address: String,
     id: OnceLock<MasterId>,
@@ -29,10 +29,7 @@ impl Endpoint {
     pub(super) fn new(address: &str) -> Self {
         Self {
             address: address.to_owned(),
-            id: OnceLock::new(),
-            link: CachedConnection::default(),
-            connected: AtomicBool::new(false),
-            level: AtomicU32::new(0),
+            ..Self::default()
         }
     }
 

@@ -54,7 +54,7 @@ pub(crate) struct Masters {
     me: Weak<Self>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct MasterList {
     endpoints: Vec<Arc<Endpoint>>,
     leader: Option<usize>,
@@ -84,10 +84,7 @@ fn can_retry_elsewhere(code: ErrorCode) -> bool {
 
 impl Masters {
     pub(crate) fn new(addresses: &[String], dialer: Dialer, wait: Duration) -> Arc<Self> {
-        let mut fleet = MasterList {
-            endpoints: Vec::new(),
-            leader: None,
-        };
+        let mut fleet = MasterList::default();
         for address in addresses {
             fleet.position(address);
         }

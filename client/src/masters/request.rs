@@ -3,16 +3,10 @@
 
 use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op, Request, TreeCopy};
 
-/// The masters that can answer a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answerer {
-    Leader,
-    Anyone,
-}
-
-pub(super) fn answerer(request: &Request) -> Answerer {
+/// Returns whether only the leader can answer `request`.
+pub(super) fn needs_leader(request: &Request) -> bool {
     if let Some((_, Freshness::Stale)) = request.query() {
-        return Answerer::Anyone;
+        return false;
     }
     match request {
         Request::Access { .. }
@@ -22,7 +16,7 @@ pub(super) fn answerer(request: &Request) -> Answerer {
                 freshness: Freshness::Stale,
                 ..
             },
-        ) => Answerer::Anyone,
+        ) => false,
         // A follower redirects the opening of a session, so that the leader is known before the first command.
         Request::OpenSession
         | Request::Command { .. }
@@ -36,7 +30,7 @@ pub(super) fn answerer(request: &Request) -> Answerer {
         | Request::Disks(_)
         | Request::Traffic(_)
         | Request::Append(_)
-        | Request::Admin(_) => Answerer::Leader,
+        | Request::Admin(_) => true,
     }
 }
 
