@@ -99,7 +99,7 @@ pub fn monotonic() -> Duration {
     clock(rustix::time::ClockId::Monotonic)
 }
 
-/// Returns the wall clock in milliseconds since 1970. It is only shown to users: nothing is decided by it.
+/// Returns the wall clock in milliseconds since 1970. It may jump, so no lease or timeout relies on it.
 #[must_use]
 pub fn wall_ms() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

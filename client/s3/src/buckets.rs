@@ -5,6 +5,7 @@ use std::pin::pin;
 use futures_util::TryStreamExt as _;
 use gabion_client::objects::DIRECTORY_MARKER;
 use gabion_client::{AttributeFilter, DirOptions, KeyQuery, Precondition};
+use gabion_protocol::process::wall_ms;
 use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
 use s3s::{S3Result, s3_error};
 
@@ -20,7 +21,7 @@ const PAGE_BUCKETS_MAX: i32 = 10_000;
 
 /// Creates `bucket`. Fails with `BucketAlreadyOwnedByYou` if it exists.
 pub(crate) async fn create(bucket: &Bucket) -> S3Result {
-    let change = store::change(None, vec![attributes::set(CREATED, store::now_ms().to_string())]);
+    let change = store::change(None, vec![attributes::set(CREATED, wall_ms().to_string())]);
     match bucket
         .names()
         .create_dir(&bucket.path, DirOptions::default(), change)
@@ -116,7 +117,5 @@ pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
         }
         ancestors.push((path, first.entry.ino));
     }
-    store::optional(bucket.client.delete_all(&bucket.uploads).await)
-        .map(drop)
-        .map_err(from_cluster)
+    bucket.delete_tree(&bucket.uploads).await
 }

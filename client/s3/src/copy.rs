@@ -2,6 +2,7 @@
 
 use gabion_client::objects::{self, ETAG, TAGS};
 use gabion_client::{AttributeChange, ErrorCode, FileReader, Metadata, Precondition};
+use gabion_protocol::process::wall_ms;
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
 use s3s::{S3Request, S3Result, s3_error};
 
@@ -109,7 +110,7 @@ async fn copy_to(
             return Err(precondition_failed());
         }
         by_reference.precondition = Some(Precondition::Version(version));
-        by_reference.attributes.modified_ms = Some(store::now_ms());
+        by_reference.attributes.modified_ms = Some(wall_ms());
         by_reference.attributes.changes = attributes::replacing(&source.found, by_reference.attributes.changes);
         target
             .bucket

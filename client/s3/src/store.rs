@@ -1,7 +1,6 @@
 //! Where buckets and objects are in the cluster, and how they are reached without following a symlink.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::SystemTime;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
 use gabion_client::objects::{self, DIRECTORY_MARKER};
@@ -95,6 +94,12 @@ impl Bucket {
     /// Returns what is at `path` with all its attributes, or `None`.
     pub(crate) async fn lookup(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
         optional(self.names().stat(path, AttributeFilter::All).await).map_err(from_cluster)
+    }
+
+    /// Deletes `path` with all it holds for good, if it exists. Fails if the masters cannot be reached, or refuse it.
+    pub(crate) async fn delete_tree(&self, path: &FsPath) -> S3Result {
+        optional(self.client.delete_all(path).await).map_err(from_cluster)?;
+        Ok(())
     }
 
     /// Returns the bucket's directory. Fails with `NoSuchBucket` if there is none.
@@ -218,13 +223,6 @@ pub(crate) fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot get random numbers: {error}")))?;
     Ok(crate::checksums::hex(&bytes))
-}
-
-/// Returns the wall clock in milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::UNIX_EPOCH
-        .elapsed()
-        .map_or(0, |since| since.as_millis() as i64)
 }
 
 /// Takes a change for done if another client has replaced or removed its object since it was looked up. The outcome is

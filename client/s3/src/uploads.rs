@@ -15,6 +15,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
     Metadata, SourceRange,
 };
+use gabion_protocol::process::wall_ms;
 use s3s::dto::{
     CommonPrefix, Initiator, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload, StorageClass,
 };
@@ -146,10 +147,7 @@ impl<'a> Upload<'a> {
                 length,
                 crc,
             };
-            let change = store::change(
-                None,
-                attributes::for_digests(&digests, length, crc).into_iter().collect(),
-            );
+            let change = store::change(None, attributes::for_digests(&digests, length, crc));
             match store::optional(self.bucket.names().copy_range(shared, &path, change).await) {
                 Ok(Some(part)) => return Ok((part, digests)),
                 Err(error) if !matches!(error.code(), ErrorCode::InvalidArgument | ErrorCode::Conflict) => {
@@ -233,10 +231,14 @@ impl<'a> Upload<'a> {
 
     /// Deletes the upload and its parts for good.
     pub(crate) async fn remove(&self) -> S3Result {
-        store::optional(self.bucket.client.delete_all(&self.path).await)
-            .map(drop)
-            .map_err(from_cluster)
+        self.bucket.delete_tree(&self.path).await
     }
+}
+
+/// Returns the directories of the uploads in `bucket`, each with the key of its object.
+fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
+    let filter = AttributeFilter::Named(vec![UPLOAD_KEY.to_owned()]);
+    store::entries(&bucket.client, &bucket.uploads, filter)
 }
 
 fn part_name(number: i32) -> String {
@@ -264,11 +266,7 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
     // A common prefix has no id.
     let mut page = BTreeMap::new();
     let mut is_truncated = false;
-    let mut all = pin!(store::entries(
-        &bucket.client,
-        &bucket.uploads,
-        AttributeFilter::Named(vec![UPLOAD_KEY.to_owned()])
-    ));
+    let mut all = pin!(directories(bucket));
     while let Some(found) = all.try_next().await.map_err(from_cluster)? {
         let Some(key) = attributes::text(&found, UPLOAD_KEY).filter(|key| key.starts_with(&selection.prefix)) else {
             continue;
@@ -337,23 +335,13 @@ async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
     let mut buckets = pin!(store::entries(store.client(), &all, AttributeFilter::None));
     while let Some(found) = buckets.try_next().await.map_err(from_cluster)? {
         let bucket = &store.bucket(&found.entry.name)?;
-        let mut uploads = pin!(store::entries(
-            &bucket.client,
-            &bucket.uploads,
-            AttributeFilter::Named(vec![UPLOAD_KEY.to_owned()])
-        ));
+        let mut uploads = pin!(directories(bucket));
         while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
-            let idle = Duration::from_millis(store::now_ms().saturating_sub(directory.entry.modified_ms).max(0) as u64);
+            let idle = Duration::from_millis(wall_ms().saturating_sub(directory.entry.modified_ms).max(0) as u64);
             if let Some(key) = attributes::text(&directory, UPLOAD_KEY).filter(|_| idle > keep) {
                 tracing::info!(bucket = bucket.name, key, "removing an idle multipart upload");
                 let path = store::child(&bucket.uploads, &directory.entry.name)?;
-                Upload {
-                    bucket,
-                    path,
-                    directory,
-                }
-                .remove()
-                .await?;
+                bucket.delete_tree(&path).await?;
             }
         }
     }
