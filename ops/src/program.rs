@@ -87,15 +87,7 @@ pub fn main() -> ExitCode {
     if arguments.common.verbose {
         process::init_logging();
     }
-    match run(arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            if let Some(report) = failure.report() {
-                eprintln!("{report}");
-            }
-            ExitCode::from(failure.exit_code())
-        }
-    }
+    ExitCode::from(run(arguments).err().map_or(0, Failure::print))
 }
 
 fn run(arguments: Arguments) -> Result<(), Failure> {

@@ -1,11 +1,10 @@
 //! `gabion check`: whether a local tree and one on the cluster are equal, without fetching files if that is possible.
 
 use gabion_client::terminal::failure::PARTIAL;
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, text};
 use serde::Serialize;
 
 use crate::args::Check;
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::tree::compare::{Comparing, Counts, Depth, Difference, compare_trees};
 use crate::tree::print;

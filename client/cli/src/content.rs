@@ -1,6 +1,6 @@
 //! Verbs for the content of files: `cat`, `checksum`, `chunks`.
 
-use gabion_client::terminal::{Failure, FileProgress, Format, Output, Progress, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Output, Progress, Table, Tally, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::checksum::{RunningCrc, crc};
 use gabion_protocol::messages::master::{Entry, Extent};
@@ -8,7 +8,6 @@ use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::args::{Cat, Checksum, Chunks};
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::glob;

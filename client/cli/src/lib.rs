@@ -12,7 +12,6 @@ mod args;
 mod attributes;
 mod change;
 mod check;
-mod columns;
 mod content;
 mod context;
 mod copy;
@@ -76,15 +75,7 @@ pub fn main() -> ExitCode {
             runtime.shutdown_timeout(LINGER);
             ended
         });
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            if let Some(report) = failure.report() {
-                eprintln!("{report}");
-            }
-            ExitCode::from(failure.exit_code())
-        }
-    }
+    ExitCode::from(ended.err().map_or(0, Failure::print))
 }
 
 /// Creates the runtime: one thread for commands that send a request and print the answer, several for those that

@@ -3,13 +3,12 @@
 use std::cmp::Reverse;
 
 use gabion_client::Walk;
-use gabion_client::terminal::{Failure, Format, Output, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, or_dash, text};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
 
 use crate::args::List;
-use crate::columns::{Columns, or_dash};
 use crate::context::Context;
 use crate::each::finish;
 use crate::glob;

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use gabion_client::terminal::{Failure, Output, Tally, text};
+use gabion_client::terminal::{Failure, Output, Tally, or_dash, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
 use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
 use serde::Serialize;
 
 use crate::args::{self, Mkdir, Move, Remove, Stat};
-use crate::columns::or_dash;
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::print::{Named, print_list};

@@ -1,11 +1,10 @@
 //! `gabion quota`: shows and sets how much directories may hold.
 
-use gabion_client::terminal::{Failure, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, text};
 use gabion_client::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
 use serde::Serialize;
 
 use crate::args::{QuotaClear, QuotaGet, QuotaSet};
-use crate::columns::{Columns, or_dash};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::tree::print;

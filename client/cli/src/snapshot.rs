@@ -1,12 +1,11 @@
 //! `gabion snapshot`: creates, lists, compares, restores and removes snapshots.
 
-use gabion_client::terminal::{Failure, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, text};
 use gabion_client::{SnapshotInfo, snapshot_path};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
 use crate::args::{SnapshotCreate, SnapshotList, SnapshotRemove};
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::print::Named;

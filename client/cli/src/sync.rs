@@ -6,12 +6,11 @@
 use std::path::Path;
 
 use gabion_client::CreateOptions;
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, text};
 use gabion_protocol::{ErrorCode, FsPath};
 use serde::Serialize;
 
 use crate::args::{self, Sync};
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::tree::compare::{self, Depth};
 use crate::tree::jobs::Jobs;

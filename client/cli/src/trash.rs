@@ -4,7 +4,7 @@ use std::io::{BufRead as _, Write as _};
 use std::time::Duration;
 
 use gabion_client::Removed;
-use gabion_client::terminal::{Failure, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, text};
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
 use gabion_protocol::process::wall_ms;
@@ -13,7 +13,6 @@ use rustix::termios::isatty;
 use serde::Serialize;
 
 use crate::args::{TrashEmpty, TrashList, TrashRestore};
-use crate::columns::{Columns, or_dash};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::tree::print;

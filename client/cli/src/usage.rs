@@ -1,12 +1,11 @@
 //! `gabion du` and `gabion df`: show how space is used. Both read totals that the masters have, without a walk.
 
-use gabion_client::terminal::{Failure, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::{Entry, Health, ServerInfo, Status, TrashTotals};
 use serde::Serialize;
 
 use crate::args::{Space, Usage};
-use crate::columns::Columns;
 use crate::context::{Context, is_absent};
 use crate::each::{each, finish};
 use crate::glob;

@@ -3,14 +3,13 @@
 use std::os::unix::ffi::OsStringExt as _;
 
 use gabion_client::AttributeChange;
-use gabion_client::terminal::{Failure, Output, Table};
+use gabion_client::terminal::{Columns, Failure, Output, Table};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
 use serde::Serialize;
 use tokio::io::AsyncReadExt as _;
 
 use crate::args::ExtendedAttributes;
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::tree::print;
 

@@ -48,12 +48,7 @@ pub fn main() -> ExitCode {
         true => helper::translate(&words).and_then(|words| words.map_or(Ok(0), |words| run(&words))),
         false => run(&words),
     };
-    let code = ended.unwrap_or_else(|failure| {
-        if let Some(report) = failure.report() {
-            eprintln!("{report}");
-        }
-        failure.exit_code()
-    });
+    let code = ended.unwrap_or_else(Failure::print);
     ExitCode::from(if is_helper && code != 0 { helper::FAILED } else { code })
 }
 

@@ -73,11 +73,5 @@ pub fn main() -> ExitCode {
             Some(Command::Keys(keys)) => runtime.block_on(keys_command::run(&common, keys)),
             None => runtime.block_on(serve_command::run(&common, serve)),
         });
-    let Err(failure) = ended else {
-        return ExitCode::SUCCESS;
-    };
-    if let Some(report) = failure.report() {
-        eprintln!("{report}");
-    }
-    ExitCode::from(failure.exit_code())
+    ExitCode::from(ended.err().map_or(0, Failure::print))
 }

@@ -200,6 +200,16 @@ impl Failure {
         }
     }
 
+    /// Writes the report to standard error, and returns the exit code. It is for Gabion's own programs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn print(self) -> u8 {
+        if let Some(report) = self.report() {
+            eprintln!("{report}");
+        }
+        self.exit_code()
+    }
+
     /// Returns the failure in one line, for a list of many.
     #[must_use]
     pub fn line(&self) -> String {

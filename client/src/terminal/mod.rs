@@ -11,12 +11,16 @@
 //! | [`progress`] | bars on standard error |
 //! | [`failure`] | why a command failed, how that is shown, and its exit code |
 
+mod columns;
 pub mod failure;
 pub mod output;
 pub mod people;
 pub mod progress;
 pub mod text;
 
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub use columns::{Columns, ago, or_dash};
 pub use failure::{Failure, Refusal, Tally};
 pub use output::{Column, Format, Output, Table};
 pub use progress::{FileProgress, Progress};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use gabion_cli::tree::print;
-use gabion_client::terminal::{Column, Failure, Format, Table, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, text};
 use gabion_client::{Client, MasterId};
 use gabion_protocol::keys::hex;
 use serde::Serialize;
@@ -71,20 +71,15 @@ impl Answers {
     }
 
     fn table(&self) -> Table {
-        use Column::{Numbers, Words};
-        let mut table = Table::new(&[Words("master"), Numbers("applied"), Words("state"), Words("address")]);
-        for answer in &self.masters {
-            let state = match (&answer.hash, &answer.error) {
+        Columns::of(&self.masters)
+            .words("master", |answer| format!("m{}", answer.master))
+            .numbers("applied", |answer| or_dash(answer.applied))
+            .words("state", |answer| match (&answer.hash, &answer.error) {
                 (Some(hash), _) => hash.chars().take(16).collect(),
-                (None, Some(error)) => text::printable(error).into_owned(),
-                (None, None) => "unknown".to_owned(),
-            };
-            let applied = answer
-                .applied
-                .map_or_else(|| "-".to_owned(), |applied| applied.to_string());
-            table.row([format!("m{}", answer.master), applied, state, answer.address.clone()]);
-        }
-        table
+                (None, error) => text::printable(error.as_deref().unwrap_or("unknown")),
+            })
+            .words("address", |answer| &answer.address)
+            .table()
     }
 }
 

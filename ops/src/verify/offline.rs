@@ -7,7 +7,7 @@ use std::path::Path;
 
 use gabion_chunkserver::storage::DiskError;
 use gabion_cli::tree::print;
-use gabion_client::terminal::{Column, Failure, Format, Table, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, text};
 use gabion_master::state::rows::{MemoryRows, RowsError};
 use gabion_master::state::{Command, check};
 use gabion_master::store::offline::{self, OfflineError};
@@ -103,15 +103,11 @@ impl Report {
     }
 
     fn table(&self) -> Table {
-        let mut table = Table::new(&[Column::Words("place"), Column::Words("object"), Column::Words("found")]);
-        for finding in &self.findings {
-            table.row([
-                finding.place.clone(),
-                cell(finding.object.as_deref()),
-                text::printable(&finding.what).into_owned(),
-            ]);
-        }
-        table
+        Columns::of(&self.findings)
+            .words("place", |finding| &finding.place)
+            .words("object", |finding| cell(finding.object.as_deref()))
+            .names("found", |finding| &finding.what)
+            .table()
     }
 }
 

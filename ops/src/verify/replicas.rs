@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashSet};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use gabion_cli::tree::print;
-use gabion_client::terminal::{Column, Failure, FileProgress, Format, Progress, Table, text};
+use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Progress, Table, text};
 use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, Walk};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
@@ -350,17 +350,13 @@ fn classify(verdict: &ReplicaCheck, length: u64, crc: u32) -> Option<(Kind, Stri
 }
 
 fn table(findings: &[Finding]) -> Table {
-    let mut table = Table::new(&["kind", "server", "chunk", "file", "found"].map(Column::Words));
-    for finding in findings {
-        table.row([
-            finding.kind.word().to_owned(),
-            cell(finding.server.as_deref()),
-            cell(finding.chunk.as_deref()),
-            text::printable(&finding.path).into_owned(),
-            text::printable(&finding.what).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(findings)
+        .words("kind", |finding| finding.kind.word())
+        .words("server", |finding| cell(finding.server.as_deref()))
+        .words("chunk", |finding| cell(finding.chunk.as_deref()))
+        .names("file", |finding| &finding.path)
+        .names("found", |finding| &finding.what)
+        .table()
 }
 
 fn summary(found: &Found, took: &str) -> String {

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use gabion_cli::tree::{Comparing, Counts, Depth, Difference, Selection, compare_trees, print};
-use gabion_client::terminal::{Column, Failure, Format, Table, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, text};
 use gabion_client::{Client, FsPath};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
@@ -116,16 +116,11 @@ fn words(kind: &str) -> String {
 }
 
 fn table(findings: &[Finding]) -> Table {
-    let mut table = Table::new(&[Column::Words("kind"), Column::Words("path"), Column::Words("found")]);
-    for finding in findings {
-        let path = if finding.path.is_empty() { "." } else { &finding.path };
-        table.row([
-            words(finding.kind),
-            text::printable(path).into_owned(),
-            text::printable(&finding.what).into_owned(),
-        ]);
-    }
-    table
+    Columns::of(findings)
+        .words("kind", |one| words(one.kind))
+        .names("path", |one| if one.path.is_empty() { "." } else { &one.path })
+        .names("found", |one| &one.what)
+        .table()
 }
 
 fn summary(compared: Counts, findings: &[Finding], how: &str, took: &str) -> String {

@@ -1,12 +1,11 @@
 //! `gabion admin balance`: how evenly the chunkservers are filled, which replicas would be moved, and whether that
 //! happens. Changes print a plan first, and are made with `--apply`.
 
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, or_dash, text};
 use gabion_protocol::messages::master::{BalancePlan, ServerFill, ServerMoves};
 use serde::Serialize;
 
 use crate::args::balance as args;
-use crate::columns::{Columns, or_dash};
 use crate::context::Context;
 use crate::print::print_record;
 use crate::records::health_name;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, text};
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::{
     ChunkReport, ChunkState, Health, ReplicaRepairState, ReplicaReport, ReplicaState, UnhealthyChunk,
@@ -11,7 +11,6 @@ use gabion_protocol::messages::master::{
 use serde::Serialize;
 
 use crate::args::{ChunkList, ChunkRepair, ChunkShow};
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::print::{Named, print_record};
 use crate::records::health_name;

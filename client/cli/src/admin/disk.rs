@@ -2,14 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, ago, or_dash, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{DiskInfo, DiskState, ServerDisks};
 use serde::Serialize;
 
 use super::lookup::find_server;
 use crate::args::{DiskDrain, DiskList};
-use crate::columns::{Columns, ago, or_dash};
 use crate::context::Context;
 use crate::print::print_record;
 

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Failure, Format, Output};
+use gabion_client::terminal::{Failure, Output};
 use gabion_protocol::health::checks::{EXIT_WARNING, NO_LEADER};
 use gabion_protocol::health::{Check, HealthRecord, Overview, Severity, render};
 
 use crate::args::health::{Health, Muting};
 use crate::context::Context;
+use crate::print::print_record;
 
 /// Time between two requests while the command waits: half of the time for which masters keep an overview.
 const POLL: Duration = Duration::from_millis(500);
@@ -18,12 +19,9 @@ pub(crate) async fn run(context: &Context, arguments: Health) -> Result<(), Fail
     }
     let wait = arguments.wait.map_or(Duration::ZERO, |wait| wait.0);
     let overview = context.until_stopped(settled(context, wait)).await?;
-    let mut output = Output::stdout();
-    match arguments.printing.output {
-        Format::Table => output.bytes(render(&overview, arguments.detail).as_bytes())?,
-        format => output.object(format, &HealthRecord::new(&overview))?,
-    }
-    output.flush()?;
+    print_record(arguments.printing.output, &HealthRecord::new(&overview), &|output| {
+        output.bytes(render(&overview, arguments.detail).as_bytes())
+    })?;
     let waited_in_vain = arguments.wait.filter(|_| !overview.is_settled());
     if let Some(wait) = waited_in_vain {
         context.say(&format!("the cluster has not recovered within {wait}"));

@@ -1,6 +1,6 @@
 //! `gabion admin inventory`: the replicas that chunkservers hold, compared with those that the masters know.
 
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, ago, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::ServerInventory;
 use serde::Serialize;
@@ -8,7 +8,6 @@ use serde::Serialize;
 use super::lookup::find_server;
 use crate::args::Printing;
 use crate::args::inventory::InventoryAccept;
-use crate::columns::{Columns, ago};
 use crate::context::Context;
 use crate::print::print_record;
 

@@ -1,13 +1,12 @@
 //! `gabion admin raft`: the Raft group of the masters.
 
-use gabion_client::terminal::{Failure, Table};
+use gabion_client::terminal::{Columns, Failure, Table, or_dash};
 use gabion_protocol::messages::master::{Admin, Status};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
 use super::status::MasterRecord;
 use crate::args::{Printing, RaftAdd, RaftRemove, TransferLeader};
-use crate::columns::{Columns, or_dash};
 use crate::context::Context;
 use crate::print::print_record;
 

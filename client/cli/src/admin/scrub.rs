@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 use gabion_client::terminal::failure::PARTIAL;
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, ago, or_dash, text};
 use gabion_client::{Error, Operator, ReplicaCheck, Walk};
 use gabion_protocol::messages::master::{Extent, Replica, ScrubPass, ServerInfo, ServerScrub};
 use gabion_protocol::{ErrorCode, FsPath, ServerId, StateTime};
@@ -12,7 +12,6 @@ use serde::Serialize;
 
 use super::lookup::find_server;
 use crate::args::{PrintingSizes, ScrubStart};
-use crate::columns::{Columns, ago, or_dash};
 use crate::context::Context;
 use crate::print::print_record;
 

@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
-use gabion_client::terminal::{Failure, Table, text};
+use gabion_client::terminal::{Columns, Failure, Table, text};
 use gabion_protocol::messages::master::{AdminState, AdminStateChange, ServerPlan, ServerState};
 use gabion_protocol::{ServerId, StateTime};
 use serde::Serialize;
 
 use super::lookup::find_server;
 use crate::args::{PrintingSizes, ServerDrain, ServerMaintenance, ServerRemove, ServerShow};
-use crate::columns::Columns;
 use crate::context::Context;
 use crate::print::{Named, print_record};
 use crate::records::health_name;

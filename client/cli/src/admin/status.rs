@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gabion_client::CompactionStatus;
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, text};
+use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
 use gabion_protocol::messages::master::{MasterInfo, ServerInfo, ServerInventory, Status};
@@ -12,7 +12,6 @@ use rustix::termios::isatty;
 use serde::Serialize;
 
 use crate::args;
-use crate::columns::{Columns, ago, or_dash};
 use crate::context::Context;
 use crate::records::health_name;
 

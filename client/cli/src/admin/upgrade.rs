@@ -1,12 +1,11 @@
 //! `gabion admin upgrade`: shows and raises the cluster's feature level.
 
-use gabion_client::terminal::{Failure, text};
+use gabion_client::terminal::{Columns, Failure, or_dash, text};
 use gabion_client::{MasterLevel, UpgradeStatus};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
 use crate::args::upgrade as args;
-use crate::columns::{Columns, or_dash};
 use crate::context::Context;
 use crate::print::print_record;
 

@@ -86,11 +86,8 @@ pub struct Counts {
 
 impl std::fmt::Display for Counts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (files, directories) = (
-            text::count(self.files, "file"),
-            text::count(self.directories, "directory"),
-        );
-        write!(f, "{files} and {directories}")?;
+        write!(f, "{}", text::count(self.files, "file"))?;
+        write!(f, " and {}", text::count(self.directories, "directory"))?;
         match self.links {
             0 => Ok(()),
             number => write!(f, " and {}", text::count(number, "link")),
@@ -235,7 +232,7 @@ pub(crate) async fn compare_files(
         .iter()
         .enumerate()
         .filter_map(|(at, pair)| Some((at, &pair.name, pair.files()?)));
-    let mut running = futures_util::stream::iter(both)
+    let running = futures_util::stream::iter(both)
         .map(|(at, name, (here, there))| {
             let progress = &progress;
             async move {
@@ -261,11 +258,7 @@ pub(crate) async fn compare_files(
             }
         })
         .buffer_unordered(jobs.most());
-    let mut compared = Vec::new();
-    while let Some(one) = running.next().await {
-        compared.push(one);
-    }
-    drop(running);
+    let compared: Vec<_> = running.collect().await;
     let mut fetched = 0;
     for (at, one) in compared {
         pairs[at].verdict = one.map(|(difference, was_fetched)| {

@@ -85,12 +85,9 @@ pub(crate) fn refuse_links_between(root: &Path, path: &Path) -> Result<(), Failu
         return Ok(());
     };
     let mut at = root.to_owned();
-    let mut parts = inside.components().peekable();
-    while let Some(part) = parts.next() {
+    for part in inside.parent().into_iter().flatten() {
         at.push(part);
-        if parts.peek().is_some() {
-            refuse_link(&at)?;
-        }
+        refuse_link(&at)?;
     }
     Ok(())
 }

@@ -149,12 +149,9 @@ pub(crate) fn attribute_changes(wanted: Attributes, found: &Attributes) -> Vec<A
             changes.push(AttributeChange::Remove { name: name.clone() });
         }
     }
-    for (name, value) in wanted.extended {
-        if !found
-            .extended
-            .iter()
-            .any(|(other, held)| (other, held) == (&name, &value))
-        {
+    for attribute in wanted.extended {
+        if !found.extended.contains(&attribute) {
+            let (name, value) = attribute;
             changes.push(AttributeChange::Set { name, value });
         }
     }
@@ -200,19 +197,15 @@ pub(super) async fn preserve(
     let mut running = futures_util::stream::iter(routes)
         .map(|route| async move {
             let mut losses = SkippedMetadata::default();
-            let done = match &route {
-                Route {
-                    source: Place::Local(local),
-                    target: Place::Cluster(remote),
-                } => store(client, local, remote, people, &mut losses).await.map(|()| None),
-                Route {
-                    source: Place::Cluster(remote),
-                    target: Place::Local(local),
-                } => match restored_path(root, local) {
+            let done = match (&route.source, &route.target) {
+                (Place::Local(local), Place::Cluster(remote)) => {
+                    store(client, local, remote, people, &mut losses).await.map(|()| None)
+                }
+                (Place::Cluster(remote), Place::Local(local)) => match restored_path(root, local) {
                     Some(path) => read_remote(client, remote, path).await.map(Some),
                     None => Ok(None),
                 },
-                Route { .. } => Ok(None),
+                _ => Ok(None),
             };
             (route, done, losses)
         })

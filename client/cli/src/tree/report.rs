@@ -1,11 +1,13 @@
 //! Shows what a command would do, and what it has done.
 
-use gabion_client::terminal::{Column, Failure, Format, Output, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, text};
 use serde::Serialize;
 
 use super::plan::{Act, Plan, Step};
-use super::run::{Done, Moved};
+use super::run::Done;
 use crate::context::Context;
+use crate::each::finish;
+use crate::print::Named;
 
 /// Prints data: `whole` as one JSON document, `items` as JSON lines, or a table.
 ///
@@ -52,11 +54,6 @@ struct Plans<'a> {
     links: &'a [Planned],
 }
 
-#[derive(Serialize)]
-struct Report<'a> {
-    files: &'a [Moved],
-}
-
 /// Prints what `plan` would do. `verb` says what would be done to files.
 ///
 /// # Errors
@@ -97,24 +94,21 @@ pub(crate) fn end_dry_run(plan: Plan, verb: &str) -> Result<(), Failure> {
     for (name, failure) in plan.failures {
         tally.failed(name, failure);
     }
-    tally.finish("file", verb, &mut |line| eprintln!("{line}"))
+    finish(tally, "file", verb)
 }
 
 fn table(all: &[Planned]) -> Table {
-    let mut table = Table::new(&[
-        Column::Numbers("size"),
-        Column::Words("source"),
-        Column::Words("target"),
-    ]);
-    for planned in all {
-        let target = text::printable(&planned.target);
-        let (size, target) = match &planned.content {
-            Content::Bytes(bytes) => (bytes.map_or_else(|| "?".to_owned(), text::size), target.into_owned()),
-            Content::StandsFor(to) => ("link".to_owned(), format!("{target} -> {}", text::printable(to))),
-        };
-        table.row([size, text::printable(&planned.source).into_owned(), target]);
-    }
-    table
+    Columns::of(all)
+        .numbers("size", |planned| match planned.content {
+            Content::Bytes(bytes) => bytes.map_or_else(|| "?".to_owned(), text::size),
+            Content::StandsFor(_) => "link".to_owned(),
+        })
+        .names("source", |planned| &planned.source)
+        .words("target", |planned| match &planned.content {
+            Content::Bytes(_) => text::printable(&planned.target).into_owned(),
+            Content::StandsFor(to) => format!("{} -> {}", text::printable(&planned.target), text::printable(to)),
+        })
+        .table()
 }
 
 /// Ends an upload or download: prints the files for programs, and for people `summary` on standard error. `resumed` is
@@ -130,7 +124,7 @@ pub(crate) fn end(
     format: Format,
 ) -> Result<(), Failure> {
     // The results of the files count even if the reader of the list is gone.
-    let printed = print(format, &Report { files: &done.moved }, &done.moved, || Table::new(&[]));
+    let printed = print(format, &Named("files", &done.moved), &done.moved, || Table::new(&[]));
     if !done.totals.is_empty() {
         context.say(summary);
     }

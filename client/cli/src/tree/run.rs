@@ -18,6 +18,7 @@ use super::plan::{Act, Plan, Step};
 use super::preserve::{self, SkippedMetadata};
 use super::{fetch, send};
 use crate::context::Context;
+use crate::each;
 use crate::records::{EntryRecord, Totals};
 
 /// Names of the cluster that are changed at the same time: the commands that one session may have in flight.
@@ -89,7 +90,7 @@ impl Done {
     /// preserved, or `printed` is an error.
     pub(crate) fn finish(self, verb: &str, printed: Result<(), Failure>) -> Result<(), Failure> {
         let kept = self.losses.print_warnings();
-        self.tally.finish("file", verb, &mut |line| eprintln!("{line}"))?;
+        each::finish(self.tally, "file", verb)?;
         // What was downloaded is whole, however many replicas it has.
         if verb != "downloaded" {
             self.totals.check_degraded()?;
@@ -252,21 +253,16 @@ async fn transfer(
     progress: &Progress,
 ) -> Result<(Moved, Entry, Option<(u8, u8)>), Failure> {
     let bar = |remote: &FsPath| progress.file(remote.as_str(), step.bytes().unwrap_or_default());
-    let is_stored = matches!(step.roots.target, Place::Cluster(_));
+    let Route { source, target } = step.places()?;
+    let is_stored = matches!(target, Place::Cluster(_));
     // With a task of its own, the checksums of a file are computed on another thread than those of other files.
-    let (local, remote, moving) = match step.places()? {
-        Route {
-            source: Place::Local(local),
-            target: Place::Cluster(remote),
-        } => {
+    let (local, remote, moving) = match (source, target) {
+        (Place::Local(local), Place::Cluster(remote)) => {
             let route = (local.clone(), remote.clone());
             let sending = send::send(context.clone(), route, options.clone(), bar(&remote));
             (local, remote, tokio::spawn(sending))
         }
-        Route {
-            source: Place::Cluster(remote),
-            target: Place::Local(local),
-        } => {
+        (Place::Cluster(remote), Place::Local(local)) => {
             if is_barred(&local, barred) {
                 return Err(Failure::code(
                     ErrorCode::NotDirectory,
@@ -278,7 +274,7 @@ async fn transfer(
             let fetching = fetch::fetch(context.clone(), route, options.clone(), bar(&remote));
             (local, remote, tokio::spawn(fetching))
         }
-        Route { source, target } => return Err(Failure::defect(format!("no bytes move from {source} to {target}"))),
+        (source, target) => return Err(Failure::defect(format!("no bytes move from {source} to {target}"))),
     };
     let (entry, kept_bytes) = moving.await.map_err(Failure::defect)??;
     let replicas = match entry.degraded && is_stored {
@@ -286,14 +282,9 @@ async fn transfer(
         false => None,
     };
     let local = local.display().to_string();
-    let (source, target) = if is_stored {
-        (Some(local), None)
-    } else {
-        (None, Some(local))
-    };
     let moved = Moved {
-        source,
-        target,
+        source: is_stored.then(|| local.clone()),
+        target: (!is_stored).then_some(local),
         kept_bytes,
         entry: EntryRecord::new(&remote, &entry),
     };
