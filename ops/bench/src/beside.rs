@@ -9,13 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use gabion_client::terminal::Columns;
 use gabion_client::{Client, FileReader, FsPath};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::data;
 use crate::failover::put;
-use crate::report::{self, Columns};
+use crate::report;
 
 /// Most bytes of the file that clients read.
 pub(crate) const READ_BYTES_MAX: u64 = 256 << 20;
@@ -228,8 +229,8 @@ impl PhaseStats {
 pub(crate) fn table(clients: &[Clients]) -> String {
     let rows = clients.iter().flat_map(|of| std::iter::repeat(of.what).zip(&of.phases));
     Columns::of(&rows.collect::<Vec<_>>())
-        .words("clients", |&(what, _)| what.to_owned())
-        .words("while", |(_, stats)| stats.phase.to_owned())
+        .words("clients", |&(what, _)| what)
+        .words("while", |(_, stats)| stats.phase)
         .rounded("per second", 0, |(_, stats)| stats.per_second)
         .rounded("p50 ms", 2, |(_, stats)| stats.p50_ms)
         .rounded("p99 ms", 2, |(_, stats)| stats.p99_ms)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::Format;
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, CreateOptions, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::messages::master::Admin;
@@ -16,7 +16,7 @@ use gabion_protocol::messages::master::Admin;
 use crate::machine;
 use crate::nodes::Nodes;
 use crate::rates::{self, Rates};
-use crate::report::{self, Columns};
+use crate::report;
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -79,7 +79,7 @@ impl Filled {
 }
 
 /// Files in one directory.
-const PER_DIRECTORY: u64 = 1000;
+pub(crate) const PER_DIRECTORY: u64 = 1000;
 /// Longest wait for the masters to serve again after their restart.
 const RESTART: Duration = Duration::from_secs(60);
 /// Longest wait for a snapshot.
@@ -210,7 +210,8 @@ pub(crate) fn directory(top: &FsPath, number: u64) -> FsPath {
     top.join(&format!("d{number}")).unwrap_or_else(|_| top.clone())
 }
 
-fn file(top: &FsPath, number: u64) -> FsPath {
+/// Returns the path of file `number`, which is in a directory with [`PER_DIRECTORY`] files.
+pub(crate) fn file(top: &FsPath, number: u64) -> FsPath {
     let directory = directory(top, number / PER_DIRECTORY);
     directory.join(&format!("f{number:08}")).unwrap_or(directory)
 }
@@ -224,7 +225,7 @@ pub(crate) fn show(format: Format, filled: &Filled) -> String {
     let mib = |bytes| format!("{:.0} MiB", report::mib(bytes));
     let per_file = |bytes: u64| format!("{:.0}", bytes as f64 / filled.files.max(1) as f64);
     let masters = Columns::of(&filled.masters)
-        .words("master", |master| master.node.clone())
+        .words("master", |master| &master.node)
         .numbers("resident", |master| mib(master.resident_bytes))
         .numbers("restarted", |master| mib(master.restarted_bytes))
         .numbers("disk", |master| mib(master.disk_bytes))

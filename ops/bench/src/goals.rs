@@ -7,13 +7,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::Format;
+use gabion_client::terminal::{Columns, Format};
 
 use crate::failover::{self, Stalls};
 use crate::fill::{self, Filled};
 use crate::local::{Measurement, Shape};
 use crate::rates::{self, Rates};
-use crate::report::{self, Columns, Row};
+use crate::report::{self, Row};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -259,14 +259,14 @@ fn show(format: Format, figures: &[Figure]) -> String {
         return report::json(&figures);
     }
     Columns::of(figures)
-        .words("what", |figure| figure.what.clone())
+        .words("what", |figure| &figure.what)
         .numbers("measured", |figure| figure.measured.map_or_else(String::new, short))
         .numbers("expected", |figure| match figure.expected {
             Some(Expected::AtLeast(least)) => format!("≥ {}", short(least)),
             Some(Expected::AtMost(most)) => format!("≤ {}", short(most)),
             None => String::new(),
         })
-        .words("holds", |figure| if figure.holds { "yes" } else { "NO" }.to_owned())
+        .words("holds", |figure| if figure.holds { "yes" } else { "NO" })
         .text()
 }
 

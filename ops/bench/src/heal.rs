@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::Format;
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, FsPath};
 use gabion_protocol::ServerId;
 use gabion_protocol::config::Size;
@@ -18,7 +18,7 @@ use gabion_protocol::messages::master::{AdminStateChange, ChunkProblem, Health, 
 use crate::beside::{self, Load, LoadArguments};
 use crate::failover::healthy;
 use crate::nodes::Nodes;
-use crate::report::{self, Columns, mib};
+use crate::report::{self, mib};
 use crate::{data, roofline};
 
 /// What is measured.
@@ -228,7 +228,7 @@ pub(crate) fn show(format: Format, healed: &RepairResult) -> String {
         return report::json(healed);
     }
     let phases = Columns::of(&healed.phases)
-        .words("healing", |phase| phase.what.to_owned())
+        .words("healing", |phase| phase.what)
         .rounded("MiB", 0, |phase| mib(phase.bytes))
         .rounded("first replica after s", 1, |phase| phase.first_copy_seconds)
         .rounded("seconds", 1, |phase| phase.healing_seconds)

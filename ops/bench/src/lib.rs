@@ -51,10 +51,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-use gabion_client::terminal::Format;
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, Config};
 
-use crate::report::{Columns, mib};
+use crate::report::mib;
 
 /// Measures a running Gabion cluster beside the roofline of its machine.
 ///
@@ -259,7 +259,7 @@ fn show_usage(format: Format, watched: &[Watched]) -> String {
         return report::json(&watched);
     }
     Columns::of(watched)
-        .words("node", |process| process.node.clone())
+        .words("node", |process| &process.node)
         .numbers("cpu", |process| format!("{:.1} %", process.cpu_percent))
         .numbers("resident", |process| format!("{:.0} MiB", mib(process.resident_bytes)))
         .text()

@@ -86,58 +86,42 @@ async fn steps(top: &FsPath, clients: Vec<Client>, count: u64) -> Result<Vec<Rat
     for number in 0..directories {
         clients[0].create_dir(&directory(top, number)).await?;
     }
-    let place = |top: &FsPath| {
-        let top = top.clone();
-        move |number: u64, name: &str| {
-            let directory = directory(&top, number / u64::from(PAGE));
-            directory.join(&format!("{name}{number:08}")).unwrap_or(directory)
-        }
-    };
     let mut all = Vec::new();
-    let at = place(top);
-    all.push(
-        rates::drive("create", &clients, count, move |client, number| {
-            let path = at(number, "f");
-            async move { client.create_empty(&path, CreateOptions::default()).await.map(|_| ()) }
-        })
-        .await?,
-    );
-    let at = place(top);
-    all.push(
-        rates::drive("stat", &clients, count, move |client, number| {
-            let path = at(number, "f");
-            async move { client.stat(&path).await.map(|_| ()) }
-        })
-        .await?,
-    );
-    let in_top = top.clone();
-    all.push(
-        rates::drive(
-            "list a page of 1,000",
-            &clients,
-            (count / 20).max(10),
-            move |client, number| {
-                let path = directory(&in_top, number % directories);
-                async move { client.list(&path, None, PAGE).await.map(|_| ()) }
-            },
-        )
-        .await?,
-    );
-    let at = place(top);
-    all.push(
-        rates::drive("rename", &clients, count, move |client, number| {
-            let (from, to) = (at(number, "f"), at(number, "g"));
-            async move { client.move_to(&from, &to).await.map(|_| ()) }
-        })
-        .await?,
-    );
-    let at = place(top);
-    all.push(
-        rates::drive("delete", &clients, count, move |client, number| {
-            let path = at(number, "g");
-            async move { client.delete(&path).await.map(|_| ()) }
-        })
-        .await?,
-    );
+    for (what, step, count) in [
+        ("create", Step::Create, count),
+        ("stat", Step::Stat, count),
+        ("list a page of 1,000", Step::List { directories }, (count / 20).max(10)),
+        ("rename", Step::Rename, count),
+        ("delete", Step::Delete, count),
+    ] {
+        let top = top.clone();
+        let once = move |client, number| step.run(client, top.clone(), number);
+        all.push(rates::drive(what, &clients, count, once).await?);
+    }
     Ok(all)
+}
+
+/// An operation on names.
+#[derive(Clone, Copy)]
+enum Step {
+    Create,
+    Stat,
+    List { directories: u64 },
+    Rename,
+    Delete,
+}
+
+impl Step {
+    /// Carries out operation `number` of this step below `top`. Fails as the client's call does.
+    async fn run(self, client: Client, top: FsPath, number: u64) -> Result<(), gabion_client::Error> {
+        let file = |name: &str| directory(&top, number / u64::from(PAGE)).join(&format!("{name}{number:08}"));
+        match self {
+            Self::Create => drop(client.create_empty(&file("f")?, CreateOptions::default()).await?),
+            Self::Stat => drop(client.stat(&file("f")?).await?),
+            Self::List { directories } => drop(client.list(&directory(&top, number % directories), None, PAGE).await?),
+            Self::Rename => drop(client.move_to(&file("f")?, &file("g")?).await?),
+            Self::Delete => drop(client.delete(&file("g")?).await?),
+        }
+        Ok(())
+    }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use gabion_client::terminal::{Column, Format, Table};
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, CreateOptions, DownloadOptions, FsPath};
 use gabion_protocol::config::Size;
 use serde::Serialize;
@@ -286,35 +286,24 @@ fn copy(mut from: impl Read, mut to: impl Write, bytes: u64) -> io::Result<()> {
 
 /// Returns the steps as text in `format`.
 pub(crate) fn show(format: Format, steps: &[Step]) -> String {
-    use Column::{Numbers, Words};
     if format != Format::Table {
         return report::json(&steps);
     }
-    let mut table = Table::new(&[
-        Words("what"),
-        Numbers("library/s"),
-        Numbers("mount/s"),
-        Numbers("ratio"),
-        Numbers("ms each"),
-        Words("goal"),
-        Words("holds"),
-    ]);
-    for step in steps {
-        let [library, mount] = [&step.library_seconds, &step.mount_seconds].map(|all| step.units / report::median(all));
-        let (ratio, millis) = (mount / library, 1000.0 / mount);
-        let (goal, holds) = match step.goal {
-            Goal::Ratio(least) => (format!("ratio ≥ {least}"), ratio >= least),
-            Goal::Millis(most) => (format!("≤ {most} ms"), millis <= most),
-        };
-        table.row([
-            step.what.clone(),
-            format!("{library:.0}"),
-            format!("{mount:.0}"),
-            format!("{ratio:.2}"),
-            format!("{millis:.3}"),
-            goal,
-            if holds { "yes" } else { "no" }.to_owned(),
-        ]);
-    }
-    table.to_string()
+    let library = |step: &Step| step.units / report::median(&step.library_seconds);
+    let mount = |step: &Step| step.units / report::median(&step.mount_seconds);
+    let ratio = |step: &Step| mount(step) / library(step);
+    let millis = |step: &Step| 1000.0 / mount(step);
+    let goal = |step: &Step| match step.goal {
+        Goal::Ratio(least) => (format!("ratio ≥ {least}"), ratio(step) >= least),
+        Goal::Millis(most) => (format!("≤ {most} ms"), millis(step) <= most),
+    };
+    Columns::of(steps)
+        .words("what", |step| &step.what)
+        .rounded("library/s", 0, library)
+        .rounded("mount/s", 0, mount)
+        .numbers("ratio", |step| format!("{:.2}", ratio(step)))
+        .numbers("ms each", |step| format!("{:.3}", millis(step)))
+        .words("goal", |step| goal(step).0)
+        .words("holds", |step| if goal(step).1 { "yes" } else { "no" })
+        .text()
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use gabion_client::terminal::{Column, Format, Table};
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, Config};
 
 use crate::report;
@@ -100,23 +100,12 @@ pub(crate) fn show(format: Format, rates: &[Rates]) -> String {
     if format != Format::Table {
         return report::json(&rates);
     }
-    let mut table = Table::new(&[
-        Column::Words("what"),
-        Column::Numbers("clients"),
-        Column::Numbers("per second"),
-        Column::Numbers("p50 ms"),
-        Column::Numbers("p99 ms"),
-        Column::Numbers("p99.9 ms"),
-    ]);
-    for step in rates {
-        table.row([
-            step.what.clone(),
-            step.clients.to_string(),
-            format!("{:.0}", step.per_second),
-            format!("{:.2}", step.p50_ms),
-            format!("{:.2}", step.p99_ms),
-            format!("{:.2}", step.p999_ms),
-        ]);
-    }
-    table.to_string()
+    Columns::of(rates)
+        .words("what", |step| &step.what)
+        .numbers("clients", |step| step.clients)
+        .rounded("per second", 0, |step| step.per_second)
+        .rounded("p50 ms", 2, |step| step.p50_ms)
+        .rounded("p99 ms", 2, |step| step.p99_ms)
+        .rounded("p99.9 ms", 2, |step| step.p999_ms)
+        .text()
 }

@@ -7,12 +7,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use gabion_client::terminal::Format;
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, FsPath};
 
 use crate::beside::{self, Load, LoadArguments, READ_BYTES_MAX};
 use crate::failover::put;
-use crate::report::{self, Columns};
+use crate::report;
 use crate::{data, rates};
 
 /// What is measured.
@@ -170,10 +170,10 @@ pub(crate) fn show(format: Format, reclaimed: &Reclaimed) -> String {
         return report::json(reclaimed);
     }
     let steps = Columns::of(&reclaimed.steps)
-        .words("reclaimed", |step| step.what.to_owned())
+        .words("reclaimed", |step| step.what)
         .rounded("from s on", 1, |step| step.after_seconds)
         .rounded("seconds", 1, |step| step.seconds)
-        .numbers("count", |step| step.count.to_string())
+        .numbers("count", |step| step.count)
         .rounded("per second", 0, |step| step.per_second)
         .text();
     let answer = format!(

@@ -1,7 +1,7 @@
 //! Prints measurements, as a table for people or as one JSON document.
 
 use anyhow::{Context, Result};
-use gabion_client::terminal::{Column, Format, Table};
+use gabion_client::terminal::{Columns, Format};
 use serde::{Deserialize, Serialize};
 
 /// The rounds of one measured step.
@@ -72,7 +72,7 @@ pub(crate) fn throughput(format: Format, rows: &[Row]) -> String {
     }
     let optional = |number: Option<f64>| number.map_or_else(String::new, |number| format!("{number:.2}"));
     Columns::of(rows)
-        .words("what", |row| row.what.clone())
+        .words("what", |row| &row.what)
         .rounded("MiB/s", 0, |row| mib(row.bytes) / row.median)
         .rounded("seconds", 3, |row| row.median)
         .numbers("ratio", |row| optional(row.ratio))
@@ -84,51 +84,6 @@ pub(crate) fn throughput(format: Format, rows: &[Row]) -> String {
 /// Returns `bytes` in MiB.
 pub(crate) fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
-}
-
-/// A table that is made column by column, so that each heading stands beside what it shows.
-pub(crate) struct Columns<'a, T> {
-    items: &'a [T],
-    headings: Vec<Column>,
-    rows: Vec<Vec<String>>,
-}
-
-impl<'a, T> Columns<'a, T> {
-    /// Returns a table with a row for each of `items`, and no columns yet.
-    pub(crate) fn of(items: &'a [T]) -> Self {
-        let (headings, rows) = (Vec::new(), vec![Vec::new(); items.len()]);
-        Self { items, headings, rows }
-    }
-
-    /// Adds a column that is aligned to the left.
-    pub(crate) fn words(self, heading: &'static str, cell: impl Fn(&T) -> String) -> Self {
-        self.with(Column::Words(heading), &cell)
-    }
-
-    /// Adds a column that is aligned to the right.
-    pub(crate) fn numbers(self, heading: &'static str, cell: impl Fn(&T) -> String) -> Self {
-        self.with(Column::Numbers(heading), &cell)
-    }
-
-    /// Adds a column of numbers with so many `decimals`.
-    pub(crate) fn rounded(self, heading: &'static str, decimals: usize, number: fn(&T) -> f64) -> Self {
-        self.numbers(heading, |item| format!("{:.decimals$}", number(item)))
-    }
-
-    fn with(mut self, heading: Column, cell: &dyn Fn(&T) -> String) -> Self {
-        self.headings.push(heading);
-        for (row, item) in self.rows.iter_mut().zip(self.items) {
-            row.push(cell(item));
-        }
-        self
-    }
-
-    /// Returns the table as it is printed.
-    pub(crate) fn text(self) -> String {
-        let mut table = Table::new(&self.headings);
-        self.rows.into_iter().for_each(|row| table.row(row));
-        table.to_string()
-    }
 }
 
 /// Returns `value` as one JSON document with a schema number.
@@ -150,14 +105,6 @@ pub(crate) fn read<T: serde::de::DeserializeOwned>(document: &str) -> Result<T> 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn cells_stand_below_their_headings() {
-        let table = Columns::of(&[("put", 0.126), ("delete", 12.0)])
-            .words("what", |row| row.0.to_owned())
-            .rounded("ms", 2, |row| row.1);
-        assert_eq!(table.text(), "WHAT       MS\nput      0.13\ndelete  12.00\n");
-    }
 
     #[test]
     fn medians_and_percentiles() {

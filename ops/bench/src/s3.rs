@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use gabion_client::terminal::{Column, Format, Table};
+use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, Error, ErrorCode, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::LIST_PAGE_MAX;
@@ -259,26 +259,16 @@ pub(crate) fn show(format: Format, rows: &[Row]) -> String {
     if format != Format::Table {
         return report::json(&rows);
     }
-    let mut table = Table::new(&[
-        Column::Words("what"),
-        Column::Words("through"),
-        Column::Numbers("MiB/s"),
-        Column::Numbers("per second"),
-        Column::Numbers("p50 ms"),
-        Column::Numbers("p99 ms"),
-        Column::Numbers("ratio"),
-    ]);
-    for row in rows {
-        let mib = (row.bytes > 0).then(|| row.per_second * row.bytes as f64 / f64::from(1 << 20));
-        table.row([
-            row.what.clone(),
-            row.through.clone(),
-            mib.map_or_else(String::new, |mib| format!("{mib:.1}")),
-            format!("{:.1}", row.per_second),
-            format!("{:.2}", row.p50_ms),
-            format!("{:.2}", row.p99_ms),
-            format!("{:.2}", row.ratio),
-        ]);
-    }
-    table.to_string()
+    Columns::of(rows)
+        .words("what", |row| &row.what)
+        .words("through", |row| &row.through)
+        .numbers("MiB/s", |row| match row.bytes {
+            0 => String::new(),
+            bytes => format!("{:.1}", row.per_second * report::mib(bytes)),
+        })
+        .rounded("per second", 1, |row| row.per_second)
+        .rounded("p50 ms", 2, |row| row.p50_ms)
+        .rounded("p99 ms", 2, |row| row.p99_ms)
+        .rounded("ratio", 2, |row| row.ratio)
+        .text()
 }

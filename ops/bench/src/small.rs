@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use gabion_client::{Client, FsPath};
 use gabion_protocol::config::Size;
 
-use crate::fill::{directory, put};
+use crate::fill::{PER_DIRECTORY, directory, file, put};
 use crate::rates::{self, Rates};
 
 /// What is measured.
@@ -23,9 +23,6 @@ pub(crate) struct Small {
     #[arg(long, default_value_t = 4)]
     sessions: usize,
 }
-
-/// Files in one directory.
-const PER_DIRECTORY: u64 = 1000;
 
 /// Writes the files, reads them back, and removes them.
 pub(crate) async fn run(client: &Client, arguments: &Small) -> Result<Vec<Rates>> {
@@ -46,18 +43,18 @@ pub(crate) async fn run(client: &Client, arguments: &Small) -> Result<Vec<Rates>
 async fn steps(top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
     let clients = rates::connect_many(arguments.clients, arguments.sessions).await?;
     for number in 0..arguments.count.div_ceil(PER_DIRECTORY) {
-        clients[0].create_dir_all(&place(top, number * PER_DIRECTORY).0).await?;
+        clients[0].create_dir_all(&directory(top, number)).await?;
     }
     let content: std::sync::Arc<[u8]> = (0..arguments.size.0).map(|at| (at % 251) as u8).collect();
     let (in_top, length) = (top.clone(), arguments.size.0);
     let put = rates::drive("put", &clients, arguments.count, move |client, number| {
-        let (content, path) = (std::sync::Arc::clone(&content), place(&in_top, number).1);
+        let (content, path) = (std::sync::Arc::clone(&content), file(&in_top, number));
         async move { put(&client, &path, &content).await }
     });
     let put = put.await?;
     let in_top = top.clone();
     let get = rates::drive("get", &clients, arguments.count, move |client, number| {
-        let path = place(&in_top, number).1;
+        let path = file(&in_top, number);
         async move {
             let bytes = client.read(&path).await?;
             assert_eq!(bytes.len() as u64, length, "a file is whole");
@@ -66,13 +63,4 @@ async fn steps(top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
     });
     let get = get.await?;
     Ok(vec![put, get])
-}
-
-/// Returns the directory and the path of file `number`.
-fn place(top: &FsPath, number: u64) -> (FsPath, FsPath) {
-    let directory = directory(top, number / PER_DIRECTORY);
-    let path = directory
-        .join(&format!("f{number:08}"))
-        .unwrap_or_else(|_| directory.clone());
-    (directory, path)
 }
