@@ -46,6 +46,7 @@ impl Progress {
         FileProgress {
             bar: self.bars.insert_before(&self.total, bar),
             total: self.total.clone(),
+            bars: Some(self.bars.clone()),
             done: AtomicU64::new(0),
         }
     }
@@ -113,6 +114,8 @@ fn clip(name: &str) -> String {
 pub struct FileProgress {
     bar: ProgressBar,
     total: ProgressBar,
+    /// The bars among which it is shown.
+    bars: Option<MultiProgress>,
     done: AtomicU64,
 }
 
@@ -123,6 +126,7 @@ impl FileProgress {
         Self {
             bar: ProgressBar::hidden(),
             total: ProgressBar::hidden(),
+            bars: None,
             done: AtomicU64::new(0),
         }
     }
@@ -146,6 +150,10 @@ impl FileProgress {
 impl Drop for FileProgress {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
+        // Finished bars are otherwise removed only when they are drawn, and each new one is inserted by a search of all.
+        if let Some(bars) = &self.bars {
+            bars.remove(&self.bar);
+        }
     }
 }
 
