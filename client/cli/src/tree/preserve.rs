@@ -163,9 +163,22 @@ pub(crate) fn attribute_changes(wanted: Attributes, found: &Attributes) -> Vec<A
 fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, Vec<u8>)> {
     let mut attributes = Vec::new();
     let mut names = vec![0; ATTRIBUTES_BYTES_MAX];
-    let length = rustix::fs::listxattr(path, &mut *names).unwrap_or_default();
-    for name in names[..length].split(|byte| *byte == 0) {
-        let Some(text) = std::str::from_utf8(name).ok().filter(|name| name.starts_with(OF_USERS)) else {
+    let length = rustix::fs::listxattr(path, &mut *names).unwrap_or_else(|error| {
+        if error != rustix::io::Errno::NOTSUP {
+            losses.add(format!(
+                "the attributes of {} cannot be listed: {error}",
+                path.display()
+            ));
+        }
+        0
+    });
+    let names = names[..length].split(|byte| *byte == 0);
+    for name in names.filter(|name| name.starts_with(OF_USERS.as_bytes())) {
+        let Ok(text) = std::str::from_utf8(name) else {
+            losses.add(format!(
+                "an attribute of {} has a name that is not UTF-8",
+                path.display()
+            ));
             continue;
         };
         let mut value = vec![0; ATTRIBUTES_BYTES_MAX];
