@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use gabion_protocol::ServerId;
 use gabion_protocol::WireError;
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, REPLY_SLOTS};
@@ -49,6 +50,8 @@ pub(crate) struct PooledChunk {
     /// The inode of the file that it can become.
     pub(crate) file: Ino,
     pub(crate) grant: ChunkGrant,
+    /// The chunkservers that the masters were asked to avoid. If one is in the chain all the same, they had no other.
+    pub(crate) avoided: Vec<ServerId>,
 }
 
 /// The chunks that the masters granted with one command.
@@ -88,8 +91,7 @@ impl ChunkPools {
 }
 
 impl ReadyChunks {
-    /// Returns a ready chunk on a chain without chunkservers that have failed recently, if there is one. Others are
-    /// given up.
+    /// Returns a ready chunk if there is one. Those on chunkservers that have failed since they were granted are given up.
     pub(crate) fn take(&self, servers: &Servers) -> Option<PooledChunk> {
         let mut unfit = Vec::new();
         let taken = {
@@ -102,7 +104,9 @@ impl ReadyChunks {
                     break None;
                 };
                 let mut chain = item.grant.replicas.iter();
-                if chain.any(|replica| troubles.contains_key(&replica.server)) {
+                if chain
+                    .any(|replica| troubles.contains_key(&replica.server) && !item.avoided.contains(&replica.server))
+                {
                     unfit.push(item);
                 } else {
                     break Some(item);
@@ -181,6 +185,7 @@ impl ChunkPool {
             pool: Arc::clone(&pool),
             file: Ino(ino.0 + 1 + n as u64),
             grant,
+            avoided: Vec::new(),
         };
         grants.into_iter().enumerate().map(item).collect()
     }

@@ -259,3 +259,16 @@ async fn a_file_that_is_not_what_was_promised_is_stored_all_the_same() {
     drop(client.create(&path(9), small).await.unwrap());
     assert_eq!(client.stat(&path(9)).await.unwrap_err().code(), ErrorCode::NotFound);
 }
+
+#[tokio::test]
+async fn pools_are_used_up_while_the_masters_can_only_offer_a_server_that_has_failed() {
+    let cluster = Cluster::start(1, 3).await;
+    let client = cluster.client().await;
+    cluster.kill_server(2);
+    for number in 0..100 {
+        put(&client, number).await.unwrap();
+    }
+    assert_all(&cluster, &client, 0..100).await;
+    let opened = count(&cluster, |op| matches!(op, Op::OpenChunkPool { .. }));
+    assert!(opened <= 30, "{opened} chunk pools for 100 files");
+}

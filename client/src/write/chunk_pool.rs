@@ -28,8 +28,17 @@ use crate::inner::{ChunkPool, Inner, PooledChunk, ReadyChunks};
 use crate::policy::placement;
 
 impl ReadyChunks {
-    /// Returns a chunk to write a small file to.
+    /// Returns a chunk to write a small file to. As with the chunks of an upload, its chain is as good as it gets:
+    /// chunkservers to avoid are left out of it.
     async fn get(self: &Arc<Self>, inner: &Arc<Inner>, replicas: u8) -> Result<PooledChunk, Error> {
+        let mut item = self.take_or_fetch(inner, replicas).await?;
+        let chain: Vec<_> = item.grant.replicas.iter().map(|replica| replica.server).collect();
+        let writable = placement::writable(&chain, &inner.servers.avoided_servers(), placement::needed(replicas));
+        item.grant.replicas.retain(|replica| writable.contains(&replica.server));
+        Ok(item)
+    }
+
+    async fn take_or_fetch(self: &Arc<Self>, inner: &Arc<Inner>, replicas: u8) -> Result<PooledChunk, Error> {
         if let Some(item) = self.take(&inner.servers) {
             if self.is_low() {
                 self.fetch_ahead(inner, replicas);
@@ -41,14 +50,7 @@ impl ReadyChunks {
             return Ok(item);
         }
         let mut items = self.fetch(inner, replicas).await?;
-        // As with the chunks of an upload, a new chain is as good as it gets: chunkservers to avoid are left out of it.
-        let mut first = items.pop_front().ok_or_else(unexpected_from_master)?;
-        let chain: Vec<_> = first.grant.replicas.iter().map(|replica| replica.server).collect();
-        let writable = placement::writable(&chain, &inner.servers.avoided_servers(), placement::needed(replicas));
-        first
-            .grant
-            .replicas
-            .retain(|replica| writable.contains(&replica.server));
+        let first = items.pop_front().ok_or_else(unexpected_from_master)?;
         self.add(items);
         Ok(first)
     }
@@ -72,14 +74,16 @@ impl ReadyChunks {
 
     /// Returns the chunks of one or several new pools. Fails if none is granted.
     async fn fetch(&self, inner: &Arc<Inner>, replicas: u8) -> Result<VecDeque<PooledChunk>, Error> {
-        let chunks = self.next_request();
+        let (chunks, avoided) = (self.next_request(), inner.servers.troubled());
         let open = |_| Self::open_pool(inner, replicas, chunks.min(GRANT_CHUNKS_MAX));
         let pools = join_all((0..chunks.div_ceil(GRANT_CHUNKS_MAX)).map(open)).await;
         if let Some(Err(error)) = pools.first().filter(|_| pools.iter().all(Result::is_err)) {
             return Err(error.clone());
         }
         self.granted(chunks);
-        Ok(pools.into_iter().flatten().flatten().collect())
+        let mut items: VecDeque<_> = pools.into_iter().flatten().flatten().collect();
+        items.iter_mut().for_each(|item| item.avoided.clone_from(&avoided));
+        Ok(items)
     }
 
     async fn open_pool(inner: &Arc<Inner>, replicas: u8, chunks: usize) -> Result<VecDeque<PooledChunk>, Error> {
