@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
@@ -107,13 +108,18 @@ fn a_disk_hangs_under_a_batch() {
     };
     let mut cluster = Cluster::plan().dir("c2", &disk.path().join("data")).start();
     write_during(&mut cluster, |cluster, go_on| {
-        assert_eq!(
-            cluster.locate("/files/0").extents[0].replicas.len(),
-            3,
-            "the disk is in use"
-        );
-        let hanging = disk.hang();
+        until("the disk is in use", seconds(60), || {
+            cluster
+                .stat("/files/0")
+                .filter(|_| cluster.locate("/files/0").extents[0].replicas.len() == 3)
+        });
+        let (hanging, began) = (disk.hang(), Instant::now());
         go_on();
+        eprintln!("writers went on after {:?}", began.elapsed());
+        assert!(
+            began.elapsed() < seconds(25),
+            "they must not wait until the server gives its disk up"
+        );
         drop(hanging);
         go_on();
     });
@@ -121,7 +127,7 @@ fn a_disk_hangs_under_a_batch() {
 
 #[test]
 fn a_killed_client_leaves_whole_files_or_none() {
-    const FILES: u64 = 4000;
+    const FILES: u64 = 8000;
     let cluster = Cluster::plan().start();
     let local = cluster.scratch("files");
     std::fs::create_dir(&local).unwrap();

@@ -25,6 +25,7 @@ use gabion_protocol::messages::data::WriteSpec;
 use gabion_protocol::token::{Grant, Mode};
 use gabion_protocol::{ErrorCode, ServerId, WireError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::task::TaskTracker;
 
 use crate::counters::RequestCounters;
 use crate::foreground::Foreground;
@@ -60,6 +61,9 @@ pub(crate) struct Pipeline {
     pub(crate) sending: Throttle,
     /// Records that several writers append to one file, waiting for a batch.
     records: Arc<shared::Records>,
+    /// Small chunks that wait for a disk although their request has timed out. Their memory is not reserved any more, so no
+    /// others are let in behind them.
+    overdue: TaskTracker,
     memory: Arc<Semaphore>,
     /// Units of memory that one connection may hold.
     share_units: usize,
@@ -91,6 +95,7 @@ impl Pipeline {
             masters,
             streams,
             records: Arc::default(),
+            overdue: TaskTracker::new(),
             memory: Arc::new(Semaphore::new(units)),
             // This is at least one packet: the configuration requires memory for four or more.
             share_units: units / SHARES,

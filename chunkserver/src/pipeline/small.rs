@@ -10,14 +10,17 @@ use gabion_protocol::limits::{PUT_CHUNKS_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response, SmallChunk, WriteSpec};
 use gabion_protocol::token::Grant;
 use gabion_protocol::{ErrorCode, WireError};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{MemoryShare, Pipeline, Reserved, from_below, new_chunk, rest_of};
 use crate::peers::unexpected;
-use crate::storage::Packet;
+use crate::storage::{DiskError, Packet};
 
-/// Timeout for the rest of the chain.
-const BELOW: Duration = Duration::from_secs(5);
+/// Returns how long a server waits for its own disk, and for the `later` servers of its chain. Each waits longer than the next
+/// one, so that the error names the server whose disk hangs, and none as long as a writer, who could blame nobody.
+fn patience(later: usize) -> Duration {
+    Duration::from_millis(4500 + 500 * later as u64)
+}
 
 /// Length and CRC of a sealed chunk.
 type Sealed = (u64, u32);
@@ -131,9 +134,10 @@ impl Pipeline {
     /// # Errors
     /// For each chunk the error of this server's disk, or else of the rest of the chain.
     pub(super) async fn put_along(&self, chunks: &[Admitted]) -> Vec<Result<Sealed, WireError>> {
-        let own = |chunk: &Admitted| (new_chunk(&chunk.spec, &chunk.grant), chunk.packet.clone());
-        let own = self.store.put_each_small(chunks.iter().map(own).collect());
-        let (own, below) = tokio::join!(own, self.put_below(chunks));
+        let later = chunks
+            .first()
+            .map_or(0, |chunk| chunk.spec.chain.len().saturating_sub(1));
+        let (own, below) = tokio::join!(self.put_here(chunks, later), self.put_below(chunks, patience(later)));
         let both = own.into_iter().zip(below).map(|(own, below)| {
             let sealed = own?;
             match below? {
@@ -147,22 +151,45 @@ impl Pipeline {
         both.collect()
     }
 
+    /// Stores chunks on this server, after which their chain has `later` more.
+    async fn put_here(&self, chunks: &[Admitted], later: usize) -> Vec<Result<Sealed, DiskError>> {
+        let new = |chunk: &Admitted| (new_chunk(&chunk.spec, &chunk.grant), chunk.packet.clone());
+        let (store, each) = (self.store.clone(), chunks.iter().map(new).collect());
+        let mut storing = Box::pin(async move { store.put_each_small(each).await });
+        // The last server is watched by the one before it, and the only one has nobody to make way for.
+        if later == 0 {
+            return storing.await;
+        }
+        if self.overdue.is_empty() {
+            match timeout(patience(later), &mut storing).await {
+                Ok(stored) => return stored,
+                Err(_) => drop(self.overdue.spawn(storing)),
+            }
+        }
+        vec![Err(DiskError::Timeout); chunks.len()]
+    }
+
     /// Sends chunks to the next hop, for itself and the rest of the chain, and returns the length and CRC that it has sealed of
     /// each; `None` at the end of the chain.
-    async fn put_below(&self, chunks: &[Admitted]) -> Vec<Result<Option<Sealed>, WireError>> {
+    async fn put_below(&self, chunks: &[Admitted], wait: Duration) -> Vec<Result<Option<Sealed>, WireError>> {
         let rests: Vec<_> = chunks.iter().filter_map(|chunk| rest_of(&chunk.spec)).collect();
         let Some(server) = rests.first().map(|(server, _)| *server) else {
             return chunks.iter().map(|_| Ok(None)).collect();
         };
-        let deadline = Instant::now() + BELOW;
-        let late = || WireError::new(ErrorCode::Timeout, format!("server {server} did not answer within 5 s"));
+        let deadline = Instant::now() + wait;
+        let late = || {
+            WireError::new(
+                ErrorCode::Timeout,
+                format!("server {server} did not answer within {wait:?}"),
+            )
+        };
         let connected = timeout_at(deadline, self.peers.connection(server, None)).await;
         let connection = match connected.unwrap_or_else(|_| Err(late())) {
             Ok(connection) => connection,
             Err(error) => return chunks.iter().map(|_| Err(from_below(server, error.clone()))).collect(),
         };
         let call = async |request: Request, payload: Bytes| {
-            let call = connection.call(Kind::DataRequest, &request, payload, BELOW);
+            let call = connection.call(Kind::DataRequest, &request, payload, wait);
             let answer = timeout_at(deadline, call).await.unwrap_or_else(|_| Err(late()));
             let answer = answer.inspect_err(|error| self.peers.drop_timed_out(server, &connection, error));
             answer.map(|(response, _)| response)
