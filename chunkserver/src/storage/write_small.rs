@@ -105,3 +105,26 @@ async fn commit(disk: Arc<Disk>, chunks: Vec<Prepared>) -> Result<(), DiskError>
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::storage::testing::{new, open, packet};
+
+    #[tokio::test]
+    async fn a_batch_is_one_commit_on_each_disk_and_a_refused_chunk_fails_alone() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let store = open(&[dirs[0].path(), dirs[1].path()]);
+        store.put_small(new(7, 99), packet(7, 1)).await.unwrap();
+        let commits = || -> u64 {
+            let buckets = store.disks().iter().flat_map(|disk| disk.counters.commits.counts());
+            buckets.map(|(_, count)| count).sum()
+        };
+        let before = commits();
+        let chunks = (1..=32).map(|counter| (new(counter, counter), packet(counter, counter as usize)));
+        for (counter, result) in (1..).zip(store.put_each_small(chunks.collect()).await) {
+            assert_eq!(result.ok().map(|(length, _)| length), (counter != 7).then_some(counter));
+        }
+        assert!((1..=2).contains(&(commits() - before)));
+        store.close().await;
+    }
+}
