@@ -22,18 +22,49 @@ impl Master {
     /// Checks that the cluster's feature level allows `command`: below it, some master might not know the command.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongVersion`] if the level is too low; or a redirect to the leader.
+    /// [`ErrorCode::WrongVersion`] if the level is too low; [`ErrorCode::Busy`] if it is about to rise; or a redirect to the
+    /// leader.
     pub(super) async fn check_level(&self, command: &Command) -> Result<(), WireError> {
         let needs = self.memory.levels.needed(command);
         if needs <= self.memory.levels.seen.load(Ordering::Relaxed).max(LEVEL_FIRST) {
             return Ok(());
         }
         // In a box, because this is rare, and every future that logs a command contains it.
-        let level = Box::pin(self.cluster_level()).await?;
+        Box::pin(self.require_level(needs, command)).await
+    }
+
+    /// As [`Self::check_level`], for a command that `needs` a level which this master has not seen yet.
+    async fn require_level(&self, needs: u32, command: &Command) -> Result<(), WireError> {
+        // Asked first: the other way round, a cluster that rises in between would seem to stay low.
+        let will_rise = self.will_rise_to(needs).await?;
+        let level = self.cluster_level().await?;
         if needs <= level {
             return Ok(());
         }
+        if will_rise {
+            let message = format!(
+                "{} yet: the new cluster has not reached feature level {needs}",
+                command.cannot()
+            );
+            return Err(WireError::new(ErrorCode::Busy, message)
+                .why("it rises by itself as soon as every master answers")
+                .help("start the masters that are down; see: gabion admin upgrade status"));
+        }
         Err(Refusal::Level { needs, level }.to_wire(&command.cannot()))
+    }
+
+    /// Returns whether the cluster is expected to reach `level` without an operator: it is new, and no master is known to be
+    /// too old.
+    async fn will_rise_to(&self, level: u32) -> Result<bool, WireError> {
+        let wanted = self.level_for_new_clusters();
+        if level > wanted || !self.is_new_and_low().await? {
+            return Ok(false);
+        }
+        let masters = self.upgrade_status().await?.masters;
+        Ok(masters
+            .iter()
+            .filter_map(|master| master.known)
+            .all(|known| known >= wanted))
     }
 
     /// Returns the cluster's feature level. Only the leader answers.

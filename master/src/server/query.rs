@@ -14,7 +14,7 @@ use gabion_protocol::path::FsPath;
 use super::access::FleetAtTime;
 use super::memory::replica_counts::ReplicaCounts;
 use super::open_files::FilePart;
-use super::shared::{Master, read_many, read_view, read_with};
+use super::shared::{Master, just_beginning, read_many, read_view, read_with};
 use crate::plan::search::REPLICATIONS_MAX;
 use crate::raft::{MasterNode, Metrics};
 use crate::state::read::{self, ReadError};
@@ -180,6 +180,8 @@ impl Master {
     /// answers: a master that lags could name a time so old that the session is refused.
     pub(super) async fn open_session(&self) -> Result<Response, WireError> {
         let view = self.view().await?;
+        // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
+        read::trash_terms(&view)?.ok_or_else(just_beginning)?;
         Ok(Response::Session {
             now: read::now(&view)?,
             defaults: self.defaults(&view)?,

@@ -111,7 +111,7 @@ impl Machine for Applier {
 /// A running master.
 #[derive(Debug)]
 pub struct Running {
-    master: Arc<Master>,
+    pub(super) master: Arc<Master>,
     leading: CancellationToken,
     tasks: TaskTracker,
     http: HttpPort,

@@ -67,8 +67,7 @@ impl Master {
     /// [`ErrorCode::NoLeader`] while the cluster has no state yet.
     pub(super) fn defaults(&self, view: &View) -> Result<Defaults, WireError> {
         let cluster = read::cluster(view)?;
-        let beginning = || WireError::new(ErrorCode::NoLeader, "the cluster's state is just beginning");
-        let settings = cluster.ok_or_else(beginning)?.settings;
+        let settings = cluster.ok_or_else(just_beginning)?.settings;
         Ok(Defaults {
             replicas: settings.replicas,
             chunk_bytes: settings.chunk_bytes,
@@ -273,6 +272,11 @@ impl Master {
             }
         }
     }
+}
+
+/// Returns the error for a request that comes before the first commands of a new cluster are applied. Clients repeat it.
+pub(super) fn just_beginning() -> WireError {
+    WireError::new(ErrorCode::NoLeader, "the cluster's state is just beginning")
 }
 
 /// Returns commands that together contain all `items`, each at most `most` of them.

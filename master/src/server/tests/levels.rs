@@ -11,7 +11,7 @@ use super::cluster::leader;
 use super::fake::*;
 use crate::server::{Running, start};
 use crate::state::key::{Key as _, Level, LevelKey, Value as _};
-use crate::state::{LEVEL_FIRST, LEVEL_KNOWN};
+use crate::state::{LEVEL_FIRST, LEVEL_KNOWN, read};
 use crate::store::memory::{Memory, MemoryLimits};
 use crate::store::states::States;
 
@@ -102,6 +102,51 @@ fn a_new_cluster_waits_for_older_masters_and_one_that_is_used_for_an_operator() 
             wait_level(&mut operator, LEVEL_KNOWN).await;
             stop(masters).await;
         }
+    });
+}
+
+/// A gateway that is started together with its cluster is such a client.
+#[test]
+fn the_first_client_finds_all_features() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let master = start(&cluster.configs[0]).await.unwrap();
+        let began = std::time::Instant::now();
+        // Without a pause, so that it comes between the first commands.
+        while master.master.open_session().await.is_err() {
+            assert!(began.elapsed() < 30 * SECOND, "the cluster does not begin");
+            tokio::task::yield_now().await;
+        }
+        let view = master.raft().stale_view().await;
+        assert_eq!(read::level(&view).unwrap(), LEVEL_KNOWN);
+        assert!(read::trash_terms(&view).unwrap().is_some());
+        drop(view);
+        stop([master]).await;
+    });
+}
+
+#[test]
+fn a_command_waits_for_a_new_cluster_that_only_misses_a_master() {
+    block_on(async {
+        let mut cluster = low(3);
+        let masters = cluster.start().await;
+        let mut client = cluster.client().await;
+        stop(masters).await;
+        let mut masters = Vec::new();
+        for config in &mut cluster.configs[..2] {
+            config.cluster.level = None;
+            let master = start(config).await.unwrap();
+            master.levels().pretend(LEVEL_KNOWN);
+            masters.push(master);
+        }
+        let command = client.command(mkdir("/a"));
+        let mut answer = std::pin::pin!(client.peer.ask(&command));
+        let early = tokio::time::timeout(3 * SECOND, &mut answer).await;
+        assert!(early.is_err(), "{early:?}");
+        cluster.configs[2].cluster.level = None;
+        masters.push(start(&cluster.configs[2]).await.unwrap());
+        answer.await.unwrap();
+        stop(masters).await;
     });
 }
 
