@@ -125,11 +125,8 @@ fn forget_replica(tx: &mut Tx<'_>, server: ServerId, id: ChunkId) -> Result<(), 
         return Ok(());
     }
     if old.replica_on(server, ReplicaState::Live).is_some() {
-        let mut staying = 0;
-        for other in other_good_replicas(tx.rows(), id, &old, server)? {
-            staying += usize::from(tx.get(&ServerKey(other))?.is_some_and(|row| !row.retired));
-        }
-        if staying < usize::from(old.wanted).max(1) {
+        let others = other_good_replicas(tx.rows(), id, &old, server)?;
+        if count_unretired(tx.rows(), &others)? < usize::from(old.wanted).max(1) {
             return Ok(());
         }
     }
@@ -154,6 +151,16 @@ pub(super) fn other_good_replicas(
         }
     }
     Ok(good)
+}
+
+/// Returns how many of `servers` are not retired. The replicas of a retired one keep their rows, but may be gone for good.
+pub(super) fn count_unretired(rows: &dyn Rows, servers: &[ServerId]) -> Result<usize, RowsError> {
+    let counts = |server: &ServerId| {
+        Ok(usize::from(
+            key::get(rows, &ServerKey(*server))?.is_some_and(|row| !row.retired),
+        ))
+    };
+    servers.iter().map(counts).sum()
 }
 
 /// Returns the admin state of `server`, or `None` if it just serves.

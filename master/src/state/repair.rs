@@ -22,6 +22,7 @@
 
 use std::collections::BTreeSet;
 
+use gabion_protocol::hello::LEVEL_FIRST;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
@@ -169,7 +170,12 @@ fn drop_replica(tx: &mut Tx<'_>, plan: &ReplicaDrop) -> Result<(), ApplyError> {
         Some(_) | None => old.wanted.max(1),
     };
     let others = conditions::other_good_replicas(tx.rows(), chunk, &old, plan.server)?;
-    let left = u8::try_from(others.len()).unwrap_or(u8::MAX);
+    // Masters of the first release count a server that was retired after the plan was made, and all must decide alike.
+    let left = match tx.world.level {
+        LEVEL_FIRST => others.len(),
+        _ => conditions::count_unretired(tx.rows(), &others)?,
+    };
+    let left = u8::try_from(left).unwrap_or(u8::MAX);
     if left < needed {
         return Err(Refusal::ReplicasNeeded { chunk, left, needed }.into());
     }

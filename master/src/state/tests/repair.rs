@@ -363,6 +363,22 @@ fn no_server_gets_two_copies_and_no_retired_one_any() {
 }
 
 #[test]
+fn a_drop_does_not_rely_on_a_server_that_came_back_empty_since_the_plan() {
+    for (level, refusals) in [(1, 0), (2, 1)] {
+        let (mut machine, _, id) = stored();
+        machine.apply(&Command::SetLevel { level }).0.unwrap();
+        let command = plan(&machine, id, &[4]);
+        refused(&mut machine, &command);
+        let number = repair::replications_on(&machine.rows, ServerId(4), 9).unwrap()[0].number;
+        let done = made(&machine, id, number, 4);
+        refused(&mut machine, &done);
+        let planned = drop_of(&machine, id, 1);
+        machine.register("c2", None, 22, 1).unwrap();
+        assert_eq!(refused(&mut machine, &planned).len(), refusals, "level {level}");
+    }
+}
+
+#[test]
 fn what_is_dropped_leaves_enough_good_copies() {
     let (mut machine, mut client, id) = stored();
     let needed = |left, needed| Refusal::ReplicasNeeded {
