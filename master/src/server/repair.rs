@@ -141,7 +141,7 @@ impl Master {
     async fn plan_repairs(&self, mut search: Search, fleet: ClusterView) -> Result<Look, WireError> {
         let view = self.raft.stale_view().await;
         let (now, seed) = (monotonic(), seed());
-        let mut state = self.memory.repairs.state.lock().clone();
+        let mut state = self.memory.repairs.state.lock().copy_for_round();
         state.asked.retain(|_, until| *until > now);
         let hints = Hints {
             leaving: self.memory.disks.leaving(),

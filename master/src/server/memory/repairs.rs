@@ -38,6 +38,8 @@ pub(crate) struct Repairs {
 pub(crate) struct RepairState {
     /// The server that each replica in progress is read from first.
     pub(crate) assigned: Assigned,
+    /// What was assigned since the last round has taken its copy.
+    assigned_since: Assigned,
     /// Since when this leader has known each replica in progress.
     since: BTreeMap<(ChunkId, ReplicaNumber), Duration>,
     /// Until when a server is avoided for a chunk.
@@ -74,7 +76,9 @@ impl Repairs {
 
     /// Has the replica of `chunk` that `target` makes read from `source` first.
     pub(crate) fn assign(&self, chunk: ChunkId, target: ServerId, source: ServerId) {
-        self.state.lock().assigned.insert((chunk, target), source);
+        let mut state = self.state.lock();
+        state.assigned.insert((chunk, target), source);
+        state.assigned_since.insert((chunk, target), source);
     }
 }
 
@@ -101,10 +105,17 @@ impl RepairState {
         progress
     }
 
+    /// Returns a copy for a round to work on, and to [put back](Self::put_back).
+    pub(crate) fn copy_for_round(&mut self) -> Self {
+        self.assigned_since.clear();
+        self.clone()
+    }
+
     /// Replaces this by the copy that a round has worked on, and adds what came in meanwhile.
     /// What has expired at `now` goes.
     pub(crate) fn put_back(&mut self, worked_on: Self, now: Duration) {
         let came = std::mem::replace(self, worked_on);
+        self.assigned.extend(came.assigned_since);
         self.avoid
             .extend(came.avoid.into_iter().filter(|(_, until)| *until > now));
         self.asked
@@ -116,5 +127,31 @@ impl RepairState {
         if self.avoid.len() < AVOID_MAX {
             self.avoid.insert((chunk, server), now + AVOID);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ids::{Timeline, VolumeId};
+
+    use super::*;
+
+    #[test]
+    fn a_source_that_balance_assigns_during_a_round_is_kept() {
+        let chunk = ChunkId {
+            volume: VolumeId(0),
+            timeline: Timeline(1),
+            counter: 1,
+        };
+        let repairs = Repairs::default();
+        repairs.assign(chunk, ServerId(1), ServerId(9));
+        let mut round = repairs.state.lock().copy_for_round();
+        round.assigned.clear();
+        repairs.assign(chunk, ServerId(2), ServerId(9));
+        repairs.state.lock().put_back(round, Duration::ZERO);
+        assert_eq!(
+            repairs.state.lock().assigned,
+            [((chunk, ServerId(2)), ServerId(9))].into()
+        );
     }
 }
