@@ -7,7 +7,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
-use gabion_protocol::messages::encode;
+use gabion_protocol::messages::encode_onto;
 use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryOptions, Response, Status};
 use gabion_protocol::path::FsPath;
 
@@ -298,10 +298,10 @@ fn fitting(mut page: Page) -> Page {
 
 /// Removes the entries at the end that would not fit one message, and returns whether there were any.
 fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool {
-    let mut bytes = 0;
+    let mut encoded = Vec::new();
     let fit = entries.iter().take_while(|entry| {
-        bytes += encode(*entry).len();
-        bytes <= PAGE_BYTES_MAX
+        encoded = encode_onto(std::mem::take(&mut encoded), *entry);
+        encoded.len() <= PAGE_BYTES_MAX
     });
     let fit = fit.count();
     let is_cut = fit < entries.len();
@@ -349,6 +349,7 @@ pub(super) fn refused(cannot: &str, error: ReadError) -> WireError {
 mod tests {
     use super::*;
     use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
+    use gabion_protocol::messages::encode;
     use gabion_protocol::messages::master::{Entry, EntryKind};
 
     #[test]

@@ -1,5 +1,7 @@
 //! Reads of single rows that commands and queries share.
 
+use std::collections::BTreeMap;
+
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, DEPTH_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{Entry, EntryKind};
@@ -59,6 +61,23 @@ pub fn path_of(rows: &dyn Rows, ino: Ino) -> Result<Option<String>, RowsError> {
         at = inode.parent.ino;
     }
     Ok(None)
+}
+
+/// Returns the live inodes in the ranges where `inos` lie close together. Files that were made together have such numbers, and one
+/// scan over them costs much less than a search for each.
+pub(super) fn neighbouring_inodes(rows: &dyn Rows, mut inos: Vec<Ino>) -> Result<BTreeMap<Ino, Inode>, RowsError> {
+    /// Largest difference between numbers that count as close: the inodes between them are read in vain.
+    const GAP_MAX: u64 = 3;
+    /// Fewest inodes for which it pays to begin a scan.
+    const RUN_MIN: usize = 8;
+    inos.sort_unstable();
+    let mut found = Vec::new();
+    let runs = inos.chunk_by(|one, next| next.0 - one.0 <= GAP_MAX);
+    for run in runs.filter(|run| run.len() >= RUN_MIN) {
+        let (from, to) = (InodeKey(run[0]).encode(), key::after(&InodeKey(run[run.len() - 1])));
+        found.extend(key::scan::<InodeKey>(rows, &from, &to, usize::MAX)?);
+    }
+    Ok(found.into_iter().map(|(InodeKey(ino), inode)| (ino, inode)).collect())
 }
 
 /// Returns the entry for a live inode under the name `name`, as clients get it.

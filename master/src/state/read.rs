@@ -195,8 +195,14 @@ fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
     let mut names = history::scan::<DentryKey>(rows, &from, &key::prefix_end(&prefix), limit + 1, at)?;
     let more = key::cut(&mut names, limit);
     let mut entries = Vec::with_capacity(names.len());
-    for (DentryKey { name, .. }, dentry) in names {
-        entries.push((name, Place::read(rows, dentry.ino, at)?));
+    let live = names.iter().filter(|_| at.is_none()).map(|(_, dentry)| dentry.ino);
+    let mut scanned = super::lookup::neighbouring_inodes(rows, live.collect())?;
+    for (DentryKey { name, .. }, key::Dentry { ino, .. }) in names {
+        let place = match scanned.remove(&ino) {
+            Some(inode) => Place { ino, inode, at },
+            None => Place::read(rows, ino, at)?,
+        };
+        entries.push((name, place));
     }
     Ok((entries, more))
 }

@@ -171,8 +171,12 @@ impl StateDb {
     /// Returns a view of the current rows, which later writes do not change.
     #[must_use]
     pub fn view(self: &Arc<Self>) -> View {
+        let rows = Pinned::new(Arc::clone(self), |db| db.db.snapshot());
+        let mut lookups = ReadOptions::default();
+        lookups.set_snapshot(rows.borrow_dependent());
         View {
-            rows: Pinned::new(Arc::clone(self), |db| db.db.snapshot()),
+            lookups,
+            rows,
             memory_only: false,
             missed: AtomicBool::new(false),
         }
@@ -232,6 +236,8 @@ self_cell::self_cell!(
 /// The state rows as they were when the view was taken. They stay readable, and use disk space, until the view is
 /// dropped.
 pub struct View {
+    /// The options for reading single rows, made once because a listing reads a thousand. They point to the snapshot in `rows`.
+    lookups: ReadOptions,
     rows: Pinned,
     /// Set by [`View::in_memory`] while it runs.
     memory_only: bool,
@@ -252,19 +258,29 @@ impl View {
     /// not wait for a disk. Otherwise returns `None`: then `read` may have failed or been wrong for lack of a row, and
     /// must run again where it may wait.
     pub(crate) fn in_memory<T>(&mut self, read: impl FnOnce(&Self) -> T) -> Option<T> {
-        self.memory_only = true;
+        self.set_memory_only(true);
         let done = read(self);
-        self.memory_only = false;
+        self.set_memory_only(false);
         let missed = std::mem::take(self.missed.get_mut());
         (!missed).then_some(done)
     }
 
-    fn options(&self) -> ReadOptions {
-        let mut options = ReadOptions::default();
-        if self.memory_only {
-            options.set_read_tier(ReadTier::BlockCache);
+    fn set_memory_only(&mut self, memory_only: bool) {
+        self.memory_only = memory_only;
+        self.lookups.set_read_tier(self.tier());
+    }
+
+    fn tier(&self) -> ReadTier {
+        match self.memory_only {
+            true => ReadTier::BlockCache,
+            false => ReadTier::All,
         }
-        options
+    }
+
+    /// Returns what `read` makes of the value under `key`; `None` if there is no row.
+    fn read<T>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, RowsError> {
+        let value = self.rows.borrow_owner().db.get_pinned_opt(key, &self.lookups);
+        Ok(value.map_err(|error| self.error(&error))?.as_deref().map(read))
     }
 
     fn error(&self, error: &rocksdb::Error) -> RowsError {
@@ -332,16 +348,19 @@ impl View {
 
 impl Rows for View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        let rows = self.rows.borrow_dependent();
-        rows.get_opt(key, self.options()).map_err(|error| self.error(&error))
+        self.read(key, <[u8]>::to_vec)
+    }
+
+    fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
+        self.read(key, read).map(drop)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
         if from >= to {
             return Ok(Vec::new());
         }
-        let mut options = self.options();
-        options.set_iterate_upper_bound(to);
+        let mut options = range_options(to);
+        options.set_read_tier(self.tier());
         let rows = self.rows.borrow_dependent().iterator_opt(forward(from), options);
         rows.take(limit)
             .map(|row| {

@@ -361,3 +361,39 @@ fn a_snapshot_keeps_owners_and_copies() {
     assert_eq!(wanted(&machine), 2);
     machine.check();
 }
+
+/// The inodes of a listing are read by scans where their numbers are close.
+#[test]
+fn a_listing_shows_what_stat_shows_live_and_in_a_snapshot() {
+    let mut machine = Machine::new();
+    let mut client = Client::new(&machine, 1);
+    let mut run = |op| client.run(&mut machine, op).unwrap();
+    run(mkdir("/listed"));
+    for number in 0..50 {
+        run(mkdir(&format!("/listed/{number}")));
+        for between in 0..number / 10 {
+            run(mkdir(&format!("/other-{number}-{between}")));
+        }
+    }
+    run(ClientCommand::CreateSnapshot {
+        path: path("/listed"),
+        name: "then".to_owned(),
+    });
+    for number in 0..50 {
+        run(ClientCommand::SetAttributes {
+            path: path(&format!("/listed/{number}")),
+            mode: Some(number),
+            modified_ms: None,
+        });
+    }
+    for directory in ["/listed", "/listed/.snapshot/then"].map(path) {
+        let listed = read::list(&machine.rows, &directory, None, 100).unwrap().entries;
+        assert_eq!(listed.len(), 50);
+        for entry in listed {
+            assert_eq!(
+                read::stat(&machine.rows, &directory.join(&entry.name).unwrap()).unwrap(),
+                entry
+            );
+        }
+    }
+}
