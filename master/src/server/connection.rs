@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
@@ -26,6 +27,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(25);
 /// Serves the requests of `connection` until it ends or the master stops.
 pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incoming: Incoming) {
     let own = Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX));
+    let role = connection.peer().introduction.identity.role;
     loop {
         let frame = tokio::select! {
             frame = incoming.recv() => frame,
@@ -37,7 +39,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
             connection.close();
             break;
         }
-        let all = master.memory.requests.of(connection.peer().introduction.identity.role);
+        let all = master.memory.requests.of(role);
         let permits = Arc::clone(&own)
             .try_acquire_owned()
             .and_then(|own| Ok((own, Arc::clone(all).try_acquire_owned()?)));
@@ -45,10 +47,13 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
             turn_away(&master, &connection, &frame).await;
             continue;
         };
-        let (task_master, connection) = (Arc::clone(&master), connection.clone());
-        master
-            .requests
-            .spawn(carry_out(task_master, connection, frame, permits));
+        let request = carry_out(Arc::clone(&master), connection.clone(), frame, permits);
+        let mut request = Box::pin(master.requests.track_future(request));
+        // Most reads wait for nothing, and cost less than a task that wakes another thread. What chunkservers send may take
+        // long, and must not delay their heartbeats.
+        if role == Role::Chunkserver || (&mut request).now_or_never().is_none() {
+            tokio::spawn(request);
+        }
     }
 }
 
@@ -88,6 +93,7 @@ async fn carry_out(
     };
     // Once the connection has ended there is no peer for the answer. A command that was logged still counts.
     let sent = tokio::select! {
+        biased;
         sent = handled => sent,
         () = connection.closed() => return,
     };
