@@ -351,7 +351,11 @@ impl Loaded {
     fn check_index(&self, report: &mut Report) {
         let mut follow: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         for (id, chunk) in &self.chunks {
-            follow.extend(chunks::index(*id, chunk));
+            follow.extend(
+                chunks::index(*id, chunk)
+                    .into_iter()
+                    .map(|(key, value)| (key.to_vec(), value)),
+            );
         }
         follow.extend(self.unknown_orders());
         for (key, value) in INDEXES.into_iter().flat_map(|kind| self.stored(&[kind as u8])) {

@@ -38,11 +38,14 @@ pub(super) fn open(
     let mut stock = uploads::begin(tx, session, &FsPath::root(), &options, content);
     let ino = tx.next_ino()?;
     let mut granted = Vec::with_capacity(placements.len());
-    for chain in placements {
-        let file = tx.next_ino()?;
-        let chunk = chunks::open(tx, file, content.replicas, chain)?;
-        stock.open.push(chunk.chunk);
-        granted.push(chunk);
+    for alike in placements.chunk_by(|one, next| one == next) {
+        let usable = chunks::usable_servers(tx, content.replicas, &alike[0])?;
+        for _ in alike {
+            let file = tx.next_ino()?;
+            let chunk = chunks::open_on(tx, file, content.replicas, &usable)?;
+            stock.open.push(chunk.chunk);
+            granted.push(chunk);
+        }
     }
     Ok(uploads::insert_upload(tx, ino, options.mode, stock, granted))
 }

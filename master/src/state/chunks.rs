@@ -3,8 +3,6 @@
 //! Every change of a chunk goes through [`store`], which keeps the indexes by chunkserver and by need as [`index`]
 //! says.
 
-use std::collections::BTreeMap;
-
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, StateTime};
 use gabion_protocol::messages::master::Seal;
 
@@ -14,7 +12,7 @@ use super::key::{
     Wanting,
 };
 use super::reply::{GrantedChunk, Refusal};
-use super::rows::{Rows, RowsError};
+use super::rows::{RowKey, Rows, RowsError};
 use super::tx::{ApplyError, Tx};
 use super::{deadlines, moves};
 
@@ -24,33 +22,33 @@ pub(super) fn min_replicas(wanted: u8) -> u8 {
 }
 
 /// Returns the index rows that belong to a chunk.
-pub(super) fn index(chunk: ChunkId, row: &Chunk) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    let mut rows = BTreeMap::new();
+pub(super) fn index(chunk: ChunkId, row: &Chunk) -> Vec<(RowKey, Vec<u8>)> {
+    let mut rows = Vec::new();
     for Replica { server, number, state } in row.replicas.iter().copied() {
         if state == ReplicaState::Dropping {
             let key = DroppingKey { server, chunk, number };
-            rows.insert(key.encode(), KeyOnly.encode());
+            rows.push((key.row_key(), KeyOnly.encode()));
         } else {
             let live = state == ReplicaState::Live;
             let held = ReplicaEntry { number, live };
-            rows.insert(ReplicaKey { server, chunk }.encode(), held.encode());
+            rows.push((ReplicaKey { server, chunk }.row_key(), held.encode()));
         }
         if row.phase == Phase::Sealed && state == ReplicaState::Copying {
             let key = ReplicationKey { server, chunk, number };
-            rows.insert(key.encode(), KeyOnly.encode());
+            rows.push((key.row_key(), KeyOnly.encode()));
         }
     }
     let (live, wanted) = (u8::try_from(row.live()).unwrap_or(u8::MAX), row.wanted);
     if row.is_degraded() {
-        rows.insert(DegradedKey { live, chunk }.encode(), Wanting { wanted }.encode());
+        rows.push((DegradedKey { live, chunk }.row_key(), Wanting { wanted }.encode()));
     }
     if row.phase == Phase::Sealed && live > wanted {
-        rows.insert(SurplusKey(chunk).encode(), Excess { live, wanted }.encode());
+        rows.push((SurplusKey(chunk).row_key(), Excess { live, wanted }.encode()));
     }
     if let Phase::Garbage { tokens_end } = row.phase
         && row.kept().next().is_some()
     {
-        rows.insert(GarbageKey { tokens_end, chunk }.encode(), KeyOnly.encode());
+        rows.push((GarbageKey { tokens_end, chunk }.row_key(), KeyOnly.encode()));
     }
     rows
 }
@@ -59,13 +57,13 @@ pub(super) fn index(chunk: ChunkId, row: &Chunk) -> BTreeMap<Vec<u8>, Vec<u8>> {
 pub(super) fn store(tx: &mut Tx<'_>, id: ChunkId, old: Option<&Chunk>, new: Option<&Chunk>) -> Result<(), RowsError> {
     let before = old.map(|chunk| index(id, chunk)).unwrap_or_default();
     let after = new.map(|chunk| index(id, chunk)).unwrap_or_default();
-    for key in before.keys().filter(|key| !after.contains_key(*key)) {
-        tx.delete_raw(key.clone());
-    }
-    for (key, value) in after {
-        if before.get(&key) != Some(&value) {
-            tx.put_raw(key, value);
+    for (key, _) in &before {
+        if after.iter().all(|(kept, _)| kept != key) {
+            tx.set_raw(key.clone(), None);
         }
+    }
+    for (key, value) in after.into_iter().filter(|row| !before.contains(row)) {
+        tx.set_raw(key, Some(value));
     }
     let has_lost_replicas = forget_damage(tx, id, old, new)?;
     moves::end_finished_move(tx, id, old, new, has_lost_replicas)?;
@@ -90,6 +88,12 @@ fn forget_damage(tx: &mut Tx<'_>, id: ChunkId, old: Option<&Chunk>, new: Option<
 
 /// Allocates an open chunk for the file `owner`, with a replica on each registered server of `chain`, up to `wanted`.
 pub(super) fn open(tx: &mut Tx<'_>, owner: Ino, wanted: u8, chain: &[ServerId]) -> Result<GrantedChunk, ApplyError> {
+    let usable = usable_servers(tx, wanted, chain)?;
+    Ok(open_on(tx, owner, wanted, &usable)?)
+}
+
+/// Returns the registered servers of `chain`, up to `wanted`. Refuses the command if they are too few.
+pub(super) fn usable_servers(tx: &Tx<'_>, wanted: u8, chain: &[ServerId]) -> Result<Vec<ServerId>, ApplyError> {
     let mut usable: Vec<ServerId> = Vec::new();
     for server in chain {
         let registered = tx.get(&ServerKey(*server))?.is_some_and(|server| !server.retired);
@@ -98,11 +102,12 @@ pub(super) fn open(tx: &mut Tx<'_>, owner: Ino, wanted: u8, chain: &[ServerId]) 
         }
     }
     check_enough_servers(usable.len(), min_replicas(wanted))?;
-    let id = tx.next_chunk()?;
-    let mut replicas = Vec::with_capacity(usable.len());
-    for server in usable {
-        replicas.push(tx.next_replica(server)?);
-    }
+    Ok(usable)
+}
+
+/// As [`open`], on servers that [`usable_servers`] has returned.
+pub(super) fn open_on(tx: &mut Tx<'_>, owner: Ino, wanted: u8, usable: &[ServerId]) -> Result<GrantedChunk, RowsError> {
+    let (id, replicas) = tx.next_chunk(usable)?;
     let chunk = Chunk {
         phase: Phase::Open,
         generation: Generation(1),

@@ -19,19 +19,38 @@ pub struct RowKey(Stored);
 enum Stored {
     /// The bytes followed by zeros, and their number.
     Inline([u8; INLINE_BYTES], u8),
-    Long(Box<[u8]>),
+    Long(Vec<u8>),
 }
 
 impl RowKey {
     /// Returns the key with these bytes.
     #[must_use]
+    #[inline]
     pub fn new(bytes: &[u8]) -> Self {
-        let mut padded = [0; INLINE_BYTES];
-        let Some(used) = padded.get_mut(..bytes.len()) else {
-            return Self(Stored::Long(bytes.into()));
-        };
-        used.copy_from_slice(bytes);
-        Self(Stored::Inline(padded, bytes.len() as u8))
+        let mut key = Self(Stored::Inline([0; INLINE_BYTES], 0));
+        key.extend_from_slice(bytes);
+        key
+    }
+
+    /// Appends `bytes` to the key.
+    #[inline]
+    pub fn extend_from_slice(&mut self, bytes: &[u8]) {
+        if let Stored::Inline(padded, length) = &mut self.0
+            && let Some(free) = padded[usize::from(*length)..].get_mut(..bytes.len())
+        {
+            free.copy_from_slice(bytes);
+            *length += bytes.len() as u8;
+        } else {
+            self.extend_long(bytes);
+        }
+    }
+
+    #[cold]
+    fn extend_long(&mut self, bytes: &[u8]) {
+        match &mut self.0 {
+            Stored::Inline(..) => self.0 = Stored::Long([&self[..], bytes].concat()),
+            Stored::Long(long) => long.extend_from_slice(bytes),
+        }
     }
 }
 
@@ -93,6 +112,9 @@ mod tests {
         let keys = (0..INLINE_BYTES + 2).flat_map(|zeros| ends.map(|end| [&vec![0; zeros], end].concat()));
         for left in keys.clone() {
             assert_eq!(*RowKey::new(&left), *left);
+            let mut in_parts = RowKey::new(&[]);
+            left.chunks(3).for_each(|part| in_parts.extend_from_slice(part));
+            assert_eq!(in_parts, RowKey::new(&left));
             for right in keys.clone() {
                 let (own, theirs) = (RowKey::new(&left), RowKey::new(&right));
                 assert_eq!((own.cmp(&theirs), own == theirs), (left.cmp(&right), left == right));

@@ -124,6 +124,13 @@ pub fn changes_of_kind(changes: &Changes, kind: u8) -> impl Iterator<Item = (&Ro
 pub struct Batch<'a> {
     base: &'a dyn Rows,
     changes: Changes,
+    /// The [`kind_bit`]s of the changed rows. Most lookups are for other kinds, and need not search the changes.
+    kinds: u64,
+}
+
+/// Returns a bit for the first byte of `key`.
+fn kind_bit(key: &[u8]) -> u64 {
+    1 << key.first().map_or(0, |kind| kind % 64)
 }
 
 impl std::fmt::Debug for Batch<'_> {
@@ -140,22 +147,29 @@ impl<'a> Batch<'a> {
         Self {
             base,
             changes: Changes::new(),
+            kinds: 0,
         }
     }
 
     /// Stores `value` under `key`.
     pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        self.changes.insert(RowKey::new(&key), Some(value));
+        self.set(RowKey::new(&key), Some(value));
     }
 
     /// Removes the row under `key`, if there is one.
     pub fn delete(&mut self, key: Vec<u8>) {
-        self.changes.insert(RowKey::new(&key), None);
+        self.set(RowKey::new(&key), None);
+    }
+
+    /// Stores `value` under `key`, or removes the row if that is `None`.
+    pub fn set(&mut self, key: RowKey, value: Option<Vec<u8>>) {
+        self.kinds |= kind_bit(&key);
+        self.changes.insert(key, value);
     }
 
     /// Applies the changes of another batch on top of this one's.
     pub fn absorb(&mut self, changes: Changes) {
-        self.changes.extend(changes);
+        changes.into_iter().for_each(|(key, value)| self.set(key, value));
     }
 
     /// Returns the rows below, without the changes.
@@ -184,7 +198,8 @@ impl Rows for Batch<'_> {
     }
 
     fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
-        let Some(value) = self.changes.get(key) else {
+        let may_be_changed = self.kinds & kind_bit(key) != 0;
+        let Some(value) = may_be_changed.then(|| self.changes.get(key)).flatten() else {
             return self.base.lend(key, read);
         };
         value.as_deref().map(read);
@@ -258,6 +273,11 @@ mod tests {
             }
             let scanned = batch.scan(&[from], &[to], limit).unwrap();
             let gets: Vec<_> = (0..20).map(|k| batch.get(&[k]).unwrap()).collect();
+            for (key, got) in (0..).zip(&gets) {
+                let mut lent = None;
+                batch.lend(&RowKey::new(&[key]), &mut |value| lent = Some(value.to_vec())).unwrap();
+                prop_assert_eq!(&lent, got);
+            }
             let mut stored = rows.clone();
             stored.store(batch.into_changes());
             prop_assert_eq!(scanned, stored.scan(&[from], &[to], limit).unwrap());

@@ -48,6 +48,8 @@ pub(super) struct ResolvedPath {
     pub(super) path: FsPath,
     /// What the path leads to.
     pub(super) end: PathEnd,
+    /// The directory in which the last name would be, if that name alone is missing.
+    pub(super) free_in: Option<Ino>,
 }
 
 /// What is at the end of a path.
@@ -94,10 +96,15 @@ pub(super) fn walk_as_of(
 
 /// Resolves the path of something that a command changes. Refuses paths into snapshots.
 pub(super) fn resolve_writable(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<FsPath, ApplyError> {
-    let path = walk(rows, path, last)?.path;
-    match path.is_in_snapshot() {
-        true => Err(Refusal::InSnapshot { path }.into()),
-        false => Ok(path),
+    Ok(walk_writable(rows, path, last)?.path)
+}
+
+/// As [`resolve_writable`], and returns what was found on the way.
+pub(super) fn walk_writable(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<ResolvedPath, ApplyError> {
+    let way = walk(rows, path, last)?;
+    match way.path.is_in_snapshot() {
+        true => Err(Refusal::InSnapshot { path: way.path }.into()),
+        false => Ok(way),
     }
 }
 
@@ -155,8 +162,9 @@ impl<'a> Walk<'a> {
                 continue;
             }
             let Some(found) = history::get(self.rows, &DentryKey::new(self.here(), &name), self.at)? else {
+                let free_in = self.left.is_empty().then(|| self.here());
                 self.way.push((name, Ino(0)));
-                return self.missing();
+                return self.missing().map(|way| ResolvedPath { free_in, ..way });
             };
             let is_last = self.left.is_empty();
             let is_meant = found.directory || (is_last && self.last == FinalSymlink::Keep);
@@ -262,11 +270,18 @@ impl<'a> Walk<'a> {
             0 => self.asked.clone(),
             _ => self.path(&self.left)?,
         };
-        Ok(ResolvedPath { path, end })
+        Ok(ResolvedPath {
+            path,
+            end,
+            free_in: None,
+        })
     }
 
     /// Returns the path so far, followed by the names `below`, which are in reverse order.
     fn path(&self, below: &[Cow<'_, str>]) -> Result<FsPath, Refusal> {
+        if self.followed == 0 && self.left.is_empty() {
+            return Ok(self.asked.clone());
+        }
         let way = self.way.iter().map(|(name, _)| &**name);
         let names: Vec<&str> = way.chain(below.iter().rev().map(|name| &**name)).collect();
         FsPath::parse(&format!("/{}", names.join("/"))).map_err(|_| Refusal::PathsTooLong)

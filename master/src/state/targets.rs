@@ -5,10 +5,10 @@ use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
 use super::key::{Body, Content, Dentry, DentryKey, Inode};
-use super::names;
 use super::reply::{Outcome, Refusal};
-use super::symlinks::{self, FinalSymlink};
+use super::symlinks::{self, FinalSymlink, ResolvedPath};
 use super::tx::{ApplyError, Tx};
+use super::{lookup, names};
 
 /// Where a file or symlink is to appear, and what may be changed for that.
 #[derive(Debug, Clone, Copy)]
@@ -43,7 +43,10 @@ impl<'a> Place<'a> {
 /// Returns the directory in which something may appear, and its path without symlinks. Creates missing directories
 /// above it and removes an existing file, as far as `place` allows.
 pub(super) fn prepare_target(tx: &mut Tx<'_>, place: Place<'_>, wall_ms: i64) -> Result<(Ino, FsPath), ApplyError> {
-    let path = symlinks::resolve_writable(tx.rows(), place.path, place.last)?;
+    let ResolvedPath { path, free_in, .. } = symlinks::walk_writable(tx.rows(), place.path, place.last)?;
+    if let Some(parent) = free_in {
+        return Ok((parent, path));
+    }
     let Some((above, name)) = path.parent_and_name() else {
         return Err(Refusal::IsDirectory { path: path.clone() }.into());
     };
@@ -68,8 +71,9 @@ pub(super) fn publish_file(
     let (parent, path) = prepare_target(tx, place, wall_ms)?;
     let modified_ms = options.modified_ms.unwrap_or(wall_ms);
     let inode = Inode::new(Body::File(content), options.mode, modified_ms, tx.moment());
-    names::link(tx, parent, path.name().unwrap_or_default(), ino, inode)?;
-    names::answer(tx, &path, ino)
+    let name = path.name().unwrap_or_default();
+    let inode = names::link(tx, parent, name, ino, inode)?;
+    Ok(Outcome::Entry(lookup::entry(tx.rows(), name, ino, &inode)?))
 }
 
 /// Refuses an upload if a file could not appear at its path as the tree is.

@@ -144,8 +144,8 @@ pub(super) fn reserve(tx: &mut Tx<'_>, directory: Ino, before: (u64, u64), after
 /// Refuses a command after which a total would have reached the end of its range: later subtractions would be wrong,
 /// and a quota could be exceeded. The root's total is the largest, so that it alone is checked.
 pub(super) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
-    let root = TotalKey(Ino::ROOT).encode();
-    let Some(Some(total)) = tx.changes().get(&root[..]) else {
+    let root = TotalKey(Ino::ROOT).row_key();
+    let Some(Some(total)) = tx.changes().get(&root) else {
         return Ok(());
     };
     let total = Total::decode(total).map_err(|why| key::corrupt(&root, why))?;
@@ -164,13 +164,11 @@ pub(super) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
 fn climb(tx: &mut Tx<'_>, directory: Ino, mut change: impl FnMut(&mut Total, usize)) -> Result<(), RowsError> {
     let mut at = directory;
     for _ in 0..=DEPTH_MAX {
-        let inode = tx.require(&InodeKey(at))?;
+        let inode = (at != Ino::ROOT).then(|| tx.require(&InodeKey(at))).transpose()?;
         let mut total = tx.require(&TotalKey(at))?;
-        change(&mut total, inode.parent.name.len());
+        change(&mut total, inode.as_ref().map_or(0, |inode| inode.parent.name.len()));
         tx.put(&TotalKey(at), &total);
-        if at == Ino::ROOT {
-            return Ok(());
-        }
+        let Some(inode) = inode else { return Ok(()) };
         at = inode.parent.ino;
     }
     Err(key::corrupt(

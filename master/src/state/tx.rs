@@ -9,7 +9,7 @@ use super::key::{
 };
 use super::reply::Refusal;
 use super::rows::Rows;
-use super::rows::{Batch, RowsError};
+use super::rows::{Batch, RowKey, RowsError};
 
 /// The position of a command in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl<'b> Tx<'b> {
 
     /// Stores `value` under `key`.
     pub(super) fn put<K: Key>(&mut self, key: &K, value: &K::Value) {
-        self.batch.put(key.encode(), value.encode());
+        self.batch.set(key.row_key(), Some(value.encode()));
     }
 
     /// Stores an inode whose content, attributes or name a client has changed.
@@ -140,14 +140,14 @@ impl<'b> Tx<'b> {
         self.put(&InodeKey(ino), inode);
     }
 
-    /// Stores an encoded row.
-    pub(super) fn put_raw(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        self.batch.put(key, value);
+    /// Stores an encoded row, or deletes it if `value` is `None`.
+    pub(super) fn set_raw(&mut self, key: RowKey, value: Option<Vec<u8>>) {
+        self.batch.set(key, value);
     }
 
     /// Deletes the row under `key`, if there is one.
     pub(super) fn delete<K: Key>(&mut self, key: &K) {
-        self.batch.delete(key.encode());
+        self.batch.set(key.row_key(), None);
     }
 
     /// Deletes a row that rarely exists, and returns whether it did: to read it first costs less than a deletion mark
@@ -160,52 +160,60 @@ impl<'b> Tx<'b> {
         Ok(exists)
     }
 
-    /// Deletes the row under an encoded key, if there is one.
-    pub(super) fn delete_raw(&mut self, key: Vec<u8>) {
-        self.batch.delete(key);
-    }
-
     /// Allocates the number of a new inode.
     pub(super) fn next_ino(&mut self) -> Result<Ino, RowsError> {
-        self.count(|counters| &mut counters.ino).map(Ino)
+        self.count(|counters| advance(&mut counters.ino)).map(Ino)
     }
 
-    /// Allocates the id of a new chunk in the current timeline.
-    pub(super) fn next_chunk(&mut self) -> Result<ChunkId, RowsError> {
-        let counter = self.count(|counters| &mut counters.chunk)?;
-        Ok(ChunkId {
-            volume: VolumeId(0),
-            timeline: self.world.cluster.timeline,
-            counter,
+    /// Allocates the id of a new chunk in the current timeline, and a replica on each of `servers`.
+    pub(super) fn next_chunk(&mut self, servers: &[ServerId]) -> Result<(ChunkId, Vec<Replica>), RowsError> {
+        let (volume, timeline) = (VolumeId(0), self.world.cluster.timeline);
+        self.count(|counters| {
+            let counter = advance(&mut counters.chunk)?;
+            let replicas = servers.iter().map(|server| new_replica(counters, *server));
+            Some((
+                ChunkId {
+                    volume,
+                    timeline,
+                    counter,
+                },
+                replicas.collect::<Option<_>>()?,
+            ))
         })
     }
 
     /// Returns a new replica on `server`, with a number of its own, that is to be written.
     pub(super) fn next_replica(&mut self, server: ServerId) -> Result<Replica, RowsError> {
-        let number = self.count(|counters| &mut counters.replica).map(ReplicaNumber)?;
-        let state = ReplicaState::Copying;
-        Ok(Replica { server, number, state })
+        self.count(|counters| new_replica(counters, server))
     }
 
     /// Allocates the number of a new chunkserver.
     pub(super) fn next_server(&mut self) -> Result<ServerId, RowsError> {
-        let mut counters = self.require(&CountersKey)?;
-        let server = counters.server;
-        counters.server = server.checked_add(1).ok_or_else(exhausted)?;
-        self.put(&CountersKey, &counters);
-        Ok(ServerId(server))
+        self.count(|counters| {
+            let server = counters.server;
+            counters.server = server.checked_add(1)?;
+            Some(ServerId(server))
+        })
     }
 
-    /// Returns the next number of a counter and advances it. At the end of its range numbers would repeat, so the
-    /// process stops instead.
-    fn count(&mut self, counter: impl Fn(&mut Counters) -> &mut u64) -> Result<u64, RowsError> {
+    /// Returns what `take` takes from the counters, and stores them. It returns `None` at the end of a counter's range: numbers
+    /// would repeat, so the process stops instead.
+    fn count<T>(&mut self, take: impl FnOnce(&mut Counters) -> Option<T>) -> Result<T, RowsError> {
         let mut counters = self.require(&CountersKey)?;
-        let next = counter(&mut counters);
-        let taken = *next;
-        *next = taken.checked_add(1).ok_or_else(exhausted)?;
+        let taken = take(&mut counters).ok_or_else(exhausted)?;
         self.put(&CountersKey, &counters);
         Ok(taken)
     }
+}
+
+/// Returns the number `next` and advances it; `None` at the end of its range.
+fn advance(next: &mut u64) -> Option<u64> {
+    Some(std::mem::replace(next, next.checked_add(1)?))
+}
+
+fn new_replica(counters: &mut Counters, server: ServerId) -> Option<Replica> {
+    let (number, state) = (ReplicaNumber(advance(&mut counters.replica)?), ReplicaState::Copying);
+    Some(Replica { server, number, state })
 }
 
 fn exhausted() -> RowsError {

@@ -118,7 +118,7 @@ pub(in crate::state) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         if let Some(value) = new
             && let Some(value) = (stamp.set_since)(value, until).map_err(corrupt)?
         {
-            stamped.push((key.to_vec(), value));
+            stamped.push((key.clone(), value));
         }
         let Some(value) = old else {
             continue;
@@ -129,7 +129,7 @@ pub(in crate::state) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         }
     }
     for (key, value) in stamped {
-        tx.put_raw(key, value);
+        tx.set_raw(key, Some(value));
     }
     for (key, past) in kept {
         if let Some(chunk) = chunk_of(&key, &past)? {

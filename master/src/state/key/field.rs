@@ -6,11 +6,12 @@ use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, SessionId, Sta
 use gabion_protocol::path::FsPath;
 
 use super::Revision;
+use crate::state::rows::RowKey;
 
 /// A field of a key.
 pub trait Field: Sized {
     /// Appends the field to `key`.
-    fn write(&self, key: &mut Vec<u8>);
+    fn write(&self, key: &mut RowKey);
 
     /// Takes the field from the beginning of `rest`; `None` if it is malformed.
     fn read(rest: &mut &[u8]) -> Option<Self>;
@@ -26,8 +27,8 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
 macro_rules! numbers {
     ($($type:ty),*) => {
         $(impl Field for $type {
-            fn write(&self, key: &mut Vec<u8>) {
-                key.extend(self.to_be_bytes());
+            fn write(&self, key: &mut RowKey) {
+                key.extend_from_slice(&self.to_be_bytes());
             }
 
             fn read(rest: &mut &[u8]) -> Option<Self> {
@@ -42,7 +43,7 @@ numbers!(u8, u32, u64);
 macro_rules! wrapped_numbers {
     ($($type:ident),*) => {
         $(impl Field for $type {
-            fn write(&self, key: &mut Vec<u8>) {
+            fn write(&self, key: &mut RowKey) {
                 self.0.write(key);
             }
 
@@ -56,8 +57,8 @@ macro_rules! wrapped_numbers {
 wrapped_numbers!(Ino, ServerId, ReplicaNumber, StateTime, Revision);
 
 impl Field for ChunkId {
-    fn write(&self, key: &mut Vec<u8>) {
-        key.extend(self.to_bytes());
+    fn write(&self, key: &mut RowKey) {
+        key.extend_from_slice(&self.to_bytes());
     }
 
     fn read(rest: &mut &[u8]) -> Option<Self> {
@@ -66,8 +67,8 @@ impl Field for ChunkId {
 }
 
 impl Field for SessionId {
-    fn write(&self, key: &mut Vec<u8>) {
-        key.extend(self.to_bytes());
+    fn write(&self, key: &mut RowKey) {
+        key.extend_from_slice(&self.to_bytes());
     }
 
     fn read(rest: &mut &[u8]) -> Option<Self> {
@@ -80,7 +81,7 @@ impl Field for SessionId {
 
 /// The complement, which puts the newest revision first.
 impl Field for Reverse<Revision> {
-    fn write(&self, key: &mut Vec<u8>) {
+    fn write(&self, key: &mut RowKey) {
         (!self.0.0).write(key);
     }
 
@@ -91,8 +92,8 @@ impl Field for Reverse<Revision> {
 
 /// A name, which is always the last field of its key and needs no end.
 impl Field for String {
-    fn write(&self, key: &mut Vec<u8>) {
-        key.extend(self.as_bytes());
+    fn write(&self, key: &mut RowKey) {
+        key.extend_from_slice(self.as_bytes());
     }
 
     fn read(rest: &mut &[u8]) -> Option<Self> {
@@ -102,9 +103,9 @@ impl Field for String {
 
 /// A path, then a zero byte, which no path holds. One field of eight bytes follows.
 impl Field for FsPath {
-    fn write(&self, key: &mut Vec<u8>) {
-        key.extend(self.as_str().as_bytes());
-        key.push(0);
+    fn write(&self, key: &mut RowKey) {
+        key.extend_from_slice(self.as_str().as_bytes());
+        key.extend_from_slice(&[0]);
     }
 
     fn read(rest: &mut &[u8]) -> Option<Self> {
@@ -117,9 +118,9 @@ impl Field for FsPath {
 ///
 /// Byte order is the order of the other rows: names hold no zero byte, and other keys of a kind have one length.
 impl Field for Vec<u8> {
-    fn write(&self, key: &mut Vec<u8>) {
-        key.extend(self);
-        key.push(0);
+    fn write(&self, key: &mut RowKey) {
+        key.extend_from_slice(self);
+        key.extend_from_slice(&[0]);
     }
 
     fn read(rest: &mut &[u8]) -> Option<Self> {

@@ -63,7 +63,7 @@ pub trait Key: Sized {
     type Value: Value;
 
     /// Appends the fields after the kind to `out`.
-    fn write(&self, out: &mut Vec<u8>);
+    fn write(&self, out: &mut RowKey);
 
     /// Reads the fields after the kind from the beginning of `rest`; `None` if they are malformed.
     fn read(rest: &mut &[u8]) -> Option<Self>;
@@ -71,16 +71,21 @@ pub trait Key: Sized {
     /// Returns the beginning of the keys of all rows of the kind whose first field is `first`.
     #[must_use]
     fn prefix(first: Self::First) -> Vec<u8> {
-        let mut prefix = Self::ALL.to_vec();
+        let mut prefix = RowKey::new(Self::ALL);
         first.write(&mut prefix);
-        prefix
+        prefix.to_vec()
     }
 
     /// Returns the key's bytes.
     #[must_use]
     fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(KEY_BYTES);
-        out.push(Self::KIND as u8);
+        self.row_key().to_vec()
+    }
+
+    /// Returns the key's bytes in the form in which rows are looked up.
+    #[must_use]
+    fn row_key(&self) -> RowKey {
+        let mut out = RowKey::new(Self::ALL);
         self.write(&mut out);
         out
     }
@@ -171,8 +176,6 @@ versioned_values!(Inode, Dentry, Extent, Total, Attributes);
 
 /// Capacity that most values need: it avoids a second allocation.
 const VALUE_BYTES: usize = 128;
-/// Capacity that most keys need.
-const KEY_BYTES: usize = 40;
 
 /// Returns the version byte followed by `value` in postcard.
 pub(super) fn versioned<T: Serialize + ?Sized>(version: u8, value: &T) -> Vec<u8> {
@@ -200,7 +203,7 @@ pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
 /// # Errors
 /// [`RowsError`] if the store fails or the row does not decode.
 pub fn get<K: Key>(rows: &dyn Rows, key: &K) -> Result<Option<K::Value>, RowsError> {
-    let (key, mut decoded) = (RowKey::new(&key.encode()), None);
+    let (key, mut decoded) = (key.row_key(), None);
     rows.lend(&key, &mut |value| decoded = Some(K::Value::decode(value)))?;
     decoded.transpose().map_err(|why| corrupt(&key, why))
 }

@@ -8,6 +8,7 @@ use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, SessionId, Sta
 use gabion_protocol::path::FsPath;
 
 use super::*;
+use crate::state::rows::RowKey;
 
 /// Declares [`Kind`] and the types of all keys from the entries of the table.
 macro_rules! table {
@@ -64,8 +65,8 @@ macro_rules! table {
                 type First = u8;
                 type Value = $fact_value;
 
-                fn write(&self, out: &mut Vec<u8>) {
-                    out.push($fact);
+                fn write(&self, out: &mut RowKey) {
+                    out.extend_from_slice(&[$fact]);
                 }
 
                 fn read(rest: &mut &[u8]) -> Option<Self> {
@@ -117,7 +118,7 @@ macro_rules! encoding {
             type First = $first_type;
             type Value = $value;
 
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut RowKey) {
                 self.$first.write(out);
                 $(self.$field.write(out);)*
             }
