@@ -14,7 +14,8 @@ use super::in_doubt::InDoubt;
 use super::request::{may_be_repeated, needs_leader};
 use super::{Masters, SILENT, can_retry_elsewhere};
 use crate::policy::route::{Route, repeat_after};
-use crate::random;
+
+const WAIT_LONGER: &str = "see gabion admin status, or wait longer (--wait 60s)";
 
 impl Masters {
     /// Boxed, like all long functions that programs await: an `async fn` is compiled again with each program that
@@ -101,7 +102,7 @@ impl<'a> PendingRequest<'a> {
             let fleet = masters.fleet.lock();
             (fleet.endpoints.len(), fleet.leader)
         };
-        let start = usize::try_from(random() % 1024).unwrap_or(0);
+        let start = fastrand::usize(..1024);
         Self {
             masters,
             request: Arc::new(request),
@@ -168,7 +169,7 @@ impl<'a> PendingRequest<'a> {
     fn pause(&self) -> Duration {
         let pause = match self.not_before {
             Some(moment) => moment.saturating_duration_since(Instant::now()),
-            None => self.route.pause(random()),
+            None => self.route.pause(fastrand::u64(..)),
         };
         pause.min(self.left())
     }
@@ -251,7 +252,7 @@ impl<'a> PendingRequest<'a> {
             }
             (ErrorCode::Busy, Action::Retry { after_ms }) => {
                 self.route.failed(position);
-                let jitter = random() % u64::from(after_ms.max(10));
+                let jitter = fastrand::u64(..u64::from(after_ms.max(10)));
                 self.not_before = Some(Instant::now() + Duration::from_millis(u64::from(after_ms) + jitter));
                 false
             }
@@ -279,6 +280,13 @@ impl<'a> PendingRequest<'a> {
         if let Some(error) = refusals().find(|_| self.route.is_hopeless()) {
             return self.with_tried(error.clone(), &endpoints);
         }
+        if let Some(busy) = refusals().find(|error| error.code == ErrorCode::Busy) {
+            let message = format!("the masters were still busy after {} s", self.wait.as_secs());
+            let error = WireError::new(ErrorCode::Timeout, message)
+                .why(busy.message.clone())
+                .help(busy.help.as_deref().unwrap_or(WAIT_LONGER));
+            return self.with_tried(error, &endpoints);
+        }
         if let Some(leader) = self.silent_leader(&endpoints) {
             let error = WireError::new(
                 ErrorCode::Timeout,
@@ -287,7 +295,7 @@ impl<'a> PendingRequest<'a> {
             .why(format!(
                 "{leader} is up, and busy or waiting for chunkservers or for the other masters"
             ))
-            .help("see gabion admin status, or wait longer (--wait 60s)");
+            .help(WAIT_LONGER);
             return self.with_tried(error, &endpoints);
         }
         let unheard = |code| matches!(code, ErrorCode::Unreachable | ErrorCode::Timeout);

@@ -64,6 +64,8 @@ pub(super) struct State {
     pub(super) masters: Vec<Mood>,
     /// Masters of the first release: they know no query with options.
     pub(super) old_masters: Vec<usize>,
+    /// Whether the leader turns commands away.
+    pub(super) leader_is_busy: bool,
     /// Commands whose answer is lost after they ran.
     pub(super) lose_answers: u32,
     /// The next append that a chunkserver brings is carried out, nobody is told, and all disks are full from then on.
@@ -113,6 +115,7 @@ impl Cluster {
             addresses: Vec::new(),
             masters: vec![Mood::Well; masters],
             old_masters: Vec::new(),
+            leader_is_busy: false,
             lose_answers: 0,
             strands_append: false,
             swallow_answers: 0,
@@ -337,6 +340,7 @@ impl State {
             });
         }
         match request {
+            Request::Command { .. } if self.leader_is_busy => Err(WireError::new(ErrorCode::Busy, "too much to do")),
             Request::Command { request, op, .. } => {
                 self.received += 1;
                 let id = (request.session, request.sequence);

@@ -123,6 +123,24 @@ async fn a_hung_leader_costs_a_hedge() {
 }
 
 #[tokio::test]
+async fn a_leader_that_stays_busy_is_not_reported_as_missing() {
+    let cluster = Cluster::start(3, 0).await;
+    let config = crate::Config {
+        wait: Duration::from_millis(500),
+        ..cluster.config()
+    };
+    let client = Client::connect(config).await.unwrap();
+    cluster.state.lock().leader_is_busy = true;
+    let error = client.create_dir(&path("/a")).await.unwrap_err();
+    assert_eq!(
+        error.details().why.as_deref(),
+        Some("too much to do"),
+        "{}",
+        error.report()
+    );
+}
+
+#[tokio::test]
 async fn nobody_leads_and_nobody_is_there_are_told_apart() {
     let cluster = Cluster::start(3, 0).await;
     let config = crate::Config {
