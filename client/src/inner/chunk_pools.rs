@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use gabion_protocol::ServerId;
 use gabion_protocol::WireError;
@@ -50,8 +51,9 @@ pub(crate) struct PooledChunk {
     /// The inode of the file that it can become.
     pub(crate) file: Ino,
     pub(crate) grant: ChunkGrant,
-    /// The chunkservers that the masters were asked to avoid. If one is in the chain all the same, they had no other.
-    pub(crate) avoided: Vec<ServerId>,
+    /// The chunkservers that the masters were asked to avoid, as [`Servers::avoided_servers`] returned them. If one is in the
+    /// chain all the same, the masters had no other; when it fails again, they may have one.
+    pub(crate) avoided: BTreeMap<ServerId, Instant>,
 }
 
 /// The chunks that the masters granted with one command.
@@ -103,9 +105,12 @@ impl ReadyChunks {
                     state.has_run_out |= unfit.is_empty();
                     break None;
                 };
-                let mut chain = item.grant.replicas.iter();
-                if chain
-                    .any(|replica| troubles.contains_key(&replica.server) && !item.avoided.contains(&replica.server))
+                let has_failed_since = |server| troubles.get(&server) > item.avoided.get(&server);
+                if item
+                    .grant
+                    .replicas
+                    .iter()
+                    .any(|replica| has_failed_since(replica.server))
                 {
                     unfit.push(item);
                 } else {
@@ -185,7 +190,7 @@ impl ChunkPool {
             pool: Arc::clone(&pool),
             file: Ino(ino.0 + 1 + n as u64),
             grant,
-            avoided: Vec::new(),
+            avoided: BTreeMap::new(),
         };
         grants.into_iter().enumerate().map(item).collect()
     }

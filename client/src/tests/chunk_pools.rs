@@ -272,3 +272,35 @@ async fn pools_are_used_up_while_the_masters_can_only_offer_a_server_that_has_fa
     let opened = count(&cluster, |op| matches!(op, Op::OpenChunkPool { .. }));
     assert!(opened <= 30, "{opened} chunk pools for 100 files");
 }
+
+/// A chain of two cannot do without either server, so the writer would fail once for each chunk of the pool.
+#[tokio::test]
+async fn a_pool_is_given_up_when_such_a_server_fails_again() {
+    let cluster = Cluster::start(1, 3).await;
+    let client = cluster.client().await;
+    let away = cluster.state.lock().servers.remove(&ServerId(3)).unwrap();
+    put(&client, 0).await.unwrap();
+    client.inner.servers.failed(ServerId(2));
+    for number in 1..20 {
+        put(&client, number).await.unwrap();
+    }
+    cluster.state.lock().servers.insert(ServerId(3), away);
+    client.inner.servers.failed(ServerId(2));
+    put(&client, 20).await.unwrap();
+    assert_eq!(cluster.state.lock().servers[&ServerId(3)].chunks.len(), 1);
+}
+
+#[tokio::test]
+async fn a_batch_that_its_writers_have_left_holds_up_no_other() {
+    let cluster = Cluster::start(1, 4).await;
+    let client = cluster.client().await;
+    put(&client, 0).await.unwrap();
+    let chain = cluster.state.lock().ran.iter().find_map(|op| match op {
+        Op::PutFile { seal, .. } => Some(seal.members.clone()),
+        _ => None,
+    });
+    // Not the first of the chain: the writer would close its connection, which ends the batch anyway.
+    cluster.server(chain.unwrap()[2].0, |server| server.mood = Mood::Hung);
+    put(&client, 1).await.unwrap();
+    assert!(client.inner.chunk_batches.is_empty());
+}

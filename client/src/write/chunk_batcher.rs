@@ -3,6 +3,7 @@
 //!
 //! Each chunk is stored or refused by itself, and each writer waits for its own answer.
 
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,8 +68,15 @@ async fn write_one(
 async fn write_batch(connection: Connection, mut batch: Vec<WaitingChunk>, wait: Duration) {
     if batch.len() == 1 {
         // Which costs the chunkservers less.
-        if let Some(WaitingChunk { chunk, bytes, reply }) = batch.pop() {
-            let _ = reply.send(write_one(&connection, chunk, bytes, wait).await);
+        if let Some(WaitingChunk {
+            chunk,
+            bytes,
+            mut reply,
+        }) = batch.pop()
+            && let Some(sealed) =
+                while_awaited(slice::from_mut(&mut reply), write_one(&connection, chunk, bytes, wait)).await
+        {
+            let _ = reply.send(sealed);
         }
         return;
     }
@@ -81,7 +89,10 @@ async fn write_batch(connection: Connection, mut batch: Vec<WaitingChunk>, wait:
     }
     let request = Request::PutEach(chunks);
     let call = connection.call(Kind::DataRequest, &request, payload.freeze(), wait);
-    let each = match call.await {
+    let Some(answer) = while_awaited(&mut replies, call).await else {
+        return;
+    };
+    let each = match answer {
         Ok((Response::SealedEach(each), _)) if each.len() == replies.len() => each,
         Ok(_) => replies.iter().map(|_| Err(unexpected_from_chunkserver())).collect(),
         Err(error) => replies.iter().map(|_| Err(error.clone())).collect(),
@@ -89,5 +100,20 @@ async fn write_batch(connection: Connection, mut batch: Vec<WaitingChunk>, wait:
     for (reply, sealed) in replies.into_iter().zip(each) {
         // A writer that has given up does not receive its answer.
         let _ = reply.send(sealed);
+    }
+}
+
+/// Returns the result of `call`, or `None` once no writer waits for one of `replies`. A batch that hangs in a chain would
+/// otherwise keep its place, and hold up later ones when the chain works again.
+async fn while_awaited<R, T>(replies: &mut [oneshot::Sender<R>], call: impl Future<Output = T>) -> Option<T> {
+    let abandoned = async {
+        for reply in replies {
+            reply.closed().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        done = call => Some(done),
+        () = abandoned => None,
     }
 }

@@ -74,7 +74,7 @@ impl ReadyChunks {
 
     /// Returns the chunks of one or several new pools. Fails if none is granted.
     async fn fetch(&self, inner: &Arc<Inner>, replicas: u8) -> Result<VecDeque<PooledChunk>, Error> {
-        let (chunks, avoided) = (self.next_request(), inner.servers.troubled());
+        let (chunks, avoided) = (self.next_request(), inner.servers.avoided_servers());
         let open = |_| Self::open_pool(inner, replicas, chunks.min(GRANT_CHUNKS_MAX));
         let pools = join_all((0..chunks.div_ceil(GRANT_CHUNKS_MAX)).map(open)).await;
         if let Some(Err(error)) = pools.first().filter(|_| pools.iter().all(Result::is_err)) {
