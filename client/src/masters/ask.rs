@@ -280,7 +280,13 @@ impl<'a> PendingRequest<'a> {
         if let Some(error) = refusals().find(|_| self.route.is_hopeless()) {
             return self.with_tried(error.clone(), &endpoints);
         }
-        if let Some(busy) = refusals().find(|error| error.code == ErrorCode::Busy) {
+        // What a master has said before it fell silent does not hold any more.
+        let answering = self
+            .tried
+            .iter()
+            .filter(|tried| tried.asked.is_none_or(|asked| asked.elapsed() < SILENT));
+        let mut last_words = answering.filter_map(|tried| tried.error.as_ref());
+        if let Some(busy) = last_words.find(|error| error.code == ErrorCode::Busy) {
             let message = format!("the masters were still busy after {} s", self.wait.as_secs());
             let error = WireError::new(ErrorCode::Timeout, message)
                 .why(busy.message.clone())
