@@ -238,6 +238,15 @@ impl PeerConnections {
         self.pretended_levels.lock().insert(peer, level);
     }
 
+    /// Returns the feature level that `peer` named last; `None` if it has not connected since this master started.
+    pub(crate) fn last_level(&self, peer: u64) -> Option<u32> {
+        #[cfg(test)]
+        if let Some(level) = self.pretended_levels.lock().get(&peer) {
+            return Some(*level);
+        }
+        self.peers.level(peer)
+    }
+
     /// Sends a request and returns the response with the connection on which it came.
     async fn exchange(
         self: &Arc<Self>,

@@ -35,11 +35,18 @@ impl RaftHandle {
             let answer = self.0.links.ask_level((*id, node), deadline).await;
             let (known, silent) = match answer {
                 Ok(level) => (Some(level), None),
-                Err(error) => (self.0.links.peers.level(*id), Some(error)),
+                Err(error) => (self.0.links.last_level(*id), Some(error)),
             };
             (*id, PeerLevel { known, silent })
         });
         join_all(asked).await.into_iter().collect()
+    }
+
+    /// Returns the lowest feature level that another member named last, without asking; `None` if none has named one.
+    pub(crate) fn lowest_peer_level(&self) -> Option<u32> {
+        let members = self.watched().membership_config.membership().clone();
+        let peers = members.nodes().filter(|(id, _)| **id != self.id());
+        peers.filter_map(|(id, _)| self.0.links.last_level(*id)).min()
     }
 
     /// Checks that the program of a new member knows `level`, the cluster's feature level: an older one would stop before it

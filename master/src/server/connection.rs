@@ -1,6 +1,7 @@
 //! One connection: requests are read in order, carried out concurrently, and answered as they are done.
 //!
-//! The reader never waits for a request. A request beyond the limits is refused with `Busy` at once.
+//! The reader answers what needs no waiting itself, and leaves all else to tasks. A request beyond the limits is refused with
+//! `Busy` at once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

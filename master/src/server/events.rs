@@ -49,10 +49,11 @@ impl Master {
     /// A refusal below the feature level of events, where an empty list would say that nothing has happened; or a redirect to
     /// the leader.
     pub(super) async fn list_events(&self, from: EventsFrom, freshness: Freshness) -> Result<Response, WireError> {
-        let level = match freshness {
-            Freshness::Linearizable => self.cluster_level().await?,
-            Freshness::Stale => self.read_stale(|view| read::level(view)).await?,
-        };
+        const CANNOT: &str = "cannot list events";
+        if freshness == Freshness::Linearizable {
+            self.require_level(events::LEVEL, CANNOT).await?;
+        }
+        let level = self.read_stale(|view| read::level(view)).await?;
         match level {
             // This master has no state yet.
             0 => Err(self.no_leader()),
@@ -61,7 +62,7 @@ impl Master {
                 needs: events::LEVEL,
                 level,
             }
-            .to_wire("cannot list events")),
+            .to_wire(CANNOT)),
         }
     }
 }

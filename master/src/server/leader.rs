@@ -97,6 +97,8 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
         }
     }
     if read::trash_terms(&view)?.is_none() {
+        master.rise_before_first_use().await?;
+        // This comes last: sessions open after it.
         let keep_ms = master.config.cluster.trash.millis();
         run(Command::BeginTrash { keep_ms }).await?;
     }

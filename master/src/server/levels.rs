@@ -5,18 +5,21 @@
 //! its answer and the log entry. That program stops when it comes to the entry, and the newer one goes on from there.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{MasterLevel, UpgradeStatus};
 
-use super::shared::{Master, read_view};
+use super::shared::{Master, just_beginning, read_view};
 use crate::state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
 use crate::timer::every;
 
 /// Longest wait for the masters to report which level they know.
 const ASK: Duration = Duration::from_secs(1);
+/// How long a new cluster keeps clients waiting for a silent master. Once it is used, only an operator raises its level; but a
+/// majority must be able to serve.
+const FIRST_RISE_WAIT: Duration = Duration::from_secs(5);
 
 impl Master {
     /// Checks that the cluster's feature level allows `command`: below it, some master might not know the command.
@@ -30,41 +33,55 @@ impl Master {
             return Ok(());
         }
         // In a box, because this is rare, and every future that logs a command contains it.
-        Box::pin(self.require_level(needs, command)).await
+        Box::pin(self.require_level(needs, &command.cannot())).await
     }
 
-    /// As [`Self::check_level`], for a command that `needs` a level which this master has not seen yet.
-    async fn require_level(&self, needs: u32, command: &Command) -> Result<(), WireError> {
+    /// As [`Self::check_level`], for anything that `needs` a level. The message of an error begins with `cannot`.
+    pub(super) async fn require_level(&self, needs: u32, cannot: &str) -> Result<(), WireError> {
         // Asked first: the other way round, a cluster that rises in between would seem to stay low.
         let will_rise = self.will_rise_to(needs).await?;
         let level = self.cluster_level().await?;
         if needs <= level {
             return Ok(());
         }
+        if level < LEVEL_FIRST {
+            return Err(just_beginning());
+        }
         if will_rise {
-            let message = format!(
-                "{} yet: the new cluster has not reached feature level {needs}",
-                command.cannot()
-            );
+            let message = format!("{cannot} yet: the new cluster has not reached feature level {needs}");
             return Err(WireError::new(ErrorCode::Busy, message)
                 .why("it rises by itself as soon as every master answers")
                 .help("start the masters that are down; see: gabion admin upgrade status"));
         }
-        Err(Refusal::Level { needs, level }.to_wire(&command.cannot()))
+        Err(Refusal::Level { needs, level }.to_wire(cannot))
     }
 
     /// Returns whether the cluster is expected to reach `level` without an operator: it is new, and no master is known to be
     /// too old.
     async fn will_rise_to(&self, level: u32) -> Result<bool, WireError> {
         let wanted = self.level_for_new_clusters();
-        if level > wanted || !self.is_new_and_low().await? {
-            return Ok(false);
+        let all_know = self.raft.lowest_peer_level().is_none_or(|known| known >= wanted);
+        Ok(level <= wanted && all_know && self.is_new_and_low().await?)
+    }
+
+    /// Raises the level of a new cluster that has begun too low, because a master answered late or the leader changed. Gives up
+    /// after [`FIRST_RISE_WAIT`].
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(super) async fn rise_before_first_use(&self) -> Result<(), WireError> {
+        let (wanted, began) = (self.level_for_new_clusters(), Instant::now());
+        while self.will_rise_to(wanted).await? {
+            match self.raise_level(wanted).await {
+                Ok(()) => break,
+                Err(_) if began.elapsed() < FIRST_RISE_WAIT => tokio::time::sleep(ASK / 10).await,
+                Err(error) => {
+                    tracing::warn!(%error, "the cluster begins at a low feature level; see: gabion admin upgrade status");
+                    break;
+                }
+            }
         }
-        let masters = self.upgrade_status().await?.masters;
-        Ok(masters
-            .iter()
-            .filter_map(|master| master.known)
-            .all(|known| known >= wanted))
+        Ok(())
     }
 
     /// Returns the cluster's feature level. Only the leader answers.
@@ -115,7 +132,10 @@ impl Master {
         // Read before the masters are asked: their answers must not count for the leader of another term.
         let term = self.leading()?.term;
         let Ok(_alone) = self.memory.levels.rising.try_write() else {
-            let message = format!("{} now: a master is being added", command.cannot());
+            let message = format!(
+                "{} now: a master is being added, or the level is being raised",
+                command.cannot()
+            );
             return Err(WireError::new(ErrorCode::Busy, message));
         };
         let status = self.upgrade_status().await?;

@@ -14,7 +14,7 @@ use gabion_protocol::path::FsPath;
 use super::access::FleetAtTime;
 use super::memory::replica_counts::ReplicaCounts;
 use super::open_files::FilePart;
-use super::shared::{Master, just_beginning, read_many, read_view, read_with};
+use super::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
 use crate::plan::search::REPLICATIONS_MAX;
 use crate::raft::{MasterNode, Metrics};
 use crate::state::read::{self, ReadError};
@@ -179,14 +179,14 @@ impl Master {
     /// Returns state time for a new session, the cluster's defaults, and the masters' addresses. Only the leader
     /// answers: a master that lags could name a time so old that the session is refused.
     pub(super) async fn open_session(&self) -> Result<Response, WireError> {
-        let view = self.view().await?;
-        // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
-        read::trash_terms(&view)?.ok_or_else(just_beginning)?;
-        Ok(Response::Session {
-            now: read::now(&view)?,
-            defaults: self.defaults(&view)?,
-            masters: self.members(),
-        })
+        let read = |view: &View| {
+            // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
+            read::trash_terms(view)?.ok_or_else(just_beginning)?;
+            Ok((read::now(view)?, defaults(view)?))
+        };
+        let (now, defaults) = read_view(self.view().await?, read).await?;
+        let masters = self.members();
+        Ok(Response::Session { now, defaults, masters })
     }
 
     /// Returns the address of the chunkserver `id` and a ticket to connect to it.

@@ -61,19 +61,6 @@ impl Master {
         }
     }
 
-    /// Returns the replicas and the chunk size that new files get unless the client asks for others.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NoLeader`] while the cluster has no state yet.
-    pub(super) fn defaults(&self, view: &View) -> Result<Defaults, WireError> {
-        let cluster = read::cluster(view)?;
-        let settings = cluster.ok_or_else(just_beginning)?.settings;
-        Ok(Defaults {
-            replicas: settings.replicas,
-            chunk_bytes: settings.chunk_bytes,
-        })
-    }
-
     /// Logs `command` and returns its outcome.
     ///
     /// # Errors
@@ -272,6 +259,19 @@ impl Master {
             }
         }
     }
+}
+
+/// Returns the replicas and the chunk size that new files get unless the client asks for others.
+///
+/// # Errors
+/// [`ErrorCode::NoLeader`] while the cluster has no state yet.
+pub(super) fn defaults(view: &View) -> Result<Defaults, WireError> {
+    let cluster = read::cluster(view)?;
+    let settings = cluster.ok_or_else(just_beginning)?.settings;
+    Ok(Defaults {
+        replicas: settings.replicas,
+        chunk_bytes: settings.chunk_bytes,
+    })
 }
 
 /// Returns the error for a request that comes before the first commands of a new cluster are applied. Clients repeat it.

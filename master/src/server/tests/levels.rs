@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::*;
 use super::cluster::leader;
 use super::fake::*;
 use crate::server::{Running, start};
-use crate::state::key::{Key as _, Level, LevelKey, Value as _};
+use crate::state::key::{Key, Level, LevelKey, TrashTermsKey, Value as _};
 use crate::state::{LEVEL_FIRST, LEVEL_KNOWN, read};
 use crate::store::memory::{Memory, MemoryLimits};
 use crate::store::states::States;
@@ -42,6 +42,16 @@ async fn wait_level(operator: &mut Peer, level: u32) {
         assert!(asked < 400, "the level does not become {level}");
         tokio::time::sleep(SECOND / 50).await;
     }
+}
+
+/// Changes a row of the first master, which does not run.
+fn set_row<K: Key>(cluster: &Cluster, key: &K, value: Option<K::Value>) {
+    let memory = Memory::new(MemoryLimits::default());
+    let states = States::open(&cluster.configs[0].dir.join(crate::raft::STATE_DIR), &memory).unwrap();
+    let rows = states.current();
+    let mut changes = [(key.row_key(), value.map(|value| value.encode()))].into();
+    rows.store(&mut changes, &rows.applied().unwrap()).unwrap();
+    rows.flush().unwrap();
 }
 
 /// The leader's last log index once nothing is being logged.
@@ -109,7 +119,14 @@ fn a_new_cluster_waits_for_older_masters_and_one_that_is_used_for_an_operator() 
 #[test]
 fn the_first_client_finds_all_features() {
     block_on(async {
-        let cluster = Cluster::of(1);
+        // What a leader leaves that dies after the first command.
+        let mut cluster = low(1);
+        let masters = cluster.start().await;
+        cluster.client().await;
+        stop(masters).await;
+        set_row(&cluster, &TrashTermsKey, None);
+        cluster.configs[0].cluster.level = None;
+
         let master = start(&cluster.configs[0]).await.unwrap();
         let began = std::time::Instant::now();
         // Without a pause, so that it comes between the first commands.
@@ -130,7 +147,7 @@ fn a_command_waits_for_a_new_cluster_that_only_misses_a_master() {
     block_on(async {
         let mut cluster = low(3);
         let masters = cluster.start().await;
-        let mut client = cluster.client().await;
+        let mut client = cluster.operator().await;
         stop(masters).await;
         let mut masters = Vec::new();
         for config in &mut cluster.configs[..2] {
@@ -140,12 +157,14 @@ fn a_command_waits_for_a_new_cluster_that_only_misses_a_master() {
             masters.push(master);
         }
         let command = client.command(mkdir("/a"));
-        let mut answer = std::pin::pin!(client.peer.ask(&command));
-        let early = tokio::time::timeout(3 * SECOND, &mut answer).await;
-        assert!(early.is_err(), "{early:?}");
+        // This finds the leader.
+        upgrade_status(&mut client.peer).await;
+        let early = client.peer.once(&command).await.unwrap_err();
+        assert_ne!(early.action, Action::GiveUp, "{}", early.report());
         cluster.configs[2].cluster.level = None;
         masters.push(start(&cluster.configs[2]).await.unwrap());
-        answer.await.unwrap();
+        wait_level(&mut client.peer, LEVEL_KNOWN).await;
+        client.peer.ask(&command).await.unwrap();
         stop(masters).await;
     });
 }
@@ -297,18 +316,7 @@ fn a_master_below_the_cluster_s_level_does_not_start_and_says_what_to_do() {
     block_on(async {
         let cluster = Cluster::of(1);
         stop(cluster.start().await).await;
-        let set_level = |level: u32| {
-            let memory = Memory::new(MemoryLimits::default());
-            let states = States::open(&cluster.configs[0].dir.join(crate::raft::STATE_DIR), &memory).unwrap();
-            let rows = states.current();
-            let mut changes = [(
-                crate::state::rows::RowKey::new(&LevelKey.encode()),
-                Some(Level { level }.encode()),
-            )]
-            .into();
-            rows.store(&mut changes, &rows.applied().unwrap()).unwrap();
-            rows.flush().unwrap();
-        };
+        let set_level = |level| set_row(&cluster, &LevelKey, Some(Level { level }));
         set_level(LEVEL_KNOWN + 1);
         let refused = start(&cluster.configs[0]).await.unwrap_err().to_wire();
         assert_eq!(refused.code, ErrorCode::WrongVersion, "{}", refused.report());
