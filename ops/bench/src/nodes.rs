@@ -60,10 +60,11 @@ impl Nodes {
         Ok(())
     }
 
-    /// Starts `node` on another thread at once, and returns the handle of its result.
+    /// Starts `node`, which was killed, on another thread at once, and returns the handle of its result.
     pub(crate) fn start(&self, node: &str) -> tokio::task::JoinHandle<Result<()>> {
         let (nodes, node) = (self.clone(), node.to_owned());
-        tokio::task::spawn_blocking(move || nodes.run("start", &node))
+        // The script's kill waits for the end of the process. One that is still dying would count as started.
+        tokio::task::spawn_blocking(move || nodes.run("kill", &node).and_then(|()| nodes.run("start", &node)))
     }
 
     /// Returns the process id of `node`. Fails if it does not run.
