@@ -17,7 +17,7 @@ use gabion_protocol::MasterId;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
-use tokio::sync::{RwLock, oneshot};
+use tokio::sync::{oneshot, watch};
 
 use super::codec::AppliedState;
 use super::snapshots::{SnapshotDir, Snapshots};
@@ -90,15 +90,25 @@ impl StateHashes {
     }
 }
 
+/// Numbers of batches of entries since the start.
+#[derive(Default)]
+struct Writes {
+    /// Those that may have been answered.
+    answered: u64,
+    /// Those whose rows are written.
+    stored: u64,
+}
+
 /// State machine, rows and snapshots of one master, which all clones of [`StateMachine`] share.
 pub(crate) struct Inner {
     machine: Arc<dyn Machine>,
     pub(crate) states: States,
     pub(crate) snapshots: Snapshots,
+    /// Never held during work: tasks ask for it on threads that must not wait.
     applied: Mutex<AppliedState>,
-    /// Held for writing from the first answer to a batch until the batch's rows are written. What is answered is in a
-    /// majority's logs, so that only readers have to wait for the rows.
-    writing: RwLock<()>,
+    /// What is answered is in a majority's logs, so that only readers have to wait for its rows. This is no lock, because the
+    /// writer must not wait for readers whose threads are busy.
+    writes: watch::Sender<Writes>,
     /// Whether an entry must directly follow the one before; only openraft's own storage tests leave gaps.
     gapless: bool,
     pub(crate) hashes: Arc<StateHashes>,
@@ -108,12 +118,22 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    /// Returns a view of the rows that contains everything answered before this call.
+    /// Returns a view of the rows that contains everything answered before this call. If that cannot be written, it never
+    /// returns, and the master stops.
     pub(crate) async fn view(&self) -> View {
-        let _written = self.writing.read().await;
+        let Writes { answered, stored } = *self.writes.borrow();
+        if stored < answered {
+            // It cannot fail while the sender exists.
+            let _ = self
+                .writes
+                .subscribe()
+                .wait_for(|writes| writes.stored >= answered)
+                .await;
+        }
         self.states.current().view()
     }
 
+    /// Returns how far the log is applied. The rows of the last entries may not be written yet.
     pub(crate) fn applied(&self) -> AppliedState {
         self.applied.lock().clone()
     }
@@ -129,7 +149,7 @@ impl Inner {
     /// Applies items up to the next state hash that is due, or all of them, and writes their changes at once.
     fn apply_one_write(&self, items: &mut VecDeque<Item>) -> io::Result<()> {
         let db = self.states.current();
-        let mut applied = self.applied.lock();
+        let mut applied = self.applied();
         let mut batch = Batch::new(&*db);
         let mut replies = Vec::with_capacity(items.len());
         let mut mark = None;
@@ -173,7 +193,8 @@ impl Inner {
         }
         let mut changes = batch.into_changes();
         let index = applied.last.map_or(0, |id| id.index);
-        let writing = self.writing.blocking_write();
+        self.applied.lock().clone_from(&applied);
+        self.writes.send_modify(|writes| writes.answered += 1);
         // A batch waits for its first reply. That one comes last, so that its task is woken once.
         for (responder, reply) in replies.into_iter().rev() {
             responder.send(reply);
@@ -181,7 +202,7 @@ impl Inner {
         let watched = self.machine.before_write(&*db, &changes, index);
         watched.map_err(|error| io::Error::other(format!("cannot keep account of rows: {error}")))?;
         self.with_relief(|| db.store(&mut changes, &applied))?;
-        drop((writing, applied));
+        self.writes.send_modify(|writes| writes.stored += 1);
         if let Some(index) = mark {
             self.hash_in_background(index, db.view());
         }
@@ -267,7 +288,7 @@ impl StateMachine {
             states,
             snapshots,
             applied: Mutex::new(applied),
-            writing: RwLock::default(),
+            writes: watch::Sender::default(),
             gapless,
             hashes,
             to_hash,

@@ -261,11 +261,7 @@ async fn try_propose(master: &RaftHandle, term: Option<u64>, millis: u64) -> Res
 /// Commands are answered before their rows are written, so readers have to wait for the rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_has_an_answer_finds_what_it_speaks_of() {
-    let (mut cluster, held) = (Cluster::new(1), Arc::default());
-    let listener = TcpListener::bind((cluster.host, cluster.ports[&1])).unwrap();
-    let mut options = options(1, cluster.path(1), listener, cluster.members.clone());
-    options.machine = Arc::new(Held(Arc::clone(&held)));
-    cluster.running.insert(1, start(options).await.unwrap());
+    let (cluster, held) = held_cluster().await;
     let master = cluster.leader().await;
     for n in 0..20 {
         let writing = held.lock().await;
@@ -278,6 +274,40 @@ async fn whoever_has_an_answer_finds_what_it_speaks_of() {
             assert_eq!(row(&view, &format!("key{n}")).as_deref(), Some("value"));
         }
     }
+    cluster.stop().await;
+}
+
+/// Starts one master that writes no rows while the returned lock is held.
+async fn held_cluster() -> (Cluster, Arc<tokio::sync::Mutex<()>>) {
+    let (mut cluster, held) = (Cluster::new(1), Arc::default());
+    let listener = TcpListener::bind((cluster.host, cluster.ports[&1])).unwrap();
+    let mut options = options(1, cluster.path(1), listener, cluster.members.clone());
+    options.machine = Arc::new(Held(Arc::clone(&held)));
+    cluster.running.insert(1, start(options).await.unwrap());
+    (cluster, held)
+}
+
+/// The two together would be a deadlock: a thread waits for the writer, which waits for a reader that needs this thread.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applying_blocks_no_thread_and_waits_for_no_reader() {
+    let (cluster, held) = held_cluster().await;
+    let (master, patience) = (cluster.leader().await.clone(), Duration::from_secs(10));
+    cluster.propose("a=0").await;
+    drop(master.stale_view().await);
+    let writing = held.lock().await;
+    let (index, _) = master.propose("a=1".into(), None, patience).await.unwrap();
+    let machine = Arc::clone(&master.0.machine);
+    let asking = tokio::task::spawn_blocking(move || machine.applied().last);
+    let applied = tokio::time::timeout(patience, asking)
+        .await
+        .expect("its thread is blocked");
+    assert_eq!(applied.unwrap().map(|id| id.index), Some(index));
+
+    let mut neglected = Box::pin(master.stale_view());
+    assert!(neglected.as_mut().now_or_never().is_none());
+    drop(writing);
+    master.propose("b=2".into(), None, patience).await.unwrap();
+    assert_eq!(row(&neglected.await, "a").as_deref(), Some("1"));
     cluster.stop().await;
 }
 
