@@ -21,7 +21,7 @@ use openraft::{Config, SnapshotPolicy};
 use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::connections::{Local, PeerConnections, Purpose};
 use super::directory::{Directory, DirectoryError};
@@ -216,8 +216,8 @@ impl StartError {
     }
 }
 
-/// Everything that was opened from disk.
-type Opened = (Parts, StateMachine, Arc<Peers>);
+/// Everything that was opened from disk, and when the directory was locked: the process before this one had ended by then.
+type Opened = (Parts, StateMachine, Arc<Peers>, Instant);
 
 /// Starts Raft on a runtime of its own.
 ///
@@ -251,6 +251,7 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
         write_buffers: limits.write_buffers_bytes as u64,
     };
     let directory = Directory::open(&options.dir, options.cluster, options.id, room)?;
+    let locked = Instant::now();
     directory.check_complete()?;
     let memory = Memory::new(options.tuning.memory);
     let states = States::open(&directory.join(STATE_DIR), &memory)?;
@@ -265,7 +266,7 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     if !log.is_pristine() {
         peers.enforce()?;
     }
-    Ok((Parts { log, writer, directory }, machine, peers))
+    Ok((Parts { log, writer, directory }, machine, peers, locked))
 }
 
 /// Starts Raft; runs on its own runtime.
@@ -276,7 +277,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let open = move || open(&options).map(|opened| (options, opened));
     let (options, opened) = blocking(open).await.map_err(std::io::Error::other)??;
     // The directory is named first so that it stays locked until all else is dropped.
-    let (Parts { directory, log, writer }, machine, peers) = opened;
+    let (Parts { directory, log, writer }, machine, peers, locked) = opened;
     let local = Local {
         id: options.id,
         cluster: options.cluster,
@@ -288,7 +289,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     // A directory that is used for the first time cannot have lost anything.
     if !log.is_pristine() || directory.boot() > 1 {
         // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
-        let promised = tokio::time::sleep(lease);
+        let promised = tokio::time::sleep_until(locked + lease);
         let checked = stale_directory::check(&links, &log, &machine.inner, &options.members);
         if let (Some(forgotten), ()) = tokio::join!(checked, promised) {
             // The log's writer must have ended before the directory can be used again.
