@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::{BalancePlan, ChunkInfo, Query, ReplicaState, Response};
+use gabion_protocol::{ChunkId, ServerId};
 use gabion_tests::cluster::Cluster;
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::skip::skip;
@@ -40,6 +40,12 @@ fn row(cluster: &Cluster, chunk: ChunkId) -> ChunkInfo {
         Response::Chunk(info) => info,
         other => panic!("{other:?}"),
     }
+}
+
+/// The servers that have a replica of each chunk, or are getting or removing one.
+fn placement(cluster: &Cluster, chunks: &BTreeSet<ChunkId>) -> Vec<BTreeSet<ServerId>> {
+    let servers = |id: &ChunkId| row(cluster, *id).replicas.iter().map(|(server, ..)| *server).collect();
+    chunks.iter().map(servers).collect()
 }
 
 fn live(info: &ChunkInfo) -> usize {
@@ -187,16 +193,17 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
             .all(|id| row(&cluster, *id).replicas.len() == 3)
             .then_some(())
     });
-    let stopped = plan(&cluster);
+    // Rows say where replicas are. The plan's moves do not: they are a forecast from the servers' heartbeats, and change
+    // while these catch up with the last removals.
+    let stopped = placement(&cluster, &chunks);
     watch(seconds(4), || {
         let now = plan(&cluster);
-        let same = !now.runs && now.moving == 0 && now.moves == stopped.moves;
+        let same = !now.runs && now.moving == 0 && placement(&cluster, &chunks) == stopped;
         (!same).then(|| format!("replicas are moved though it was stopped: {now:?}"))
     });
-    assert!(
-        stopped.moves.iter().any(|one| one.copies > 10),
-        "it was over before: void: {stopped:?}"
-    );
+    until("much is left to move, or the stop proves nothing", seconds(20), || {
+        plan(&cluster).moves.iter().any(|one| one.copies > 10).then_some(())
+    });
 
     // On again, and the leader dies in the middle.
     switch(&cluster, "start");
