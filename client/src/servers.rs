@@ -29,7 +29,7 @@ const AVOID_FOR: Duration = Duration::from_secs(10);
 /// Longest wait for the answer to a probe. A chunkserver that is only busy answers: probes touch no disk. Together with
 /// the longest hedge delay ([`crate::policy::latency::HEDGE_DELAY_MAX`]), a writer has left a silent chunkserver within
 /// 1.5 s.
-const PROBE: Duration = Duration::from_millis(700);
+pub(crate) const PROBE: Duration = Duration::from_millis(700);
 
 /// All chunkservers that the masters have told this client about.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) struct Servers {
     dialer: Dialer,
     known: Mutex<HashMap<ServerId, Arc<Server>>>,
     complaints: Mutex<CorruptionReports>,
+    /// How long chains have taken to answer a request. Those of a writer change too often to be told apart.
+    chains: Mutex<Latency>,
 }
 
 #[derive(Debug)]
@@ -64,6 +66,7 @@ impl Servers {
             dialer,
             known: Mutex::default(),
             complaints: Mutex::default(),
+            chains: Mutex::default(),
         }
     }
 
@@ -188,6 +191,16 @@ impl Servers {
             stats.latency.record(took);
             (stats.avoided_until, stats.given_up_until) = (None, None);
         });
+    }
+
+    /// Records that a chain has answered a writer's request after `took`.
+    pub(crate) fn chain_answered(&self, took: Duration) {
+        self.chains.lock().record(took);
+    }
+
+    /// Returns how long a chain may take to answer a request, judged by earlier answers.
+    pub(crate) fn chain_patience(&self) -> Duration {
+        self.chains.lock().hedge_delay()
     }
 
     /// Records that a chunkserver did not answer a caller that can wait. Returns for how long that has been so.

@@ -9,6 +9,8 @@ use gabion_protocol::{ErrorCode, FsPath, ServerId};
 
 use super::fakes::{Cluster, Mood};
 use super::writes::content;
+use crate::policy::latency::HEDGE_DELAY_MAX;
+use crate::servers::PROBE;
 use crate::{Client, CreateOptions, Error};
 
 fn path(number: usize) -> FsPath {
@@ -88,6 +90,24 @@ async fn small_files_that_are_written_together_travel_together() {
     for (what, batches) in [("commands", commands), ("chunks", chunks)] {
         let moved: usize = batches.iter().sum();
         assert!(moved >= 150 && moved >= 5 * batches.len(), "{what}: {batches:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_never_reads_leaves_a_hung_server_as_soon_as_others() {
+    let mut stalls = Vec::new();
+    // A busy machine may spoil an attempt, but cannot make one quick.
+    while stalls.last().is_none_or(|stall| *stall >= HEDGE_DELAY_MAX + PROBE) {
+        assert!(stalls.len() < 5, "{stalls:?}");
+        let cluster = Cluster::start(1, 3).await;
+        let client = cluster.client().await;
+        for number in 0..64 {
+            put(&client, number).await.unwrap();
+        }
+        cluster.server(1, |server| server.mood = Mood::Hung);
+        let began = std::time::Instant::now();
+        put(&client, 64).await.unwrap();
+        stalls.push(began.elapsed());
     }
 }
 

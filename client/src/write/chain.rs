@@ -135,7 +135,8 @@ impl<'a> Chain<'a> {
     pub(super) async fn watch<T>(&self, answer: impl Future<Output = Result<T, WireError>>) -> Result<T, Failure> {
         let mut answer = std::pin::pin!(answer);
         let asked = Instant::now();
-        let mut patience = self.patience();
+        // Reads say nothing of a chunkserver that this client only writes to.
+        let mut patience = self.patience().min(self.inner.servers.chain_patience());
         let answered = loop {
             if let Ok(answered) = tokio::time::timeout(patience, &mut answer).await {
                 break answered;
@@ -149,7 +150,10 @@ impl<'a> Chain<'a> {
             patience = patience.max(asked.elapsed() / 2);
         };
         match answered {
-            Ok(value) => Ok(value),
+            Ok(value) => {
+                self.inner.servers.chain_answered(asked.elapsed());
+                Ok(value)
+            }
             Err(error) => Err(self.blame(error).await),
         }
     }
