@@ -21,6 +21,9 @@ use crate::limits::{BATCH_RECORDS_MAX, SMALL_CHUNK_BYTES};
 const PARTIAL_BATCHES_MAX: usize = 2;
 /// Batches in flight to one destination.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
+/// How often a batch yields before it takes its items. Requests that were sent together on several connections need more than
+/// one turn to be read and to get here, and writers that were parted once stay in separate batches.
+const TURNS_TO_JOIN: usize = 3;
 
 /// An item that can be sent in a batch with others.
 pub trait BatchItem: Send + 'static {
@@ -210,7 +213,9 @@ struct BatchInFlight<K: Ord + Clone + Send + 'static, T: BatchItem> {
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> BatchInFlight<K, T> {
     async fn run(mut self) {
         // Tasks that are about to submit an item get their turn, so that it is part of this batch.
-        tokio::task::yield_now().await;
+        for _ in 0..TURNS_TO_JOIN {
+            tokio::task::yield_now().await;
+        }
         let group = self.gatherings.take_batch(&self.key);
         self.left = Some(group.len());
         // Not all waiting items may have fitted.
