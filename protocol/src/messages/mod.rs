@@ -21,6 +21,9 @@ use serde::de::DeserializeOwned;
 
 use crate::error::WireError;
 
+/// Length that most messages stay below. From nothing, a vector would be allocated five times on its way there.
+const USUAL_BYTES: usize = 128;
+
 /// Why bytes could not be decoded as a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
@@ -38,7 +41,7 @@ pub enum DecodeError {
 /// Never for the message types of this crate: they hold nothing postcard refuses.
 #[must_use]
 pub fn encode<T: Serialize + ?Sized>(message: &T) -> Vec<u8> {
-    encode_onto(Vec::new(), message)
+    encode_onto(Vec::with_capacity(USUAL_BYTES), message)
 }
 
 /// Appends the encoded `message` to `bytes` and returns both in one vector.
