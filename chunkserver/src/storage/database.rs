@@ -26,6 +26,10 @@ const BYTES_PER_SYNC: u64 = 1 << 20;
 /// Free space that RocksDB needs for its small files, besides the rows that it has in memory.
 const ROOM_BYTES: u64 = 1 << 20;
 
+/// RocksDB inserts a row into a write buffer near the last one of its kind, and does not search from the top: new chunks come
+/// nearly in the order of their keys.
+const INSERT_NEAR_THE_LAST: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.1";
+
 /// Background jobs of one database: RocksDB uses one of the two for writing tables and one for compactions.
 const JOBS: c_int = 2;
 
@@ -130,7 +134,12 @@ fn options() -> Options {
     tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     tables.set_partition_filters(true);
     tables.set_pin_top_level_index_and_filter(true);
-    let mut options = Options::default();
+    // Set by a string because there is no function for it, and first because the other settings would not be kept.
+    let mut options = Options::default()
+        .get_options_from_string(INSERT_NEAR_THE_LAST)
+        .unwrap_or_default();
+    // One thread writes the index, and hints need that.
+    options.set_allow_concurrent_memtable_write(false);
     if let Ok(mut env) = Env::new() {
         // Compactions give way to requests: servers that were filled alike compact at the same moment.
         env.lower_thread_pool_cpu_priority();
@@ -180,6 +189,12 @@ mod tests {
             // It stays open: the writer must find a reader whenever it comes.
             std::mem::forget(both.unwrap());
         }
+    }
+
+    /// A RocksDB release that does not know the option would only be slower.
+    #[test]
+    fn the_option_without_a_function_is_known() {
+        assert!(Options::default().get_options_from_string(INSERT_NEAR_THE_LAST).is_ok());
     }
 
     #[test]

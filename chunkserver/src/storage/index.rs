@@ -168,8 +168,7 @@ impl Index {
     pub(crate) async fn commit(&self, changes: Vec<Change>) -> Result<(), DiskError> {
         for change in &changes {
             if let Change::Put { chunk, .. } = change {
-                let mut newest = self.shared.newest.lock();
-                *newest = newest.max(Some(*chunk));
+                self.shared.newest.lock().insert(*chunk);
             }
         }
         let (done, answer) = oneshot::channel();
@@ -200,7 +199,7 @@ impl Index {
     /// Looks the record of `chunk` up in memory: `Some(None)` if there is certainly none, `None` if the disk must be read to
     /// tell. It never blocks, which saves a thread switch.
     pub(crate) fn record_in_memory(&self, chunk: ChunkId) -> Option<Option<Record>> {
-        if Some(chunk) > *self.shared.newest.lock() {
+        if self.shared.newest.lock().excludes(chunk) {
             return Some(None);
         }
         match self.in_memory(&chunk_key(KeyKind::Record, chunk))? {

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use gabion_protocol::ChunkId;
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use rocksdb::WriteBatch;
 
 use super::database::{open_db, open_db_to_read};
 use super::error::{DiskError, index_error};
 use super::log::{Log, Position};
+use super::newest_chunks::NewestChunks;
 use super::parallel::ProgressCounter;
 use super::record::former_key;
 use super::rows::Rows;
@@ -28,9 +28,8 @@ pub(super) struct Shared {
     pub(super) room_wanted: AtomicU64,
     /// Since when the writer has been busy with a write.
     pub(super) writing: BusySince,
-    /// The highest chunk id ever written here. Masters number chunks in order, so that most new ones need no lookup, which took a
-    /// tenth of the time that the head of a chain has for small ones.
-    pub(super) newest: Mutex<Option<ChunkId>>,
+    /// Spares most new chunks a lookup, which would take a tenth of the time that a server has for a small one.
+    pub(super) newest: Mutex<NewestChunks>,
 }
 
 impl Shared {
@@ -42,7 +41,7 @@ impl Shared {
             log: Arc::new(log),
             room_wanted: AtomicU64::new(0),
             writing: BusySince::default(),
-            newest: Mutex::new(newest),
+            newest: Mutex::new(NewestChunks::after(newest)),
         })
     }
 

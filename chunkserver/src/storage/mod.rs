@@ -45,6 +45,7 @@ mod lock;
 mod log;
 mod lookup;
 mod migrate_v2;
+mod newest_chunks;
 mod open_files;
 mod options;
 mod page_cache;
