@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::counters::Operation;
-use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Writer};
+use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Sender, Writer, stopping};
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
 
@@ -113,11 +113,19 @@ impl ConnectionHandler {
             .map_err(|_| broken("too many requests at a time"))?;
         let stream = frame.stream;
         if self.stopping {
-            let error = WireError::new(ErrorCode::Unreachable, "this chunkserver is stopping").help("use another one");
-            self.spawn(Operation::Other, room, stream, async move { Err(error) });
+            self.spawn(Operation::Other, room, stream, async { Err(stopping()) });
             return Ok(());
         }
         let pipeline = self.pipeline.clone();
+        let sender = match self.connection.peer().introduction.identity.role {
+            Role::Chunkserver => Sender::Chunkserver,
+            _ => Sender::Client,
+        };
+        // The server before this one carries the small chunks of all its clients, and has limited the share of each already.
+        let share_for_small = || match sender {
+            Sender::Client => self.share.clone(),
+            Sender::Chunkserver => self.pipeline.share(),
+        };
         match request {
             Request::OpenWrite(spec) => {
                 self.streams.retain(|_, inbox| !inbox.is_closed());
@@ -136,20 +144,20 @@ impl ConnectionHandler {
                 });
             }
             Request::PutSmall { spec, crcs } => {
-                let share = self.share.clone();
+                let share = share_for_small();
                 self.spawn(
                     Operation::SmallWrite,
                     (room, pipeline.clients.begin()),
                     stream,
-                    async move { Box::pin(pipeline.put_small(spec, crcs, frame.payload, &share)).await },
+                    async move { Box::pin(pipeline.put_small(spec, crcs, frame.payload, (sender, &share))).await },
                 );
             }
             Request::PutEach(chunks) => {
-                let share = self.share.clone();
+                let share = share_for_small();
                 let working = pipeline.clients.begin();
                 self.spawn(Operation::SmallWrite, room, stream, async move {
                     let _working = working;
-                    Box::pin(pipeline.put_each(chunks, frame.payload, &share)).await
+                    Box::pin(pipeline.put_each(chunks, frame.payload, (sender, &share))).await
                 });
             }
             Request::PutShared {
@@ -176,7 +184,7 @@ impl ConnectionHandler {
             Request::Read { token, offset, length } => {
                 let connection = self.connection.clone();
                 // Chunkservers read to create replicas; all other readers are clients.
-                let is_repair = connection.peer().introduction.identity.role == Role::Chunkserver;
+                let is_repair = matches!(sender, Sender::Chunkserver);
                 let working = (!is_repair).then(|| pipeline.clients.begin());
                 self.tasks.spawn(async move {
                     let _room = room;

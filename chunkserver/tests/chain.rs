@@ -7,16 +7,22 @@ use std::time::Duration;
 use crate::common::cluster::*;
 use crate::common::{chunk, content, data_file};
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use gabion_protocol::checksum::{block_crcs, crc};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::keys::{Key, Role};
-use gabion_protocol::messages::data::{FromServer, ReplicaCheck, Request, Response, SmallChunk, ToServer};
+use gabion_protocol::limits::PUT_CHUNKS_MAX;
+use gabion_protocol::messages::data::{FromServer, ReplicaCheck, Request, Response, SmallChunk, ToServer, WriteSpec};
+use gabion_protocol::messages::decode;
 use gabion_protocol::messages::master::{AppendBatch, AppendCommand, Order, OrderResult, RecordPosition, SignedAppend};
+use gabion_protocol::net::{Connection, Incoming};
 use gabion_protocol::token::{Mode, Token};
 use gabion_protocol::{
     Epoch, ErrorCode, Generation, Ino, MasterId, RequestId, ServerId, SessionId, StateTime, UploadGeneration, WireError,
 };
+use tokio::task::JoinHandle;
 
 const MIB: usize = 1 << 20;
 
@@ -389,8 +395,8 @@ async fn a_server_that_dies_in_the_middle_is_named() {
     assert_eq!(error.tried.last().unwrap().what, "server 2");
 }
 
-/// A server of the chain that accepts a stream and then neither reads nor answers.
-async fn mute_server(cluster: &TestCluster, number: u32) -> String {
+/// A server of the chain that the test plays itself. Returns its address, and the first connection that it gets.
+async fn played_server(cluster: &TestCluster, number: u32) -> (String, JoinHandle<(Connection, Incoming)>) {
     use gabion_protocol::keys::{Role, connection_key};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -409,9 +415,108 @@ async fn mute_server(cluster: &TestCluster, number: u32) -> String {
             Ok(connection_key(&server_key(number), hello.ticket.as_ref().unwrap()))
         }),
     };
-    tokio::spawn(async move {
+    let accepted = tokio::spawn(async move {
         let (socket, _) = listener.accept().await.unwrap();
-        let (connection, mut incoming) = gabion_protocol::net::accept(socket, &acceptor).await.unwrap();
+        gabion_protocol::net::accept(socket, &acceptor).await.unwrap()
+    });
+    (address, accepted)
+}
+
+/// The next server answers nothing until it has all chunks, as if it hung.
+#[tokio::test(flavor = "multi_thread")]
+async fn small_chunks_of_many_clients_share_requests_and_do_not_wait_for_one_that_hangs() {
+    const CLIENTS: u64 = 60;
+    let cluster = TestCluster::start(1).await;
+    let (next_address, accepted) = played_server(&cluster, 2).await;
+    let bytes = |counter: u64| content(counter, 100 + counter as usize);
+    let connections = join_all((0..CLIENTS).map(|_| cluster.connect(0))).await;
+    let mut writers = (1..).zip(connections).map(|(counter, connection)| {
+        // Any two of the long addresses are too much for a message.
+        let repeats = if (10..13).contains(&counter) { 10_000 } else { 1 };
+        let chain = [(1, cluster.nodes[0].address.clone()), (2, next_address.repeat(repeats))];
+        let (spec, crcs) = (spec(counter, &chain), block_crcs(&bytes(counter)));
+        tokio::spawn(async move { ask(&connection, &Request::PutSmall { spec, crcs }, bytes(counter)).await })
+    });
+    let mut asking: Vec<_> = writers.next().into_iter().collect();
+    let (connection, mut incoming) = accepted.await.unwrap();
+    let stored = |spec: &WriteSpec| match spec.chunk.counter {
+        7 => Err(WireError::new(ErrorCode::NoSpace, "this one alone")),
+        counter => Ok((bytes(counter).len() as u64, crc(&bytes(counter)))),
+    };
+    let (mut answers, mut received) = (Vec::new(), 0);
+    while received < CLIENTS {
+        let frame = incoming.recv().await.unwrap();
+        let answer = match decode(&frame.message).unwrap() {
+            Request::PutSmall { spec, .. } => {
+                received += 1;
+                stored(&spec).map(|(length, crc)| Response::Sealed { length, crc })
+            }
+            Request::PutEach(chunks) => {
+                assert!(chunks.len() <= PUT_CHUNKS_MAX);
+                received += chunks.len() as u64;
+                Ok(Response::SealedEach(
+                    chunks.iter().map(|one| stored(&one.spec)).collect(),
+                ))
+            }
+            other => panic!("{other:?}"),
+        };
+        answers.push((frame.stream, answer));
+        // All others come while two batches are under way.
+        asking.extend(writers.by_ref().take(if received == 1 { 1 } else { usize::MAX }));
+    }
+    assert!(answers.len() < CLIENTS as usize / 2, "{} requests", answers.len());
+    for (stream, answer) in answers {
+        let sent = connection.answer(Kind::DataResponse, stream, &answer, Bytes::new());
+        sent.await.unwrap();
+    }
+    let reader = cluster.connect(0).await;
+    for (counter, answer) in (1..).zip(join_all(asking).await) {
+        let (answer, bytes) = (answer.unwrap(), bytes(counter));
+        if counter == 7 {
+            assert_eq!(answer.unwrap_err().code, ErrorCode::NoSpace);
+            continue;
+        }
+        let (length, crc) = (bytes.len() as u64, crc(&bytes));
+        assert_eq!(answer.unwrap().0, Response::Sealed { length, crc });
+        assert_eq!(read_chunk(&reader, counter, 1).await.unwrap(), bytes);
+    }
+}
+
+/// All of them reach the second server over one connection, with more bytes than a client's may hold.
+#[tokio::test(flavor = "multi_thread")]
+async fn small_chunks_that_the_first_server_takes_find_room_on_the_second() {
+    const CLIENTS: u64 = 96;
+    let cluster = TestCluster::start(2).await;
+    let (last_address, accepted) = played_server(&cluster, 3).await;
+    let address = |node: usize| cluster.nodes[node].address.clone();
+    let chain = [(1, address(0)), (2, address(1)), (3, last_address)];
+    let bytes = content(1, 128 << 10);
+    let connections = join_all((0..CLIENTS).map(|_| cluster.connect(0))).await;
+    let ask_for = async |(counter, connection)| {
+        let (spec, crcs) = (spec(counter, &chain), block_crcs(&bytes));
+        ask(&connection, &Request::PutSmall { spec, crcs }, bytes.clone()).await
+    };
+    let mut asking: FuturesUnordered<_> = (1..).zip(connections).map(ask_for).collect();
+    // The last server answers nothing, so that no memory is freed.
+    let all_arrive = async {
+        let (_connection, mut incoming) = accepted.await.unwrap();
+        let mut missing = CLIENTS as usize * bytes.len();
+        while missing > 0 {
+            missing -= incoming.recv().await.unwrap().payload.len();
+        }
+    };
+    tokio::select! {
+        biased;
+        () = all_arrive => {}
+        refused = asking.next() => panic!("{refused:?}"),
+    }
+}
+
+/// A server of the chain that accepts a stream and then neither reads nor answers.
+async fn mute_server(cluster: &TestCluster, number: u32) -> String {
+    let (address, accepted) = played_server(cluster, number).await;
+    tokio::spawn(async move {
+        let (connection, mut incoming) = accepted.await.unwrap();
         let open = incoming.recv().await.unwrap();
         let answer: gabion_protocol::messages::Answer<Response> = Ok(Response::Opened { window_bytes: 4 << 20 });
         connection

@@ -3,6 +3,7 @@
 //! * [`open`] decides whether a stream may begin: first the token, then memory, then the disk and the next hop in parallel;
 //! * [`stream`] runs it: packets go downstream, acks upstream, and one seal ends it;
 //! * [`small`] writes a whole small chunk along the chain in one request;
+//! * [`merge`] lets the small chunks of several clients share that request;
 //! * [`shared`] does so with records that several writers append.
 //!
 //! Invariants: nothing touches a disk before its token was checked; nothing is stored or forwarded before its CRCs were; a reply
@@ -10,6 +11,7 @@
 //! speaks for the whole chain; memory is reserved when a stream opens, and a peer that sends beyond it loses its stream, so no
 //! stream can make another wait.
 
+mod merge;
 mod open;
 mod progress;
 mod shared;
@@ -36,6 +38,7 @@ use crate::throttle::Throttle;
 
 pub(crate) use open::Inbox;
 pub(crate) use shared::AppendRequest;
+pub(crate) use small::Sender;
 pub(crate) use stream::Writer;
 
 /// Memory is counted in units of this many bytes, because a semaphore's permits are 32-bit numbers.
@@ -61,6 +64,8 @@ pub(crate) struct Pipeline {
     pub(crate) sending: Throttle,
     /// Records that several writers append to one file, waiting for a batch.
     records: Arc<shared::Records>,
+    /// Small chunks of clients, waiting for a batch.
+    chunks: Arc<merge::WaitingChunks>,
     /// Small chunks that wait for a disk although their request has timed out. Their memory is not reserved any more, so no
     /// others are let in behind them.
     overdue: TaskTracker,
@@ -95,6 +100,7 @@ impl Pipeline {
             masters,
             streams,
             records: Arc::default(),
+            chunks: Arc::default(),
             overdue: TaskTracker::new(),
             memory: Arc::new(Semaphore::new(units)),
             // This is at least one packet: the configuration requires memory for four or more.
@@ -186,13 +192,21 @@ fn new_chunk(spec: &WriteSpec, grant: &Grant) -> NewChunk {
     }
 }
 
+/// Returns the servers of the chain, in order.
+fn servers(spec: &WriteSpec) -> Vec<ServerId> {
+    spec.chain.iter().map(|hop| hop.server).collect()
+}
+
+/// Returns the error for a request that this server does not carry out because it stops.
+pub(crate) fn stopping() -> WireError {
+    WireError::new(ErrorCode::Unreachable, "this chunkserver is stopping").help("use another one")
+}
+
 /// Returns the next server of the chain and the request for it, which is the same for the rest of the chain; `None` at its end.
 fn rest_of(spec: &WriteSpec) -> Option<(ServerId, WriteSpec)> {
     let next = spec.chain.get(1)?.server;
-    let rest = WriteSpec {
-        chain: spec.chain[1..].to_vec(),
-        ..spec.clone()
-    };
+    let chain = spec.chain[1..].to_vec();
+    let rest = WriteSpec { chain, ..*spec };
     Some((next, rest))
 }
 

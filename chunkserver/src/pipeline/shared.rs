@@ -20,7 +20,7 @@ use gabion_protocol::token::Grant;
 use gabion_protocol::{ErrorCode, Ino, ServerId, UploadGeneration, WireError};
 use tokio::sync::oneshot;
 
-use super::{MemoryShare, Pipeline, Reserved};
+use super::{MemoryShare, Pipeline, Reserved, servers, stopping};
 use crate::storage::Packet;
 
 /// The writers of a batch that has finished are likely to append again at once. For this time the batch still counts as in
@@ -83,8 +83,7 @@ impl Pipeline {
         let pipeline = self.clone();
         let carry: SendBatch<Record> = Arc::new(move |group| Box::pin(pipeline.clone().append_group(group)));
         self.records.submit(&key, record, &carry);
-        let stopped = || WireError::new(ErrorCode::Unreachable, "this chunkserver is stopping");
-        answer.await.unwrap_or_else(|_| Err(stopped()))
+        answer.await.unwrap_or_else(|_| Err(stopping()))
     }
 
     /// Sends a batch, and after one with several records keeps the batch in flight for [`REFILL_WAIT`].
@@ -161,9 +160,4 @@ fn fail_records(group: Vec<Record>, error: &WireError) {
 /// Returns an error that blames no server: the outcome is in doubt.
 fn unsettled(why: &str) -> WireError {
     WireError::new(ErrorCode::Fenced, format!("the record may not be appended: {why}"))
-}
-
-/// Returns the servers of the chain, in order.
-fn servers(spec: &WriteSpec) -> Vec<ServerId> {
-    spec.chain.iter().map(|hop| hop.server).collect()
 }

@@ -23,13 +23,27 @@ fn patience(later: usize) -> Duration {
 }
 
 /// Length and CRC of a sealed chunk.
-type Sealed = (u64, u32);
+pub(super) type Sealed = (u64, u32);
+
+fn no_result() -> WireError {
+    WireError::new(ErrorCode::Internal, "a chunk without a result")
+}
 
 /// A small chunk whose token and bytes were checked.
+#[derive(Debug)]
 pub(super) struct Admitted {
-    spec: WriteSpec,
+    pub(super) spec: WriteSpec,
     grant: Grant,
-    packet: Packet,
+    pub(super) packet: Packet,
+}
+
+/// Who has sent small chunks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Sender {
+    /// Their writer: this server is the first of their chain.
+    Client,
+    /// The server before this one, which has made their batch as large as it gets.
+    Chunkserver,
 }
 
 impl Pipeline {
@@ -39,10 +53,11 @@ impl Pipeline {
         spec: WriteSpec,
         crcs: Vec<u32>,
         payload: Bytes,
-        share: &MemoryShare,
+        (sender, share): (Sender, &MemoryShare),
     ) -> Result<Response, WireError> {
         let (grant, packet, _memory) = self.admit_small(&spec, crcs, payload, share)?;
-        let (length, crc) = self.put_one_along(spec, grant, packet).await?;
+        let mut stored = self.put_from(sender, vec![Admitted { spec, grant, packet }]).await;
+        let (length, crc) = stored.pop().unwrap_or_else(|| Err(no_result()))?;
         Ok(Response::Sealed { length, crc })
     }
 
@@ -81,11 +96,13 @@ impl Pipeline {
         &self,
         chunks: Vec<SmallChunk>,
         mut payload: Bytes,
-        share: &MemoryShare,
+        (sender, share): (Sender, &MemoryShare),
     ) -> Result<Response, WireError> {
         let length: u64 = chunks.iter().map(|chunk| u64::from(chunk.length)).sum();
-        let servers = |chunk: &SmallChunk| chunk.spec.chain.iter().map(|hop| hop.server).collect::<Vec<_>>();
-        let is_one_chain = chunks.windows(2).all(|pair| servers(&pair[0]) == servers(&pair[1]));
+        let is_one_chain = chunks.windows(2).all(|pair| {
+            let [one, next] = [0, 1].map(|at| pair[at].spec.chain.iter().map(|hop| hop.server));
+            one.eq(next)
+        });
         if chunks.len() > PUT_CHUNKS_MAX || length != payload.len() as u64 || !is_one_chain {
             let message = format!(
                 "{} chunks with {length} bytes in a request with {}: at most {PUT_CHUNKS_MAX} of one chain are possible",
@@ -106,13 +123,20 @@ impl Pipeline {
                 Err(error) => Some(error),
             });
         }
-        let mut stored = self.put_along(&admitted).await.into_iter();
-        let missing = || WireError::new(ErrorCode::Internal, "a chunk without a result");
+        let mut stored = self.put_from(sender, admitted).await.into_iter();
         let each = refused.into_iter().map(|refused| match refused {
             Some(error) => Err(error),
-            None => stored.next().unwrap_or_else(|| Err(missing())),
+            None => stored.next().unwrap_or_else(|| Err(no_result())),
         });
         Ok(Response::SealedEach(each.collect()))
+    }
+
+    /// As [`Self::put_along`]; the chunks of a client go together with those of others.
+    async fn put_from(&self, sender: Sender, chunks: Vec<Admitted>) -> Vec<Result<Sealed, WireError>> {
+        match sender {
+            Sender::Client => self.put_merged(chunks).await,
+            Sender::Chunkserver => self.put_along(&chunks).await,
+        }
     }
 
     /// Stores a whole chunk here and on every later hop in parallel, and returns its length and CRC.
@@ -126,7 +150,7 @@ impl Pipeline {
         packet: Packet,
     ) -> Result<Sealed, WireError> {
         let stored = self.put_along(&[Admitted { spec, grant, packet }]).await.pop();
-        stored.unwrap_or_else(|| Err(WireError::new(ErrorCode::Internal, "a chunk without a result")))
+        stored.unwrap_or_else(|| Err(no_result()))
     }
 
     /// Stores whole chunks of one chain here and on every later hop in parallel, and returns the length and CRC of each.
@@ -200,7 +224,7 @@ impl Pipeline {
             .map(|((_, spec), chunk)| (spec, &chunk.packet));
         let sealed: Vec<Result<Sealed, WireError>> =
             if chunks.len() > 1 && connection.peer().introduction.level >= LEVEL_BATCHES {
-                let mut payload = BytesMut::new();
+                let mut payload = BytesMut::with_capacity(chunks.iter().map(|chunk| chunk.packet.bytes().len()).sum());
                 let each = rests.map(|(spec, packet)| {
                     payload.extend_from_slice(packet.bytes());
                     SmallChunk {

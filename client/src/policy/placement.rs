@@ -36,12 +36,18 @@ pub(crate) fn writable<T: Ord>(chain: &[ServerId], troubles: &BTreeMap<ServerId,
 
 /// Returns a sort key for the order in which those who share `key` use the chunkservers of a chain: the same order for all
 /// of them, another one for other keys. The writers that append to one file share its inode, so that they meet at the
-/// first server; the small files of one client share its session.
+/// first server; small files share [`key_of_servers`].
 pub(crate) fn chain_order(key: u64, server: ServerId) -> u32 {
     let mut both = [0; 12];
     both[..8].copy_from_slice(&key.to_be_bytes());
     both[8..].copy_from_slice(&server.0.to_be_bytes());
     gabion_protocol::checksum::crc(&both)
+}
+
+/// Returns a key for [`chain_order`] that depends on nothing but the set of `servers`. Different sets have different first
+/// servers, so that this role is spread over a cluster.
+pub(crate) fn key_of_servers(servers: impl Iterator<Item = ServerId>) -> u64 {
+    servers.map(|server| u64::from(chain_order(0, server))).sum()
 }
 
 /// Returns the error if fewer than `needed` of `servers` can take a chunk of `chunk_bytes`. It names each of the others
@@ -97,6 +103,22 @@ mod tests {
     use gabion_protocol::messages::master::Load;
 
     use super::*;
+
+    #[test]
+    fn each_server_of_a_cluster_is_first_of_about_as_many_chains() {
+        const SERVERS: u32 = 12;
+        let mut first_of = BTreeMap::<ServerId, u32>::new();
+        for members in (0..1u32 << SERVERS).filter(|members| members.count_ones() == 3) {
+            let servers = (1..=SERVERS).filter(|id| members >> (id - 1) & 1 == 1).map(ServerId);
+            let key = key_of_servers(servers.clone());
+            assert_eq!(key, key_of_servers(servers.clone().rev()));
+            let first = servers.min_by_key(|server| chain_order(key, *server));
+            *first_of.entry(first.unwrap()).or_default() += 1;
+        }
+        // Each is in 55 chains, of which a third would be even.
+        let is_spread = first_of.values().all(|chains| (8..=32).contains(chains));
+        assert!(first_of.len() == SERVERS as usize && is_spread, "{first_of:?}");
+    }
 
     #[test]
     fn the_latest_trouble_is_left_out_and_the_oldest_comes_back_first() {

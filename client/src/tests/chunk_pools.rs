@@ -93,6 +93,21 @@ async fn small_files_that_are_written_together_travel_together() {
     }
 }
 
+/// They meet at its first server.
+#[tokio::test]
+async fn all_clients_use_the_same_servers_in_the_same_order() {
+    let cluster = Cluster::start(1, 3).await;
+    for number in 0..12 {
+        put(&cluster.client().await, number).await.unwrap();
+    }
+    let state = cluster.state.lock();
+    let chains = state.ran.iter().filter_map(|op| match op {
+        Op::PutFile { seal, .. } => Some(&seal.members),
+        _ => None,
+    });
+    assert_eq!(chains.collect::<BTreeSet<_>>().len(), 1);
+}
+
 #[tokio::test]
 async fn a_client_that_never_reads_leaves_a_hung_server_as_soon_as_others() {
     let mut stalls = Vec::new();

@@ -111,9 +111,10 @@ impl ReadyChunks {
             return Err(unexpected_from_master().into());
         };
         inner.servers.learn(servers);
-        // Pools on the same servers then have the same chain, and their files travel together.
+        // All pools on the same servers then have the same chain, whoever holds them, and their files travel together.
         for grant in &mut grants {
-            let order = |replica: &Replica| placement::chain_order(session.id().random, replica.server);
+            let key = placement::key_of_servers(grant.replicas.iter().map(|replica| replica.server));
+            let order = |replica: &Replica| placement::chain_order(key, replica.server);
             grant.replicas.sort_by_key(order);
         }
         let (masters, leases) = (&inner.masters, &inner.leases);
