@@ -23,7 +23,8 @@ use parking_lot::Mutex;
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::inventory::expected;
 use crate::state::key::{DamageKey, Key, Kind, ReplicaKey, UnknownKey, Value as _, prefix_end};
-use crate::state::rows::{Changes, RowKey, Rows, RowsError, changes_of_kind};
+use crate::state::rows::{Rows, RowsError};
+use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::View;
 pub(crate) use verification::ServerSession;
 use verification::VerificationState;
@@ -180,8 +181,8 @@ impl ReplicaDigests {
         audit.map(|audit| audit.verified_replicas.clone()).unwrap_or_default()
     }
 
-    /// Updates the digests with the changes of one write, which ends at log index `index`; `rows` are as they were before it.
-    pub(crate) fn apply_changes(&self, rows: &dyn Rows, changes: &Changes, index: u64) -> Result<(), RowsError> {
+    /// Updates the digests with the changes of `write`, which ends at log index `index` and is not stored yet.
+    pub(crate) fn apply_changes(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
         let kept = {
             let mut inner = self.0.lock();
             inner.seen = index;
@@ -190,7 +191,7 @@ impl ReplicaDigests {
         if kept.is_empty() {
             return Ok(());
         }
-        let moved = moves(&kept, rows, changes)?;
+        let moved = moves(&kept, write)?;
         if moved.is_empty() {
             return Ok(());
         }
@@ -260,13 +261,13 @@ struct BucketDelta {
 }
 
 /// Returns how a write changes the buckets of the servers in `kept`.
-fn moves(kept: &BTreeSet<ServerId>, rows: &dyn Rows, changes: &Changes) -> Result<Vec<BucketDelta>, RowsError> {
-    let after = RowsOverlay { rows, changes };
+fn moves(kept: &BTreeSet<ServerId>, write: &StagedWrite<'_>) -> Result<Vec<BucketDelta>, RowsError> {
+    let rows = write.before();
     let mut moves = Vec::new();
-    for (server, chunk) in touched(changes).into_iter().filter(|(server, _)| kept.contains(server)) {
+    for (server, chunk) in touched(write).into_iter().filter(|(server, _)| kept.contains(server)) {
         let print = |number: Option<ReplicaNumber>| number.map_or(0, |number| fingerprint(chunk, number));
-        let before = print(expected(rows, server, chunk)?);
-        let gained = expected(&after, server, chunk)?;
+        let before = print(expected(&rows, server, chunk)?);
+        let gained = expected(write, server, chunk)?;
         let by = print(gained).wrapping_sub(before);
         if by != 0 {
             let bucket = Bucket::of(chunk);
@@ -278,14 +279,15 @@ fn moves(kept: &BTreeSet<ServerId>, rows: &dyn Rows, changes: &Changes) -> Resul
             });
         }
     }
-    for (key, value) in changes_of_kind(changes, Kind::Unknown as u8) {
-        let Some(UnknownKey { server, chunk, number }) = UnknownKey::decode(key) else {
-            continue;
-        };
+    for key in write.changed(UnknownKey::decode) {
+        let UnknownKey { server, chunk, number } = key;
         if !kept.contains(&server) {
             continue;
         }
-        let (was, is) = (rows.get(key)?.is_some(), value.is_some());
+        let (was, is) = (
+            rows.get(&key.row_key())?.is_some(),
+            write.get(&key.row_key())?.is_some(),
+        );
         if was != is {
             let print = fingerprint(chunk, number);
             moves.push(BucketDelta {
@@ -299,34 +301,11 @@ fn moves(kept: &BTreeSet<ServerId>, rows: &dyn Rows, changes: &Changes) -> Resul
     Ok(moves)
 }
 
-/// The rows as they will be after `changes`.
-struct RowsOverlay<'a> {
-    rows: &'a dyn Rows,
-    changes: &'a Changes,
-}
-
-impl Rows for RowsOverlay<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        match self.changes.get(&RowKey::new(key)) {
-            Some(value) => Ok(value.clone()),
-            None => self.rows.get(key),
-        }
-    }
-
-    fn scan(&self, _: &[u8], _: &[u8], _: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>, RowsError> {
-        Err(RowsError::Read(
-            "changes that are not stored yet cannot be scanned".to_owned(),
-        ))
-    }
-}
-
 /// Returns the replicas whose rows a write changes, by server and chunk.
-fn touched(changes: &Changes) -> BTreeSet<(ServerId, ChunkId)> {
-    let held = changes_of_kind(changes, Kind::Replica as u8).filter_map(|(key, _)| ReplicaKey::decode(key));
-    let damaged = changes_of_kind(changes, Kind::Damage as u8).filter_map(|(key, _)| DamageKey::decode(key));
-    held.map(|key| (key.server, key.chunk))
-        .chain(damaged.map(|key| (key.server, key.chunk)))
-        .collect()
+fn touched(write: &StagedWrite<'_>) -> BTreeSet<(ServerId, ChunkId)> {
+    let held = |key: &[u8]| ReplicaKey::decode(key).map(|key| (key.server, key.chunk));
+    let damaged = |key: &[u8]| DamageKey::decode(key).map(|key| (key.server, key.chunk));
+    BTreeSet::from_iter(write.changed(|key| held(key).or_else(|| damaged(key))))
 }
 
 /// Computes a server's digests by a scan of its rows.

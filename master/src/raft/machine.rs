@@ -24,10 +24,11 @@ use super::snapshots::{SnapshotDir, Snapshots};
 use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::blocking::blocking;
 use crate::space::Space;
-use crate::state::rows::{Batch, Changes, Rows, RowsError};
+use crate::state::rows::{Batch, Rows, RowsError};
 use crate::state::{LogAt, Outcome, Reply};
 use crate::store::StoreError;
 use crate::store::hash::state_hash;
+use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::View;
 use crate::store::states::States;
 
@@ -56,13 +57,13 @@ pub trait Machine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Is called before a write of entries up to log index `index` applies `changes` to `rows`. It is meant for data about
+    /// Is called before `write`, which has the changes of entries up to log index `index`, is stored. It is meant for data about
     /// the rows that is kept in memory; if the write then fails, the process ends.
     ///
     /// # Errors
     /// As for [`Self::apply`].
-    fn before_write(&self, rows: &dyn Rows, changes: &Changes, index: u64) -> Result<(), RowsError> {
-        let _ = (rows, changes, index);
+    fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
+        let _ = (write, index);
         Ok(())
     }
 
@@ -150,7 +151,7 @@ impl Inner {
     fn apply_one_write(&self, items: &mut VecDeque<Item>) -> io::Result<()> {
         let db = self.states.current();
         let mut applied = self.applied();
-        let mut batch = Batch::new(&*db);
+        let mut write = StagedWrite::begin(&db);
         let mut replies = Vec::with_capacity(items.len());
         let mut mark = None;
         while let Some((entry, responder)) = items.pop_front() {
@@ -176,10 +177,12 @@ impl Inner {
                         term: id.leader_id.term,
                         leader: MasterId(id.leader_id.node_id),
                     };
+                    let mut batch = Batch::new(&write);
                     reply = self
                         .machine
                         .apply(&mut batch, at, &command.0)
                         .map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?;
+                    write.stage(batch.into_changes());
                     mark = reply.marks_hash().then_some(id.index);
                 }
             }
@@ -191,7 +194,6 @@ impl Inner {
                 break;
             }
         }
-        let mut changes = batch.into_changes();
         let index = applied.last.map_or(0, |id| id.index);
         self.applied.lock().clone_from(&applied);
         self.writes.send_modify(|writes| writes.answered += 1);
@@ -199,9 +201,9 @@ impl Inner {
         for (responder, reply) in replies.into_iter().rev() {
             responder.send(reply);
         }
-        let watched = self.machine.before_write(&*db, &changes, index);
+        let watched = self.machine.before_write(&write, index);
         watched.map_err(|error| io::Error::other(format!("cannot keep account of rows: {error}")))?;
-        self.with_relief(|| db.store(&mut changes, &applied))?;
+        self.with_relief(|| write.store(&applied))?;
         self.writes.send_modify(|writes| writes.stored += 1);
         if let Some(index) = mark {
             self.hash_in_background(index, db.view());

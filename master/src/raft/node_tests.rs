@@ -16,9 +16,10 @@ use crate::fleet::LivenessTimeouts;
 use crate::raft::membership::MembershipError;
 use crate::raft::types::Membership;
 use crate::raft::{Machine, ProposeError};
-use crate::state::rows::{Batch, Changes, Rows, RowsError, says_newer};
+use crate::state::rows::{Batch, Rows, RowsError, says_newer};
 use crate::state::{LEVEL_FIRST, LogAt, Outcome, Reply};
 use crate::store::offline;
+use crate::store::staged_write::StagedWrite;
 
 /// A state machine for tests: `key=value` sets a row, `#` marks a hash, `?` cannot be applied. The reply says whether the row
 /// existed, as `more`.
@@ -52,7 +53,7 @@ impl Machine for Held {
         KeyValue.apply(batch, at, command)
     }
 
-    fn before_write(&self, _: &dyn Rows, _: &Changes, _: u64) -> Result<(), RowsError> {
+    fn before_write(&self, _: &StagedWrite<'_>, _: u64) -> Result<(), RowsError> {
         drop(self.0.blocking_lock());
         Ok(())
     }
@@ -298,9 +299,7 @@ async fn applying_blocks_no_thread_and_waits_for_no_reader() {
     let (index, _) = master.propose("a=1".into(), None, patience).await.unwrap();
     let machine = Arc::clone(&master.0.machine);
     let asking = tokio::task::spawn_blocking(move || machine.applied().last);
-    let applied = tokio::time::timeout(patience, asking)
-        .await
-        .expect("its thread is blocked");
+    let applied = timeout(patience, asking).await.expect("its thread is blocked");
     assert_eq!(applied.unwrap().map(|id| id.index), Some(index));
 
     let mut neglected = Box::pin(master.stale_view());

@@ -198,7 +198,7 @@ mod tests {
             last: Some(log_id(1, 1, 5)),
             ..AppliedState::default()
         };
-        let mut rows = (0..200u8)
+        let rows = (0..200u8)
             .map(|key| {
                 (
                     crate::state::rows::RowKey::new(&[key.max(1), key]),
@@ -206,7 +206,7 @@ mod tests {
                 )
             })
             .collect();
-        db.store(&mut rows, &applied).unwrap();
+        db.store(rows, &applied).unwrap();
         let sender = Snapshots::open(&dir.path().join("sender"), &memory).unwrap();
         let snapshot = sender.build(&db).unwrap();
         let snapshots = Snapshots::open(&dir.path().join("receiver"), &memory).unwrap();

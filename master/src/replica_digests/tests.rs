@@ -8,6 +8,7 @@ use crate::raft::codec::AppliedState;
 use crate::raft::types::log_id;
 use crate::state::inventory::next_number;
 use crate::state::rows::Batch;
+use crate::state::rows::{Changes, RowKey};
 use crate::state::tests::{Client, Machine, inventory as unknown, remove, repair};
 use crate::state::{LogAt, apply, key, read};
 use crate::store::memory::{Memory, MemoryLimits};
@@ -98,15 +99,16 @@ proptest! {
             if let Some(view) = views.as_ref().filter(|_| number == ends) {
                 walks.drain(..).for_each(|walk| ledger.walk(&walk, view).unwrap());
             }
-            let mut batch = Batch::new(&*db);
+            let mut write = StagedWrite::begin(&db);
             for command in commands {
                 index += 1;
+                let mut batch = Batch::new(&write);
                 apply(&mut batch, LogAt { index, term: 1, leader: MasterId(1) }, command).unwrap();
+                write.stage(batch.into_changes());
             }
-            let mut changes = batch.into_changes();
-            ledger.apply_changes(&*db, &changes, index).unwrap();
+            ledger.apply_changes(&write, index).unwrap();
             let applied = AppliedState { last: Some(log_id(1, 1, index)), ..AppliedState::default() };
-            db.store(&mut changes, &applied).unwrap();
+            write.store(&applied).unwrap();
         }
         let view = views.unwrap_or_else(|| db.view());
         walks.drain(..).for_each(|walk| ledger.walk(&walk, &view).unwrap());
@@ -137,10 +139,10 @@ fn a_view_that_misses_a_write_under_way_is_not_believed() {
             last: Some(log_id(1, 1, index)),
             ..AppliedState::default()
         };
-        db.store(&mut Changes::new(), &applied).unwrap();
+        db.store(Changes::new(), &applied).unwrap();
     };
     store(1);
-    ledger.apply_changes(&*db, &Changes::new(), 2).unwrap();
+    ledger.apply_changes(&StagedWrite::begin(&db), 2).unwrap();
     let walk = ledger.begin(SERVERS[0]).unwrap();
     let early = db.view();
     store(2);
@@ -175,13 +177,14 @@ fn a_copy_that_becomes_a_live_one_late_is_proved_anew() {
         );
         let mut batch = Batch::new(&*db);
         apply(&mut batch, at, command).unwrap();
-        let mut changes = batch.into_changes();
-        ledger.apply_changes(&*db, &changes, index).unwrap();
+        let mut write = StagedWrite::begin(&db);
+        write.stage(batch.into_changes());
+        ledger.apply_changes(&write, index).unwrap();
         let applied = AppliedState {
             last: applied,
             ..AppliedState::default()
         };
-        db.store(&mut changes, &applied).unwrap();
+        write.store(&applied).unwrap();
     };
     let (commit, before) = log.split_last().unwrap();
     before.iter().for_each(|command| run(command));
@@ -241,7 +244,7 @@ fn a_million_copies() {
         .0
         .into_iter()
         .map(|(key, value)| (RowKey::new(&key), Some(value)));
-    db.store(&mut rows.collect(), &applied(1)).unwrap();
+    db.store(rows.collect(), &applied(1)).unwrap();
     for part in 0..1000u64 {
         let held = (0..1000).map(|at| {
             let counter = part * 1000 + at;
@@ -250,7 +253,7 @@ fn a_million_copies() {
             let held = key::ReplicaEntry { number, live: true };
             (RowKey::new(&ReplicaKey { server, chunk }.encode()), Some(held.encode()))
         });
-        db.store(&mut held.collect(), &applied(part + 2)).unwrap();
+        db.store(held.collect(), &applied(part + 2)).unwrap();
     }
     db.flush().unwrap();
     let ledger = ReplicaDigests::default();

@@ -24,9 +24,10 @@ use crate::raft::directory::DirectoryError;
 use crate::raft::{self, Machine, MasterNode, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning};
 use crate::replica_digests::ReplicaDigests;
 use crate::space::is_full;
-use crate::state::rows::{Batch, Changes, Rows, RowsError, says_newer};
+use crate::state::rows::{Batch, Rows, RowsError, says_newer};
 use crate::state::{LogAt, Reply, apply_bytes, level};
 use crate::store::memory::MemoryLimits;
+use crate::store::staged_write::StagedWrite;
 
 /// The reason why a master does not start.
 #[derive(Debug, thiserror::Error)]
@@ -99,8 +100,8 @@ impl Machine for Applier {
         level::check_rows(rows)
     }
 
-    fn before_write(&self, rows: &dyn Rows, changes: &Changes, index: u64) -> Result<(), RowsError> {
-        self.0.apply_changes(rows, changes, index)
+    fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
+        self.0.apply_changes(write, index)
     }
 
     fn snapshot_installed(&self) {

@@ -169,7 +169,12 @@ impl<'a> Batch<'a> {
 
     /// Applies the changes of another batch on top of this one's.
     pub fn absorb(&mut self, changes: Changes) {
-        changes.into_iter().for_each(|(key, value)| self.set(key, value));
+        self.kinds |= changes.keys().fold(0, |kinds, key| kinds | kind_bit(key));
+        if self.changes.is_empty() {
+            self.changes = changes;
+        } else {
+            self.changes.extend(changes);
+        }
     }
 
     /// Returns the rows below, without the changes.
@@ -211,43 +216,40 @@ impl Rows for Batch<'_> {
             return Ok(Vec::new());
         }
         let range = (Bound::Included(from), Bound::Excluded(to));
-        let mut over = self.changes.range::<[u8], _>(range).peekable();
-        if over.peek().is_none() {
-            return self.base.scan(from, to, limit);
-        }
-        let hidden = self
-            .changes
-            .range::<[u8], _>(range)
-            .filter(|(_, value)| value.is_none())
-            .count();
-        // Removed rows may hide as many base rows, so that many more are read to still fill the limit.
-        let below = self.base.scan(from, to, limit.saturating_add(hidden))?;
-        let mut below = below.into_iter().peekable();
-        let mut rows = Vec::new();
-        while rows.len() < limit {
-            let take_over = match (over.peek(), below.peek()) {
-                (None, None) => break,
-                (Some(_), None) => true,
-                (None, Some(_)) => false,
-                (Some((over_key, _)), Some((below_key, _))) => {
-                    if over_key[..] == below_key[..] {
-                        below.next();
-                        true
-                    } else {
-                        over_key[..] < below_key[..]
-                    }
-                }
-            };
-            if take_over {
-                if let Some((key, Some(value))) = over.next() {
-                    rows.push((key.to_vec(), value.clone()));
-                }
-            } else if let Some(row) = below.next() {
-                rows.push(row);
-            }
-        }
-        Ok(rows)
+        let changes = self.changes.range::<[u8], _>(range);
+        let changes = changes.map(|(key, value)| (&key[..], value.as_deref()));
+        scan_under(changes, limit, |limit| self.base.scan(from, to, limit))
     }
+}
+
+/// Returns the first `limit` rows of a range as they are after `changes`, which are those of that range in the order of their keys.
+/// `scan_base` returns at most the given number of the rows that were there before.
+///
+/// # Errors
+/// The error of `scan_base`.
+pub fn scan_under<'a>(
+    changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
+    limit: usize,
+    scan_base: impl FnOnce(usize) -> Result<Vec<Row>, RowsError>,
+) -> Result<Vec<Row>, RowsError> {
+    let mut over = changes.clone().peekable();
+    if over.peek().is_none() {
+        return scan_base(limit);
+    }
+    // Removed rows may hide as many base rows, so that many more are read to still fill the limit.
+    let hidden = changes.filter(|(_, value)| value.is_none()).count();
+    let mut below = scan_base(limit.saturating_add(hidden))?.into_iter().peekable();
+    let mut rows = Vec::new();
+    while rows.len() < limit {
+        if let Some(row) = below.next_if(|(key, _)| over.peek().is_none_or(|(changed, _)| key[..] < **changed)) {
+            rows.push(row);
+            continue;
+        }
+        let Some((key, value)) = over.next() else { break };
+        below.next_if(|(replaced, _)| replaced == key);
+        rows.extend(value.map(|value| (key.to_vec(), value.to_vec())));
+    }
+    Ok(rows)
 }
 
 #[cfg(test)]

@@ -5,15 +5,19 @@
 //! | [`durable`] | the only functions by which files are written, renamed and linked |
 //! | [`memory`] | one memory limit for all RocksDB databases of the process |
 //! | [`state_db`] | the state rows of one directory, and consistent views of them |
+//! | [`staged_write`] | one write of rows while commands put it together |
+//! | `row_cache`, `last_keys` | what spares such a write most lookups in the database |
 //! | [`states`] | `state/<n>/` directories and the pointer to the current one |
 //! | [`hash`] | the hash that masters compare at the same log index |
 //! | [`offline`] | verification of a stopped master's directory |
 
 pub mod durable;
 pub mod hash;
+mod last_keys;
 pub mod memory;
 pub mod offline;
-mod recent;
+mod row_cache;
+pub mod staged_write;
 pub mod state_db;
 pub mod states;
 

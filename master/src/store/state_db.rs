@@ -11,27 +11,41 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, Direction, ErrorKind, IteratorMode, ReadOptions, ReadTier, Snapshot, WriteBatch};
 
+use super::last_keys::{Group, LastKey, LastKeys};
 use super::memory::Memory;
-use super::recent::RowCache;
+use super::row_cache::RowCache;
 use super::{StoreError, durable};
 use crate::raft::codec::{self, AppliedState};
-use crate::state::rows::{Changes, Row, RowKey, Rows, RowsError};
+use crate::state::key::prefix_end;
+use crate::state::rows::{Row, RowKey, Rows, RowsError};
 
 /// Key of the applied log id and membership.
 pub(crate) const APPLIED: [u8; 2] = [0x00, 0x01];
 /// The first key that belongs to the state machine.
 pub(crate) const FIRST_ROW: [u8; 1] = [0x01];
+/// Most deleted and replaced rows that the search for the last key of a group steps over.
+const SKIPPED_ROWS_MAX: u64 = 256;
+/// Most bytes that a row takes in a batch of RocksDB besides its key and value: its type and two lengths.
+const ROW_FRAME_BYTES: usize = 11;
 
 /// An open database of state rows.
 #[derive(Debug)]
 pub struct StateDb {
     // Declared first, so that it is closed before the cleanup, which may remove the directory.
     db: DB,
-    recent: RowCache,
+    writer_memory: Mutex<WriterMemory>,
     cleanup: Cleanup,
+}
+
+/// What the writer of a database remembers of its rows, from one write to the next.
+#[derive(Debug, Default)]
+pub(super) struct WriterMemory {
+    pub(super) cache: RowCache,
+    pub(super) last_keys: LastKeys,
 }
 
 #[derive(Debug)]
@@ -83,7 +97,7 @@ impl StateDb {
         };
         Self {
             db,
-            recent: RowCache::default(),
+            writer_memory: Mutex::default(),
             cleanup,
         }
     }
@@ -114,20 +128,25 @@ impl StateDb {
         }
     }
 
-    /// Stores the changed rows together with `applied`, which says how far the log is applied, and takes them out of
-    /// `changes`.
+    /// Returns the writer's memory; who holds it is the only writer.
+    pub(super) fn writer_memory(&self) -> MutexGuard<'_, WriterMemory> {
+        self.writer_memory.lock()
+    }
+
+    /// Stores the changed rows together with `applied`, which says how far the log is applied. A row without a value is deleted.
     ///
     /// # Errors
     /// [`StoreError`] if RocksDB fails; it is then unknown what is stored, and the process must stop.
     ///
     /// # Panics
     /// If the changes touch a key that is not the state machine's.
-    pub(crate) fn store(&self, changes: &mut Changes, applied: &AppliedState) -> Result<(), StoreError> {
-        self.recent.store(changes, |changes| self.write(changes, applied))
-    }
-
-    fn write(&self, changes: &Changes, applied: &AppliedState) -> Result<(), StoreError> {
-        let mut batch = WriteBatch::default();
+    pub(super) fn write(&self, changes: &[(&RowKey, Option<&[u8]>)], applied: &AppliedState) -> Result<(), StoreError> {
+        let position = codec::encode_applied(applied).map_err(|error| StoreError::damaged(self.path(), error))?;
+        let rows = changes.iter().map(|(key, value)| (&key[..], *value));
+        let rows = std::iter::once((&APPLIED[..], Some(&position[..]))).chain(rows);
+        let bytes = |(key, value): (&[u8], Option<&[u8]>)| ROW_FRAME_BYTES + key.len() + value.map_or(0, <[u8]>::len);
+        let mut batch = WriteBatch::with_capacity_bytes(rows.map(bytes).sum());
+        batch.put(APPLIED, &position);
         for (key, value) in changes {
             let key = &key[..];
             assert!(key >= &FIRST_ROW[..], "the state machine wrote key {key:02x?}");
@@ -136,15 +155,24 @@ impl StateDb {
                 None => batch.delete(key),
             }
         }
-        let value = codec::encode_applied(applied).map_err(|error| StoreError::damaged(self.path(), error))?;
-        batch.put(APPLIED, value);
         self.db
             .write_without_wal(batch)
             .map_err(StoreError::database("write", self.path()))
     }
 
-    fn load(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        self.db.get(key).map_err(|error| read_error(&error))
+    /// Returns where the rows of `group` end. Fails if they cannot be read.
+    pub(super) fn last_key(&self, group: &Group) -> Result<LastKey, RowsError> {
+        let mut options = range_options(&prefix_end(group));
+        options.set_iterate_lower_bound(*group);
+        options.set_max_skippable_internal_keys(SKIPPED_ROWS_MAX);
+        let mut rows = self.db.raw_iterator_opt(options);
+        rows.seek_to_last();
+        match (rows.status(), rows.key()) {
+            (Ok(()), Some(last)) => Ok(LastKey::AtMost(RowKey::new(last))),
+            (Ok(()), None) => Ok(LastKey::None),
+            (Err(error), _) if error.kind() == ErrorKind::Incomplete => Ok(LastKey::Unknown),
+            (Err(error), _) => Err(read_error(&error)),
+        }
     }
 
     /// Makes all rows durable.
@@ -192,11 +220,7 @@ impl StateDb {
 
 impl Rows for StateDb {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        self.recent.get(key, || self.load(key))
-    }
-
-    fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
-        self.recent.read(key, || self.load(key), read).map(drop)
+        self.db.get(key).map_err(|error| read_error(&error))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {

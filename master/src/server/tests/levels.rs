@@ -49,8 +49,8 @@ fn set_row<K: Key>(cluster: &Cluster, key: &K, value: Option<K::Value>) {
     let memory = Memory::new(MemoryLimits::default());
     let states = States::open(&cluster.configs[0].dir.join(crate::raft::STATE_DIR), &memory).unwrap();
     let rows = states.current();
-    let mut changes = [(key.row_key(), value.map(|value| value.encode()))].into();
-    rows.store(&mut changes, &rows.applied().unwrap()).unwrap();
+    let changes = [(key.row_key(), value.map(|value| value.encode()))].into();
+    rows.store(changes, &rows.applied().unwrap()).unwrap();
     rows.flush().unwrap();
 }
 

@@ -18,15 +18,16 @@ use crate::state::check::check;
 use crate::state::rows::{Batch, MemoryRows};
 use crate::state::tests::model::Program;
 use crate::state::{Command, LogAt, Reply, apply_bytes};
+use crate::store::staged_write::StagedWrite;
 
 /// What happens to the database after a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Then {
     GoOn,
     Flush,
-    /// So many other rows are read that some or all cached rows are dropped.
+    /// So many other rows are used that some or all cached rows are dropped.
     Crowd {
-        reads: u8,
+        rows: u8,
     },
     Reopen,
     /// A checkpoint is made, as for Raft's snapshots.
@@ -40,7 +41,7 @@ fn any_then() -> impl Strategy<Value = Then> {
     prop_oneof![
         14 => Just(Then::GoOn),
         2 => Just(Then::Flush),
-        2 => (2u8..4).prop_map(|reads| Then::Crowd { reads }),
+        2 => (2u8..4).prop_map(|rows| Then::Crowd { rows }),
         1 => Just(Then::Reopen),
         1 => Just(Then::Keep),
         1 => Just(Then::GoBack),
@@ -78,16 +79,17 @@ fn done(db: &StateDb) -> usize {
 fn write(db: &StateDb, log: &[(Command, Reply)], count: usize) {
     let done = done(db);
     let next = &log[done..log.len().min(done + count)];
-    let mut batch = Batch::new(db);
+    let mut write = StagedWrite::begin(db);
     let mut index = done as u64;
     for (command, expected) in next {
         index += 1;
+        let mut batch = Batch::new(&write);
         let reply = apply_bytes(&mut batch, at(index), &command.encode()).unwrap();
         assert_eq!(&reply, expected, "{index}: {command:?}");
+        write.stage(batch.into_changes());
     }
-    let mut changes = batch.into_changes();
     if !next.is_empty() {
-        db.store(&mut changes, &applied(index)).unwrap();
+        write.store(&applied(index)).unwrap();
     }
 }
 
@@ -109,8 +111,9 @@ fn compare_walk(db: &Arc<StateDb>, history: &[MemoryRows]) {
 fn compare_reads(db: &StateDb, history: &[MemoryRows]) {
     let done = done(db);
     let keys: BTreeSet<_> = history.iter().flat_map(|rows| rows.0.keys()).collect();
+    let rows = StagedWrite::begin(db);
     for key in keys {
-        let read = db.get(key).unwrap();
+        let read = rows.get(key).unwrap();
         assert_eq!(
             read.as_ref(),
             history[done].0.get(key),
@@ -119,10 +122,11 @@ fn compare_reads(db: &StateDb, history: &[MemoryRows]) {
     }
 }
 
-/// Reads rows that do not exist. That is cached, too, and two of their keys fill a generation.
-fn crowd(db: &StateDb, reads: u8) {
-    for number in 0..reads {
-        assert_eq!(db.get(&vec![u8::MAX - number; 1 << 20]).unwrap(), None);
+/// Removes rows that do not exist. They are cached, too, and two of their keys fill a generation.
+fn crowd(db: &StateDb, rows: u8) {
+    for number in 0..rows {
+        let key = RowKey::new(&vec![u8::MAX - number; 1 << 20]);
+        db.store([(key, None)].into(), &db.applied().unwrap()).unwrap();
     }
 }
 
@@ -138,7 +142,7 @@ fn replay(log: &[(Command, Reply)], writes: &[(usize, Then)]) {
         match then {
             Then::GoOn => {}
             Then::Flush => db.flush().unwrap(),
-            Then::Crowd { reads } => crowd(&db, *reads),
+            Then::Crowd { rows } => crowd(&db, *rows),
             Then::Reopen => {
                 compare_reads(&db, &history);
                 let path = db.path().to_owned();
@@ -183,6 +187,6 @@ fn programs_give_the_same_on_rocksdb_as_in_memory() {
     });
     let happened = happened.into_inner();
     println!("{} commands, then {happened:?}", commands.into_inner());
-    // Seven, because `Crowd` counts with both of its numbers of reads.
+    // Seven, because `Crowd` counts with both of its numbers of rows.
     assert_eq!(happened.len(), 7, "not everything happened: {happened:?}");
 }
