@@ -165,11 +165,14 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
             Ok(())
         }
         why = running.failed() => {
+            let is_log_damaged = running.is_log_damaged();
             running.abort().await;
             let message = format!("master m{} cannot go on: {why}", config.id);
             let error = if process::is_disk_full_message(&why) {
                 WireError::new(ErrorCode::NoSpace, message)
                     .help(format!("make room on the disk of {}, then start it again", config.dir.display()))
+            } else if is_log_damaged {
+                WireError::new(ErrorCode::Corrupt, message)
             } else if says_newer(&why) {
                 WireError::new(ErrorCode::WrongVersion, message)
                     .help("start the release that the other masters run; its directory is as it was")

@@ -180,6 +180,12 @@ pub(crate) fn encode_entry(entry: &Entry, previous: u32) -> Result<(Vec<u8>, u32
     Ok((bytes, crc))
 }
 
+/// Returns the length that [`encode_entry`] gives `entry`.
+pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
+    let body = payload_parts(&entry.payload).map_or(0, |(_, body)| body.len());
+    (ENTRY_HEAD + body + CRC) as u64
+}
+
 /// Decodes an entry. Its command is a slice of `bytes`, so nothing is copied.
 pub(crate) fn decode_entry(bytes: &Bytes) -> Result<StoredEntry, CodecError> {
     let what = "log entry";

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -72,6 +72,8 @@ pub(crate) struct Node {
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// Why Raft has ended; `None` while it runs.
     pub(crate) ended: watch::Receiver<Option<String>>,
+    /// Whether the log was found damaged.
+    pub(crate) is_log_damaged: Arc<AtomicBool>,
     pub(crate) sleep: SuspendDetector,
     pub(crate) timings: Timings,
     /// How long after a majority was asked reads are answered without asking again; never longer than [`Timings::TRUSTED`].
@@ -483,6 +485,12 @@ impl RaftHandle {
         why.ok()
             .and_then(|why| why.clone())
             .unwrap_or_else(|| "raft has ended".to_owned())
+    }
+
+    /// Returns whether the log was found damaged while this master ran, so that another start would fail, too.
+    #[must_use]
+    pub fn is_log_damaged(&self) -> bool {
+        self.0.is_log_damaged.load(Ordering::Relaxed)
     }
 
     /// Stops Raft: hands leadership over, makes everything durable, and unlocks the directory. Later calls do nothing.

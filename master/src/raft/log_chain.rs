@@ -39,8 +39,8 @@ pub enum LogError {
         /// What is missing.
         why: String,
     },
-    /// The thread that writes the log could not be started.
-    #[error("cannot start the raft log's writer: {0}")]
+    /// A thread that writes or reads the log could not be started.
+    #[error("cannot start a thread for the raft log: {0}")]
     Thread(io::Error),
 }
 

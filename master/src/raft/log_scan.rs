@@ -1,5 +1,5 @@
-//! Reads a log on disk from its first entry to its last and finds every gap and every damaged entry. Each start does this,
-//! and so do tools.
+//! Reads a log on disk up to its last entry and finds every gap and every damaged entry. Tools read all of it, and
+//! a start the part that the master may need itself.
 
 use std::path::Path;
 
@@ -11,13 +11,15 @@ use super::log_keys;
 use super::log_store::Tail;
 use super::types::Entry;
 
-/// Reads and verifies the whole log in `db`, and calls `each` for every entry. Returns what is needed to continue it.
+/// Reads and verifies the log in `db`, and calls `each` for every entry. Begins at the index `from` if the log has that entry, and
+/// else at its first one. Returns what is needed to continue the log.
 ///
 /// # Errors
 /// [`LogError`] if the log is damaged or has a gap, or the error of `each`.
 pub(crate) fn scan(
     db: &DB,
     path: &Path,
+    from: u64,
     each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,
 ) -> Result<Tail, LogError> {
     let value = |key: &[u8]| db.get(key).map_err(LogError::database(path));
@@ -41,11 +43,13 @@ pub(crate) fn scan(
     }
     tail.last = tail.purged;
     tail.first = tail.purged.map_or(0, |purged| purged.index + 1);
-    let mut chain = Chain::starting_at(path, tail.first, tail.purged);
+    let skips = from > tail.first && value(&log_keys::entry(from))?.is_some();
+    tail.unverified_below = skips.then_some(from);
+    let mut chain = Chain::starting_at(path, if skips { from } else { tail.first }, tail.purged);
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options.set_iterate_upper_bound(log_keys::entry_end());
-    let from = log_keys::entry(0);
+    let from = log_keys::entry(if skips { from } else { 0 });
     for row in db.iterator_opt(IteratorMode::From(&from, rocksdb::Direction::Forward), options) {
         let (key, bytes) = row.map_err(LogError::database(path))?;
         let size = bytes.len() as u64;

@@ -26,6 +26,12 @@ impl LogSizes {
         }
     }
 
+    /// Adds the sizes of the entries that precede all known ones.
+    pub(super) fn prepend(&mut self, mut earlier: Self) {
+        earlier.0.append(&mut self.0);
+        *self = earlier;
+    }
+
     /// Forgets the entries from index `from` on, which were truncated. A part of which some entries are left keeps its whole
     /// size.
     pub(super) fn truncate(&mut self, from: u64) {

@@ -4,8 +4,8 @@
 //! log's tail. The cache drops an entry only after the database has it, and otherwise keeps entries up to its limit in bytes,
 //! so that replication and the state machine rarely read from disk.
 //!
-//! Invariants: indexes are consecutive from the purged one on, which is checked on append, at open and on every read; an
-//! entry below the cache is in the database. A gap or a damaged entry is an error, never a shorter log.
+//! Invariants: indexes are consecutive from the purged one on, which is checked on append, after a start and on every
+//! read; an entry below the cache is in the database. A gap or a damaged entry is an error, never a shorter log.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -13,7 +13,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use futures_util::Stream;
@@ -54,8 +54,10 @@ pub(crate) struct Tail {
     /// The newest entries, consecutive, up to the last one.
     cached: VecDeque<Cached>,
     cached_bytes: usize,
-    /// Sizes of all entries, as they are stored.
+    /// Sizes of all verified entries, as they are stored.
     pub(super) sizes: LogSizes,
+    /// The index below which entries were not read since the log was opened, if there were any.
+    pub(super) unverified_below: Option<u64>,
 }
 
 #[derive(Clone)]
@@ -91,6 +93,8 @@ struct Shared {
     cache_bytes_max: usize,
     /// Index of the last entry as of the latest append.
     readable: watch::Sender<u64>,
+    /// Set once a read has found the log damaged: openraft passes the error on as text alone.
+    is_damaged: Arc<AtomicBool>,
 }
 
 /// The log store; clones share one log.
@@ -120,14 +124,16 @@ impl Writer {
 }
 
 impl LogStore {
-    /// Opens the log in `path`, creating an empty one if there is none, and verifies every entry. `cache_bytes_max` limits
-    /// the cached entries, `options` are RocksDB's; `space` frees the disk's reserve when the disk is full.
+    /// Opens the log in `path`, creating an empty one if there is none, and verifies the entries from the index
+    /// `verify_from` on; [`super::old_entries`] does the rest. `cache_bytes_max` limits the cached entries, `options` are
+    /// RocksDB's; `space` frees the disk's reserve when the disk is full.
     ///
     /// # Errors
     /// [`LogError`] if the log is damaged, has a hole or cannot be opened.
     pub(crate) fn open(
         path: &Path,
         options: &Options,
+        verify_from: u64,
         cache_bytes_max: usize,
         space: Option<Arc<Space>>,
     ) -> Result<(Self, Writer), LogError> {
@@ -144,7 +150,7 @@ impl LogStore {
             opened => opened,
         };
         let db = db.map_err(database)?;
-        let tail = scan(&db, path, &mut |_| Ok(()))?;
+        let tail = scan(&db, path, verify_from, &mut |_| Ok(()))?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
             db,
@@ -153,6 +159,7 @@ impl LogStore {
             stats,
             cache_bytes_max,
             readable: watch::Sender::new(0),
+            is_damaged: Arc::default(),
         });
         let (queue, operations) = mpsc::channel(log_writer::QUEUE_MAX);
         let owned = Arc::clone(&shared);
@@ -168,6 +175,11 @@ impl LogStore {
 
     pub(crate) fn stats(&self) -> &Arc<WriterStats> {
         &self.shared.stats
+    }
+
+    /// Returns the flag that is set once a read has found the log damaged.
+    pub(super) fn damage_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.is_damaged)
     }
 
     /// Returns whether this master has never voted or logged anything.
@@ -192,9 +204,33 @@ impl LogStore {
     }
 
     /// Returns the smallest index from which on all entries together take at most `bytes_max` on disk; `None` if not even the
-    /// last few do.
+    /// last few do. Entries that are not verified yet have no known size: they fit if all others do.
     pub(super) fn first_within(&self, bytes_max: u64) -> Option<u64> {
-        self.shared.tail.lock().sizes.first_within(bytes_max)
+        let tail = self.shared.tail.lock();
+        let first = tail.sizes.first_within(bytes_max)?;
+        Some(match tail.unverified_below {
+            Some(end) if first <= end => tail.first,
+            _ => first,
+        })
+    }
+
+    /// Returns the index below which [`Self::open`] has left entries out, until [`Self::end_verification`].
+    pub(super) fn unverified_below(&self) -> Option<u64> {
+        self.shared.tail.lock().unverified_below
+    }
+
+    /// Records the sizes of the entries that [`Self::open`] has left out.
+    pub(super) fn end_verification(&self, sizes: LogSizes) {
+        let tail = &mut *self.shared.tail.lock();
+        if tail.unverified_below.take().is_some_and(|end| tail.first < end) {
+            tail.sizes.prepend(sizes);
+            tail.sizes.purge(tail.first, false);
+        }
+    }
+
+    /// Returns a reader of the log.
+    pub(super) fn reader(&self) -> LogReader {
+        LogReader(Arc::clone(&self.shared))
     }
 
     /// Subscribes to the index of the last entry, which is updated after each append.
@@ -242,6 +278,12 @@ impl Shared {
     /// Returns the entries with `start <= index < end` that the log holds. Stops after `bytes_max`, but returns at least one
     /// entry if there is one.
     fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
+        self.read_verified(start, end, bytes_max).inspect_err(|error| {
+            self.is_damaged.fetch_or(error.is_damage(), Ordering::Relaxed);
+        })
+    }
+
+    fn read_verified(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
         let hole = LogError::hole(&self.path);
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -271,6 +313,8 @@ impl Shared {
         };
         if let Some((from, to, snapshot)) = below {
             let mut options = ReadOptions::default();
+            // Entries are read once, and would push rows of the state out of the cache.
+            options.fill_cache(false);
             options.set_iterate_upper_bound(log_keys::entry(to));
             let first = log_keys::entry(from);
             for row in snapshot.iterator_opt(IteratorMode::From(&first, rocksdb::Direction::Forward), options) {
@@ -380,6 +424,16 @@ impl Shared {
     }
 }
 
+impl LogReader {
+    /// Returns as many of the entries with `start <= index < end` as fit into a message, and at least one if the log has any.
+    ///
+    /// # Errors
+    /// [`LogError`] if one of them is damaged or missing.
+    pub(super) fn page(&self, start: u64, end: u64) -> Result<Vec<Entry>, LogError> {
+        self.0.read(start, end, READ_BYTES_MAX)
+    }
+}
+
 impl RaftLogReader<TypeConfig> for LogReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
@@ -394,7 +448,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        Ok(self.0.read(start, end, READ_BYTES_MAX)?)
+        Ok(self.page(start, end)?)
     }
 
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
@@ -436,7 +490,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader(Arc::clone(&self.shared))
+        self.reader()
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {

@@ -1,12 +1,13 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::*;
 use crate::raft::machine::{Machine, StateMachine};
+use crate::raft::replay::replay_committed;
 use crate::raft::snapshots::Snapshots;
 use crate::raft::types::{LoggedCommand, log_id};
 use crate::state::rows::{Batch, RowsError};
@@ -29,7 +30,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let dir = TempDir::new().unwrap();
         let memory = Memory::new(MemoryLimits::default());
         // The writer ends when its store is dropped.
-        let (log, _writer) = LogStore::open(&dir.path().join("raft"), &options(), 4096, None).unwrap();
+        let (log, _writer) = LogStore::open(&dir.path().join("raft"), &options(), 0, 4096, None).unwrap();
         let states = States::open(&dir.path().join("state"), &memory).unwrap();
         let snapshots = Snapshots::open(&dir.path().join("snapshots"), &memory).unwrap();
         let machine = StateMachine::new(Arc::new(NoCommands), states, snapshots, false, None).unwrap();
@@ -48,7 +49,7 @@ fn options() -> Options {
 
 /// Opens the log in `dir` with a cache so small that it holds a few entries only, and most reads go to the database.
 fn open(dir: &TempDir) -> Result<(LogStore, Writer), LogError> {
-    LogStore::open(dir.path(), &options(), 4096, None)
+    LogStore::open(dir.path(), &options(), 0, 4096, None)
 }
 
 fn command(term: u64, index: u64) -> Entry {
@@ -61,6 +62,24 @@ fn command(term: u64, index: u64) -> Entry {
 
 async fn read(log: &mut LogStore, range: std::ops::Range<u64>) -> Vec<Entry> {
     log.get_log_reader().await.try_get_log_entries(range).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_replay_applies_what_is_committed_and_leaves_gaps_to_openraft() {
+    let (_dir, mut log, mut machine) = Builder.build().await.unwrap();
+    // More than one page.
+    log.blocking_append((0..9000).map(|index| command(1, index)).collect::<Vec<_>>())
+        .await
+        .unwrap();
+    let mut replay = async |log: &mut LogStore, committed| {
+        log.save_committed(Some(log_id(1, 1, committed))).await.unwrap();
+        replay_committed(log.clone(), machine.clone()).await.unwrap();
+        machine.applied_state().await.unwrap().0.map(|id| id.index)
+    };
+    assert_eq!(replay(&mut log, 8000).await, Some(8000));
+    assert_eq!(replay(&mut log, 8000).await, Some(8000));
+    log.purge(log_id(1, 1, 8001)).await.unwrap();
+    assert_eq!(replay(&mut log, 8900).await, Some(8000));
 }
 
 #[tokio::test]
@@ -110,7 +129,7 @@ async fn every_acknowledged_append_and_vote_is_synced() {
     let dir = TempDir::new().unwrap();
     let mut options = options();
     options.enable_statistics();
-    let (mut log, _writer) = LogStore::open(dir.path(), &options, 4096, None).unwrap();
+    let (mut log, _writer) = LogStore::open(dir.path(), &options, 0, 4096, None).unwrap();
     let syncs = || options.get_ticker_count(rocksdb::statistics::Ticker::WalFileSynced);
     let mut before = syncs();
     for index in 0..5 {

@@ -9,8 +9,8 @@
 //! | [`types`] | the types that Raft is instantiated with; errors |
 //! | [`codec`] | how the log's entries are encoded on disk |
 //! | `log_store`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
-//! | `log_retention`, `log_sizes` | how many old entries the log keeps |
-//! | [`machine`] | applies committed entries to the state rows |
+//! | `log_retention`, `log_sizes`, `old_entries` | how many old entries the log keeps, and their verification |
+//! | [`machine`], `replay` | applies committed entries to the state rows; does so again after a start |
 //! | [`snapshots`] | complete copies of the rows, for masters that lag too far behind the log |
 //! | `snapshot_sender`, `snapshot_receiver` | the resumable transfer of such a snapshot between masters |
 //! | `wire`, `connections`, `network`, `pipeline`, `service` | messages, connections, the asking and the answering side |
@@ -38,11 +38,13 @@ mod membership;
 mod metrics;
 mod network;
 pub mod node;
+mod old_entries;
 mod overviews;
 mod peers;
 mod pipeline;
 mod proposal;
 mod propose;
+mod replay;
 mod service;
 mod slow_syncs;
 mod snapshot_receiver;

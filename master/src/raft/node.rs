@@ -1,8 +1,8 @@
 //! Starts Raft on this master: directory, databases, runtime, listener, first membership.
 //!
 //! Order: lock and check the directory; open log and rows; ask the peers whether this master has acknowledged more to them
-//! than its directory holds, and wait until every lease that it granted before the start has ended; start Raft; listen. The
-//! runtime is Raft's own, so that no client's request can delay a heartbeat.
+//! than its directory holds, and wait until every lease that it granted before the start has ended, replaying the log
+//! meanwhile; start Raft; listen. The runtime is Raft's own, so that no client's request can delay a heartbeat.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -28,10 +28,12 @@ use super::directory::{Directory, DirectoryError};
 use super::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age};
 use super::log_chain::LogError;
 use super::log_retention::{self, Retention};
-use super::log_store::LogStore;
+use super::log_store::{LogStore, Writer};
 use super::machine::{Machine, StateMachine};
 use super::network::Network;
+use super::old_entries;
 use super::peers::Peers;
+use super::replay::replay_committed;
 use super::service::{Raft, Service};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::snapshots::Snapshots;
@@ -259,7 +261,12 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let snapshots = Snapshots::open(&directory.join(SNAPSHOT_DIR), &memory)?;
     let space = Some(Arc::clone(directory.space()));
     let cache = options.tuning.log_cache_bytes;
-    let (log, writer) = LogStore::open(&directory.join(LOG_DIR), &memory.log_options(), cache, space.clone())?;
+    // This master never needs entries again that both its rows and its snapshot contain.
+    let snapshot = snapshots.current().and_then(|snapshot| snapshot.applied().last);
+    let covered = snapshot.min(states.current().applied()?.last).map_or(0, |id| id.index);
+    let verify_from = covered.saturating_sub(options.tuning.keep_entries);
+    let log_dir = directory.join(LOG_DIR);
+    let (log, writer) = LogStore::open(&log_dir, &memory.log_options(), verify_from, cache, space.clone())?;
     directory.mark_complete()?;
     let machine = StateMachine::new(Arc::clone(&options.machine), states, snapshots, true, space)?;
     let peers = Arc::new(Peers::open(directory.join("peers"))?);
@@ -291,11 +298,10 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
         let promised = tokio::time::sleep_until(locked + lease);
         let checked = stale_directory::check(&links, &log, &machine.inner, &options.members);
-        if let (Some(forgotten), ()) = tokio::join!(checked, promised) {
-            // The log's writer must have ended before the directory can be used again.
-            drop(log);
-            blocking(move || writer.join()).await.map_err(std::io::Error::other)?;
-            return Err(forgotten);
+        let replayed = replay_committed(log.clone(), machine.clone());
+        let (forgotten, replayed, ()) = tokio::join!(checked, replayed, promised);
+        if let Some(error) = forgotten.or_else(|| replayed.err().map(|error| StartError::Raft(error.to_string()))) {
+            return Err(close(log, writer, error).await);
         }
     }
     let inner = Arc::clone(&machine.inner);
@@ -303,9 +309,15 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         links: Arc::clone(&links),
         readable: log.readable(),
     };
-    let raft = Raft::new(options.id, config, network, log.clone(), machine)
-        .await
-        .map_err(|fatal| StartError::Raft(fatal.to_string()))?;
+    let raft = match Raft::new(options.id, config, network, log.clone(), machine).await {
+        Ok(raft) => raft,
+        Err(fatal) => {
+            // openraft looks at some old entries, and does not say whether it has failed for their damage.
+            let damage = old_entries::verify(&log).await.err();
+            let error = damage.map_or_else(|| StartError::Raft(fatal.to_string()), StartError::Log);
+            return Err(close(log, writer, error).await);
+        }
+    };
     options.listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(options.listener)?;
     let heard = Arc::new(AtomicU64::new(0));
@@ -323,7 +335,13 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let (told, watched) = watch::channel(Leadership::default());
     let (ends, ended) = watch::channel(None);
     let watching = watch_leadership(raft.clone(), log.clone(), peers, lease, told);
+    let (unverified, ends_too) = (log.clone(), ends.clone());
     tokio::spawn(async move { ends.send_replace(Some(watching.await)) });
+    tokio::spawn(async move {
+        if let Err(error) = old_entries::verify(&unverified).await {
+            ends_too.send_replace(Some(error.to_string()));
+        }
+    });
     let space = Arc::clone(directory.space());
     let retention = Retention {
         entries: options.tuning.keep_entries,
@@ -346,6 +364,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         links,
         leadership: watched,
         ended,
+        is_log_damaged: log.damage_flag(),
         sleep: SuspendDetector::new(),
         timings,
         trusted: match options.tuning.lease_reads {
@@ -361,6 +380,14 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         parts: Mutex::new(None),
     };
     Ok((node, Parts { log, writer, directory }))
+}
+
+/// Closes the log of a start that has failed with `error`, and returns that. The log's writer must have ended before the
+/// directory can be used again.
+async fn close(log: LogStore, writer: Writer, error: StartError) -> StartError {
+    drop(log);
+    let _ = blocking(move || writer.join()).await;
+    error
 }
 
 /// Publishes who leads in `leadership_sender`. Once this master has voted or logged anything, it also makes `peers` refuse stale

@@ -172,6 +172,15 @@ impl Cluster {
         self.running.remove(&id).unwrap().abort().await;
     }
 
+    /// Waits until the metrics of the master `id` are as `wanted`.
+    async fn wait_metrics(&self, id: u64, wanted: impl Fn(&crate::raft::Metrics) -> bool) {
+        let until = Instant::now() + Duration::from_secs(10);
+        while !wanted(&self.running[&id].metrics()) {
+            assert!(Instant::now() < until, "{:#?}", self.metrics());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Waits for an established leader and returns it.
     async fn leader(&self) -> &RaftHandle {
         let until = Instant::now() + Duration::from_secs(10);
@@ -409,14 +418,61 @@ async fn entries_stay_behind_a_snapshot_while_they_are_small() {
     cluster.run(1).await.unwrap();
     cluster.propose_many(0..1000).await;
     let master = cluster.leader().await.clone();
-    let until = Instant::now() + Duration::from_secs(10);
-    while master.metrics().snapshot < 600 {
-        assert!(Instant::now() < until, "no snapshot: {:#?}", cluster.metrics());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    cluster.wait_metrics(1, |metrics| metrics.snapshot >= 600).await;
     tokio::time::sleep(2 * log_retention::LOOK).await;
     assert_eq!(master.metrics().purged, 0);
     cluster.stop().await;
+}
+
+/// Returns a stopped master whose snapshot covers hundreds of entries, of which its log has all.
+async fn stopped_with_old_entries() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.tuning.keep_bytes = None;
+    cluster.run(1).await.unwrap();
+    // Large, so that they are several pages.
+    for number in 0..400 {
+        cluster.propose(&format!("{number}={}", "x".repeat(20_000))).await;
+    }
+    cluster.wait_metrics(1, |metrics| metrics.snapshot >= 299).await;
+    cluster.kill(1).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_entries_stay_after_a_start_as_far_as_they_fit() {
+    let mut cluster = stopped_with_old_entries().await;
+    cluster.tuning.keep_bytes = Some(300 * 20_000);
+    cluster.run(1).await.unwrap();
+    cluster.wait_metrics(1, |metrics| metrics.purged > 0).await;
+    let purged = cluster.running[&1].metrics().purged;
+    assert!((100..120).contains(&purged), "{purged}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_anywhere_in_the_log_ends_the_master() {
+    let mut cluster = stopped_with_old_entries().await;
+    let log_dir = cluster.path(1).join(LOG_DIR);
+    let flip_bit = |index| {
+        let log = rocksdb::DB::open(&Memory::new(MemoryLimits::default()).log_options(), &log_dir).unwrap();
+        let key = crate::raft::log_keys::entry(index);
+        let mut entry = log.get(key).unwrap().unwrap();
+        entry[20] ^= 1;
+        log.put(key, entry).unwrap();
+    };
+    // openraft reads the first entry when it starts, and no snapshot covers the other one.
+    for index in [0, 390] {
+        flip_bit(index);
+        let refused = cluster.run(1).await;
+        assert!(refused.as_ref().is_err_and(StartError::is_damage), "{refused:?}");
+        flip_bit(index);
+    }
+    flip_bit(157);
+    cluster.run(1).await.unwrap();
+    let master = &cluster.running[&1];
+    let why = timeout(Duration::from_secs(20), master.failed()).await.unwrap();
+    assert!(master.is_log_damaged() && why.contains("entry 157"), "{why}");
+    cluster.kill(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -264,6 +264,12 @@ impl Running {
         self.master.raft.failed().await
     }
 
+    /// Returns whether the log was found damaged, so that another start would fail, too.
+    #[must_use]
+    pub fn is_log_damaged(&self) -> bool {
+        self.master.raft.is_log_damaged()
+    }
+
     /// Stops the master gracefully: another master becomes the leader first, requests under way end, and everything is made
     /// durable.
     pub async fn stop(self) {

@@ -89,7 +89,7 @@ pub fn verify(
     let log = DB::open_for_read_only(&options, &log_path, false).map_err(LogError::database(&log_path))?;
     let (mut first, mut entries, mut commands) = (None, 0, 0);
     let mut undecodable = None;
-    let verified = log_scan::scan(&log, &log_path, &mut |entry| {
+    let verified = log_scan::scan(&log, &log_path, 0, &mut |entry| {
         first.get_or_insert(entry.log_id.index);
         entries += 1;
         if let EntryPayload::Normal(logged) = &entry.payload {
