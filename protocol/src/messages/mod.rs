@@ -50,7 +50,35 @@ pub fn encode<T: Serialize + ?Sized>(message: &T) -> Vec<u8> {
 /// As [`encode`].
 #[must_use]
 pub fn encode_onto<T: Serialize + ?Sized>(bytes: Vec<u8>, message: &T) -> Vec<u8> {
-    postcard::to_extend(message, bytes).expect("messages hold only types postcard can write")
+    postcard::serialize_with_flavor(message, Output(bytes)).expect("messages hold only types postcard can write")
+}
+
+/// Where postcard writes. Most of what it writes are numbers of a few bytes, and its own outputs call `memcpy` for each.
+struct Output(Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Output {
+    type Output = Vec<u8>;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        match *bytes {
+            [a] => self.0.push(a),
+            [a, b] => self.0.extend_from_slice(&[a, b]),
+            [a, b, c] => self.0.extend_from_slice(&[a, b, c]),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
+    }
 }
 
 /// Decodes `bytes` as one message of type `T`, and refuses anything that follows it.
