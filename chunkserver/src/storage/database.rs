@@ -148,9 +148,6 @@ fn options() -> Options {
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(2);
-    // Most chunks that are looked for do not exist yet. A filter says so without a search of the write buffer.
-    options.set_memtable_prefix_bloom_ratio(0.02);
-    options.set_memtable_whole_key_filtering(true);
     options.set_max_background_jobs(JOBS);
     // Tables go to the disk as they are written and not all at their end, when every sync of the log would wait for them.
     options.set_bytes_per_sync(BYTES_PER_SYNC);

@@ -406,6 +406,11 @@ impl Disk {
         self.identity.lock().clone()
     }
 
+    /// Returns the id of the disk.
+    pub(crate) fn id(&self) -> DiskId {
+        self.identity.lock().disk
+    }
+
     /// Stores the server's number in `disk.id`.
     pub(crate) fn set_server(&self, server: ServerId) -> Result<(), DiskError> {
         self.set_identity(DiskIdentity {

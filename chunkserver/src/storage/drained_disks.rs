@@ -16,7 +16,7 @@ impl Store {
     /// # Errors
     /// [`DiskError`] if the disk cannot store the decision.
     pub(crate) async fn set_draining(&self, disk: [u8; 16], drain: bool) -> Result<(), DiskError> {
-        let Some(disk) = self.serving().find(|one| one.identity().disk.0 == disk).cloned() else {
+        let Some(disk) = self.serving().find(|one| one.id().0 == disk).cloned() else {
             return Ok(());
         };
         let (obeying, store) = (Arc::clone(&disk), self.clone());
@@ -32,7 +32,7 @@ impl Store {
         for disk in self.serving().filter(|disk| disk.is_draining()) {
             // Not by the count, which lacks what a failed commit may have left in the log.
             if let Ok(None) = disk.last_chunk().await {
-                drained.insert(disk.identity().disk);
+                drained.insert(disk.id());
             }
         }
         if drained.is_empty() {
@@ -66,7 +66,7 @@ mod tests {
             store.close().await;
             drop(store);
             let store = open(&[&a, &b]);
-            let disk = store.disks()[1].identity().disk.0;
+            let disk = store.disks()[1].id().0;
             store.set_draining(disk, drains).await.unwrap();
             assert!(store.stock().complete);
             store.close().await;
@@ -95,7 +95,7 @@ mod tests {
         store.close().await;
         drop(store);
         let store = open(&[&a, &b, &c]);
-        let disk = store.disks()[1].identity().disk.0;
+        let disk = store.disks()[1].id().0;
         store.set_draining(disk, false).await.unwrap();
         store.close().await;
         drop(store);

@@ -53,7 +53,7 @@ impl Store {
 
     /// Returns whether all disks that the server has had are in service, apart from those that were removed from its list.
     fn has_all_disks(&self) -> bool {
-        let serving: BTreeSet<_> = self.serving().map(|disk| disk.identity().disk).collect();
+        let serving: BTreeSet<_> = self.serving().map(|disk| disk.id()).collect();
         let all = self.disks().iter().flat_map(|disk| disk.identity().disks);
         self.absent().is_empty() && all.collect::<BTreeSet<_>>().is_subset(&serving)
     }

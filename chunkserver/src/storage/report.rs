@@ -80,7 +80,7 @@ impl Disk {
             None => (DiskState::Serving, String::new()),
         };
         DiskInfo {
-            disk: Some(self.identity().disk.0),
+            disk: Some(self.id().0),
             directory: clipped(&self.dir.display().to_string()),
             state,
             why: clipped(&why),

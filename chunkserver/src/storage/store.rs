@@ -387,7 +387,7 @@ impl Store {
         let rank = |disk: &&Arc<Disk>| {
             let free = disk.space.last().free;
             let spare = free.saturating_sub(disk.left_free());
-            let score = placement::rendezvous_score(chunk, disk.identity().disk, spare);
+            let score = placement::rendezvous_score(chunk, disk.id(), spare);
             (disk.writable(free), score)
         };
         self.serving().max_by_key(rank).cloned().ok_or(DiskError::NoDisk)
