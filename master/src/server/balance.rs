@@ -113,7 +113,7 @@ impl Master {
     /// Runs one round on a thread that may wait for the disk. If it fails, `memory` is forgotten.
     async fn plan_moves_blocking(&self, memory: &mut BalancerState) -> Result<BalanceScan, WireError> {
         let mut taken = std::mem::take(memory);
-        let (scene, view) = (self.scene().await?, self.raft.stale_view().await);
+        let (view, scene) = (self.raft.stale_view().await, self.scene().await?);
         let (look, taken) = read_many(view, move |view| Ok((plan_moves(view, &scene, &mut taken)?, taken))).await?;
         *memory = taken;
         Ok(look)

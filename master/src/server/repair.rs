@@ -30,6 +30,7 @@ use crate::state::repair::{REPAIR_BATCH_MAX, replications_on};
 use crate::state::reply::Outcome;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{Command, balance, conditions, read};
+use crate::store::state_db::View;
 
 /// Interval of the rounds: a chunk in need waits for seconds anyway, so half of one more does not matter.
 const LOOK: Duration = Duration::from_millis(500);
@@ -57,6 +58,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
         let Some(woken) = next_round(Duration::ZERO, pause, &master.memory.repairs.wake).await else {
             continue;
         };
+        let view = master.raft.stale_view().await;
         let fleet = match master.repair_fleet().await {
             Ok(fleet) => fleet,
             Err(error) => {
@@ -70,7 +72,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
             continue;
         }
         standings = now;
-        let look = match master.plan_repairs(std::mem::take(&mut search), fleet).await {
+        let look = match master.plan_repairs(view, std::mem::take(&mut search), fleet).await {
             Ok(look) => look,
             Err(error) => {
                 tracing::warn!(%error, "cannot look for what to repair");
@@ -94,7 +96,8 @@ pub(super) async fn lead(master: &Master, term: u64) {
 }
 
 impl Master {
-    /// Returns the chunkservers and the repair policy as the planner takes them.
+    /// Returns the chunkservers and the repair policy as the planner takes them. Take the view to plan with before
+    /// this: a later one may have replicas that wrongly count as verified here.
     pub(super) async fn repair_fleet(&self) -> Result<ClusterView, WireError> {
         let (servers, conditions, moves) = self
             .read_stale(|view| Ok((read::servers(view)?, conditions::all(view)?, balance::runs(view)?)))
@@ -138,8 +141,7 @@ impl Master {
     }
 
     /// Searches for chunks and plans their repair, on a thread that may wait for the disk.
-    async fn plan_repairs(&self, mut search: Search, fleet: ClusterView) -> Result<Look, WireError> {
-        let view = self.raft.stale_view().await;
+    async fn plan_repairs(&self, view: View, mut search: Search, fleet: ClusterView) -> Result<Look, WireError> {
         let (now, seed) = (monotonic(), seed());
         let mut state = self.memory.repairs.state.lock().copy_for_round();
         state.asked.retain(|_, until| *until > now);
