@@ -4,6 +4,7 @@
 mod blocking;
 pub mod config;
 pub mod fleet;
+mod grant_rows;
 pub mod keys_command;
 pub mod plan;
 pub mod program;

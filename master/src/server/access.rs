@@ -128,8 +128,7 @@ impl<'a> Signer<'a> {
 
     /// Returns `granted` with a signed write token for each replica.
     pub(super) fn grants(&mut self, granted: &[GrantedChunk]) -> Result<Vec<ChunkGrant>, RowsError> {
-        let mut grants = Vec::with_capacity(granted.len());
-        for chunk in granted {
+        let grant = |chunk: &GrantedChunk| {
             // A repeated command's chunk may have been abandoned since: its replicas are kept until `tokens_end`, so
             // no token lasts longer.
             let expires = match read::chunk(self.rows, chunk.chunk)?.map(|row| row.phase) {
@@ -137,32 +136,43 @@ impl<'a> Signer<'a> {
                 Some(Phase::Garbage { tokens_end }) => tokens_end.min(self.now.plus(self.token_ms)),
                 None => self.now,
             };
-            let mut replicas = Vec::with_capacity(chunk.replicas.len());
-            for (server, replica) in chunk.replicas.iter().copied() {
-                let grant = Grant {
-                    chunk: chunk.chunk,
-                    generation: chunk.generation,
-                    replica,
-                    server,
-                    mode: Mode::Write,
-                    session: self.session,
-                    expires,
-                };
-                if let Some((_, key)) = self.server(server)? {
-                    replicas.push(Replica {
-                        server,
-                        token: Token::sign(grant, key),
-                        healthy: true,
-                    });
-                }
-            }
-            grants.push(ChunkGrant {
+            self.grant(chunk, expires)
+        };
+        granted.iter().map(grant).collect()
+    }
+
+    /// As [`Self::grants`], for chunks that are known not to be abandoned. Their rows are not read.
+    pub(super) fn grants_in_use(&mut self, granted: &[GrantedChunk]) -> Result<Vec<ChunkGrant>, RowsError> {
+        let expires = self.now.plus(self.token_ms);
+        granted.iter().map(|chunk| self.grant(chunk, expires)).collect()
+    }
+
+    /// Returns `chunk` with a write token for each replica that is valid until `expires`.
+    fn grant(&mut self, chunk: &GrantedChunk, expires: StateTime) -> Result<ChunkGrant, RowsError> {
+        let mut replicas = Vec::with_capacity(chunk.replicas.len());
+        for (server, replica) in chunk.replicas.iter().copied() {
+            let grant = Grant {
                 chunk: chunk.chunk,
                 generation: chunk.generation,
-                replicas,
-            });
+                replica,
+                server,
+                mode: Mode::Write,
+                session: self.session,
+                expires,
+            };
+            if let Some((_, key)) = self.server(server)? {
+                replicas.push(Replica {
+                    server,
+                    token: Token::sign(grant, key),
+                    healthy: true,
+                });
+            }
         }
-        Ok(grants)
+        Ok(ChunkGrant {
+            chunk: chunk.chunk,
+            generation: chunk.generation,
+            replicas,
+        })
     }
 
     /// Returns the live replicas of `chunk` with read tokens, healthy ones first. A replica on a server of `damaged`,

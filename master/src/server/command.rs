@@ -143,28 +143,23 @@ impl Master {
             Op::OpenChunkPool { replicas, .. } => (None, (*replicas, None)),
             _ => return Ok(None),
         };
-        let view = if upload.is_some() {
+        let sizes = if let Some(upload) = upload {
             // An upload that another leader has just logged must be found.
-            self.view().await?
+            let upload = read_view(self.view().await?, move |view| Ok(read::upload(view, upload)?));
+            let content = upload.await?.map(|upload| upload.content);
+            content.map(|content| (content.replicas, content.chunk_bytes))
         } else {
             // The cluster's defaults never change.
-            self.raft.stale_view().await
-        };
-        let sizes = read_view(view, move |view| {
-            if let Some(upload) = upload {
-                let upload = read::upload(view, upload)?;
-                return Ok(upload.map(|upload| (upload.content.replicas, upload.content.chunk_bytes)));
-            }
-            let settings = read::cluster(view)?.map(|cluster| cluster.settings);
+            let settings = read::cluster(&*self.grant_rows().await?)?.map(|cluster| cluster.settings);
             let (replicas, chunk_bytes) = asked;
-            Ok(settings.map(|settings| {
+            settings.map(|settings| {
                 (
                     replicas.unwrap_or(settings.replicas),
                     chunk_bytes.unwrap_or(settings.chunk_bytes),
                 )
-            }))
-        });
-        Ok(sizes.await?.map(|(replicas, chunk_bytes)| ChunkRequest {
+            })
+        };
+        Ok(sizes.map(|(replicas, chunk_bytes)| ChunkRequest {
             request,
             replicas,
             chunk_bytes,
@@ -267,6 +262,10 @@ impl Master {
         request: RequestId,
         granted: Vec<GrantedChunk>,
     ) -> Result<(Vec<ChunkGrant>, Vec<ServerAccess>), WireError> {
+        if let Some(rows) = self.grant_rows.current_for(granted.iter().map(|granted| granted.chunk)) {
+            let mut signer = Signer::new(&self.keys, &*rows, asker, request.session)?;
+            return Ok((signer.grants_in_use(&granted)?, signer.accesses()));
+        }
         let (keys, asker) = (self.keys.clone(), asker.clone());
         // The command was applied here before its answer came, so that these rows hold what it made.
         read_view(self.raft.stale_view().await, move |view| {

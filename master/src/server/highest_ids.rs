@@ -12,30 +12,32 @@ use crate::state::key::{ClusterKey, CountersKey};
 use crate::state::{Command, key};
 
 impl Master {
-    /// Ensures that no id is given out again that a chunkserver has reported. This reads two rows that are in memory; it logs
-    /// a command only if the masters lost ids that they gave out, and perhaps once after an election.
+    /// Ensures that no id is given out again that a chunkserver has reported. Each new report costs two rows; a command is
+    /// logged only if the masters lost ids that they gave out, and perhaps once after an election.
     ///
     /// # Errors
     /// If the command is not logged: then no chunk may be placed.
     pub(super) async fn ensure_ids_unused(&self) -> Result<(), WireError> {
         let ids = *self.memory.highest_ids.0.lock();
-        let Some(highest) = ids.highest.filter(|_| ids.reported != Some((ids.highest, ids.number))) else {
+        let Some(highest) = ids.highest.filter(|_| ids.checked != Some((ids.highest, ids.number))) else {
             return Ok(());
         };
         let behind = self.read_stale(move |view| {
             let (Some(cluster), Some(counters)) = (key::get(view, &ClusterKey)?, key::get(view, &CountersKey)?) else {
-                return Ok(false);
+                return Ok(None);
             };
             let behind = highest.timeline == cluster.timeline && highest.counter >= counters.chunk;
-            Ok(behind || ids.number.0 >= counters.replica)
+            Ok(Some(behind || ids.number.0 >= counters.replica))
         });
-        if !behind.await? {
+        let Some(is_behind) = behind.await? else {
             return Ok(());
+        };
+        if is_behind {
+            let number = ids.number;
+            // The command compares with the rows at its own place in the log, however far this master has applied it.
+            self.propose(&Command::AdvanceIdCounters { highest, number }).await?;
         }
-        let number = ids.number;
-        // The command compares with the rows at its own place in the log, however far this master has applied it.
-        self.propose(&Command::AdvanceIdCounters { highest, number }).await?;
-        self.memory.highest_ids.0.lock().reported = Some((ids.highest, ids.number));
+        self.memory.highest_ids.0.lock().checked = Some((ids.highest, ids.number));
         Ok(())
     }
 }

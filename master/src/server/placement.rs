@@ -141,8 +141,8 @@ impl Master {
 
     /// Returns the registered chunkservers, and the admin state of each that is not simply in service.
     pub(super) async fn servers(&self) -> Result<(Vec<(ServerId, Server)>, Conditions), WireError> {
-        self.read_stale(|view| Ok((read::servers(view)?, conditions::all(view)?)))
-            .await
+        let rows = self.grant_rows().await?;
+        Ok((read::servers(&*rows)?, conditions::all(&*rows)?))
     }
 
     /// Returns the chunkservers as the planner sees them. One counts as alive only if a recent heartbeat proves it.

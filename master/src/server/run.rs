@@ -20,6 +20,7 @@ use super::shared::Master;
 use super::{health, leader, listen, overview, peer_heartbeats, space};
 use crate::config::Config;
 use crate::fleet::{FleetMonitor, LivenessTimeouts};
+use crate::grant_rows::GrantRowsCache;
 use crate::raft::directory::DirectoryError;
 use crate::raft::{self, Machine, MasterNode, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning};
 use crate::replica_digests::ReplicaDigests;
@@ -87,13 +88,18 @@ impl StartError {
     }
 }
 
-/// The state machine as Raft drives it, and the replica digests that follow its rows.
+/// The state machine as Raft drives it, and what is kept in memory of its rows.
 #[derive(Debug)]
-struct Applier(Arc<ReplicaDigests>);
+struct Applier {
+    replica_digests: Arc<ReplicaDigests>,
+    grant_rows: Arc<GrantRowsCache>,
+}
 
 impl Machine for Applier {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
-        apply_bytes(batch, at, command)
+        let reply = apply_bytes(batch, at, command)?;
+        self.grant_rows.observe(batch.changes(), at.index);
+        Ok(reply)
     }
 
     fn check(&self, rows: &dyn Rows) -> Result<(), RowsError> {
@@ -101,11 +107,12 @@ impl Machine for Applier {
     }
 
     fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
-        self.0.apply_changes(write, index)
+        self.replica_digests.apply_changes(write, index)
     }
 
     fn snapshot_installed(&self) {
-        self.0.forget();
+        self.replica_digests.forget();
+        self.grant_rows.forget();
     }
 }
 
@@ -144,6 +151,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         root: key.key,
     };
     let replica_digests = Arc::<ReplicaDigests>::default();
+    let grant_rows = Arc::<GrantRowsCache>::default();
     let fleet = Arc::new(FleetMonitor::new(LivenessTimeouts {
         suspect: config.timing.suspect.0,
         lost: config.timing.lost.0,
@@ -156,7 +164,10 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         dir: config.dir.clone(),
         listener: raft_listener,
         members: members(config),
-        machine: Arc::new(Applier(Arc::clone(&replica_digests))),
+        machine: Arc::new(Applier {
+            replica_digests: Arc::clone(&replica_digests),
+            grant_rows: Arc::clone(&grant_rows),
+        }),
         fleet: Arc::clone(&fleet),
         tuning: tuning(config),
         reserve: config.reserve.map(|size| size.0),
@@ -172,6 +183,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         fleet,
         memory: Memory::default(),
         replica_digests,
+        grant_rows,
         stopping: CancellationToken::new(),
         requests: TaskTracker::new(),
         connections: TaskTracker::new(),

@@ -19,6 +19,7 @@ use super::memory::Memory;
 use crate::blocking::blocking;
 use crate::config::Config;
 use crate::fleet::FleetMonitor;
+use crate::grant_rows::{GrantRows, GrantRowsCache};
 use crate::raft::{MasterNode, ProposeError, RaftHandle};
 use crate::replica_digests::ReplicaDigests;
 use crate::state::key::Server;
@@ -44,6 +45,7 @@ pub(super) struct Master {
     pub(super) memory: Memory,
     /// Digests of the replicas that each chunkserver should hold according to the rows.
     pub(super) replica_digests: Arc<ReplicaDigests>,
+    pub(super) grant_rows: Arc<GrantRowsCache>,
     /// Cancelled when the master stops: it takes no new requests then.
     pub(super) stopping: CancellationToken,
     /// The tasks of requests under way.
@@ -135,6 +137,15 @@ impl Master {
         read: impl Fn(&View) -> Result<T, RowsError> + Send + 'static,
     ) -> Result<T, WireError> {
         read_view(self.raft.stale_view().await, move |view| Ok(read(view)?)).await
+    }
+
+    /// Returns the rows that granting a chunk needs, as [`Self::read_stale`] would find them.
+    pub(super) async fn grant_rows(&self) -> Result<Arc<GrantRows>, WireError> {
+        if let Some(current) = self.grant_rows.current() {
+            return Ok(current);
+        }
+        let copy = self.read_stale(|view| GrantRows::copy(view, view.applied_index()?));
+        Ok(self.grant_rows.keep(Box::pin(copy).await?))
     }
 
     /// Returns all registered chunkservers that no other directory has replaced.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use gabion_protocol::ErrorCode;
+use gabion_protocol::config::Span;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::{Identity, Role, connection_key, unwrap_connection_key};
 use gabion_protocol::messages::master::*;
@@ -47,7 +48,7 @@ fn an_upload_without_servers_says_who_was_passed_over() {
 fn a_waiting_upload_goes_on_when_servers_come_and_its_tokens_are_good() {
     block_on(async {
         let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.placement_wait = gabion_protocol::config::Span::from_millis(20_000);
+        cluster.configs[0].timing.placement_wait = Span::from_millis(20_000);
         let masters = cluster.start().await;
         let mut client = cluster.client().await;
         let command = client.command(open("/f"));
@@ -142,6 +143,43 @@ fn only_a_registered_directory_beats_and_only_for_itself() {
     });
 }
 
+/// Tokens for new chunks are signed without a look at their rows; these must not pass for new.
+#[test]
+fn a_repeated_command_gets_no_fresh_tokens_for_a_chunk_that_was_given_up() {
+    block_on(async {
+        let mut cluster = Cluster::of(1);
+        cluster.configs[0].timing.token = Span::from_millis(600_000);
+        let masters = cluster.start().await;
+        let mut client = cluster.client().await;
+        let one = FakeServer::register(&cluster, "one").await.live();
+        let two = FakeServer::register(&cluster, "two").await.live();
+        let granted = |answer: Result<Response, _>| match answer {
+            Ok(Response::Upload {
+                upload,
+                generation,
+                chunks,
+                ..
+            }) => (
+                Op::AbortUpload { upload, generation },
+                chunks[0].replicas[0].token.grant.expires,
+            ),
+            other => panic!("{other:?}"),
+        };
+        let first = client.command(open("/f"));
+        let (abort, _) = granted(client.peer.ask(&first).await);
+        client.run(abort).await.unwrap();
+        let fresh_expiry = async || granted(cluster.client().await.run(open("/g")).await).1;
+        let kept_until = fresh_expiry().await;
+        while fresh_expiry().await == kept_until {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let (_, expires) = granted(client.peer.ask(&first).await);
+        assert!(expires <= kept_until, "a token outlives its replica");
+        [one, two].iter().for_each(|server| server.abort());
+        stop(masters).await;
+    });
+}
+
 #[test]
 fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired() {
     block_on(async {
@@ -209,7 +247,7 @@ fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired() {
 fn a_name_goes_to_another_directory_only_while_its_server_is_silent() {
     block_on(async {
         let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.suspect = gabion_protocol::config::Span::from_millis(1100);
+        cluster.configs[0].timing.suspect = Span::from_millis(1100);
         let masters = cluster.start().await;
         let mut one = FakeServer::register(&cluster, "one").await;
         let register = |server, incarnation| {

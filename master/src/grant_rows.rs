@@ -1,0 +1,201 @@
+//! A copy in memory of the few rows that granting a chunk needs: settings, feature level, state time and chunkservers.
+//!
+//! State time changes once a second, the others seldom, and a busy leader grants chunks a thousand times as often. Each view that it took for that
+//! would have the newest changes written to RocksDB first, and then search it.
+//!
+//! Invariant: a copy is returned only while no applied entry has changed one of its rows.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use gabion_protocol::ids::ChunkId;
+use parking_lot::Mutex;
+
+use crate::state::key::{self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, prefix_end};
+use crate::state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
+
+/// The kinds of which all rows are copied.
+const WHOLE_KINDS: [u8; 2] = [Kind::Server as u8, Kind::Condition as u8];
+/// A chunk that is given up gets a row of one of these kinds.
+const GIVEN_UP_KINDS: [u8; 2] = [Kind::Garbage as u8, Kind::Dropping as u8];
+
+/// Returns the keys of the single rows that are copied.
+fn single_keys() -> [RowKey; 3] {
+    [ClusterKey.row_key(), ClockKey.row_key(), LevelKey.row_key()]
+}
+
+fn is_of(kinds: [u8; 2], key: &[u8]) -> bool {
+    key.first().is_some_and(|kind| kinds.contains(kind))
+}
+
+/// Returns whether the row at `key` is copied.
+fn is_copied(key: &[u8]) -> bool {
+    match key.first() == Some(&(Kind::Meta as u8)) {
+        true => single_keys().iter().any(|single| **single == *key),
+        false => is_of(WHOLE_KINDS, key),
+    }
+}
+
+/// The copy. To read any other row of it is an error.
+#[derive(Debug)]
+pub(crate) struct GrantRows {
+    rows: MemoryRows,
+    /// The log index up to which the original was applied.
+    index: u64,
+    /// The counter of the first chunk that was not allocated then.
+    next_chunk: u64,
+}
+
+impl GrantRows {
+    /// Copies from `original`, to which the log is applied up to `index`. Fails if it cannot be read.
+    pub(crate) fn copy(original: &dyn Rows, index: u64) -> Result<Self, RowsError> {
+        let mut rows = MemoryRows::default();
+        for key in single_keys() {
+            rows.0.extend(original.get(&key)?.map(|value| (key.to_vec(), value)));
+        }
+        for kind in WHOLE_KINDS {
+            rows.0.extend(original.scan(&[kind], &prefix_end(&[kind]), usize::MAX)?);
+        }
+        let next_chunk = key::get(original, &CountersKey)?.map_or(u64::MAX, |counters| counters.chunk);
+        Ok(Self {
+            rows,
+            index,
+            next_chunk,
+        })
+    }
+}
+
+impl Rows for GrantRows {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
+        match is_copied(key) {
+            true => self.rows.get(key),
+            false => Err(RowsError::NotCached),
+        }
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
+        match is_of(WHOLE_KINDS, from) && *to <= *prefix_end(&from[..1]) {
+            true => self.rows.scan(from, to, limit),
+            false => Err(RowsError::NotCached),
+        }
+    }
+}
+
+/// The newest copy, and what tells whether it is current.
+#[derive(Debug, Default)]
+pub(crate) struct GrantRowsCache {
+    copy: Mutex<Option<Arc<GrantRows>>>,
+    /// Copies from before this log index are outdated.
+    outdated_at: AtomicU64,
+    /// No chunk was given up after this log index.
+    given_up_at: AtomicU64,
+}
+
+impl GrantRowsCache {
+    /// Returns the copy, unless there is none or it is outdated.
+    pub(crate) fn current(&self) -> Option<Arc<GrantRows>> {
+        let copy = self.copy.lock().clone()?;
+        (copy.index >= self.outdated_at.load(Ordering::SeqCst)).then_some(copy)
+    }
+
+    /// Returns the current copy if all of `chunks` are certainly in use: they were allocated after it was made, and none has been
+    /// given up since.
+    pub(crate) fn current_for(&self, mut chunks: impl Iterator<Item = ChunkId>) -> Option<Arc<GrantRows>> {
+        let copy = self.current()?;
+        let are_newer = chunks.all(|chunk| chunk.counter >= copy.next_chunk);
+        (are_newer && copy.index >= self.given_up_at.load(Ordering::SeqCst)).then_some(copy)
+    }
+
+    /// Keeps `copy`, which may be outdated already, and returns it.
+    pub(crate) fn keep(&self, copy: GrantRows) -> Arc<GrantRows> {
+        Arc::clone(self.copy.lock().insert(Arc::new(copy)))
+    }
+
+    /// Takes note of the `changes` of the log entry `index`. Must be called before that entry is answered.
+    pub(crate) fn observe(&self, changes: &Changes, index: u64) {
+        if changes.keys().any(|key| is_copied(key)) {
+            self.outdated_at.store(index, Ordering::SeqCst);
+        }
+        if changes.keys().any(|key| is_of(GIVEN_UP_KINDS, key)) {
+            self.given_up_at.store(index, Ordering::SeqCst);
+        }
+    }
+
+    /// Outdates all copies, because the rows were replaced as a whole. Copies count again from the next tick on.
+    pub(crate) fn forget(&self) {
+        self.outdated_at.store(u64::MAX, Ordering::SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ids::{MasterId, ServerId};
+    use gabion_protocol::messages::master::AdminStateChange;
+
+    use super::*;
+    use crate::state::command::ClientCommand;
+    use crate::state::key::Phase;
+    use crate::state::rows::Batch;
+    use crate::state::tests::{Client, Machine, remove};
+    use crate::state::{self, Command, LogAt, conditions, read};
+
+    /// Returns a log in which chunks are allocated before and after each way to outdate a copy.
+    fn log() -> Vec<Command> {
+        let steps: [fn(&mut Machine, &mut Client); 7] = [
+            |machine, _| drop(machine.apply(&Command::SetLevel { level: 2 }).0.unwrap()),
+            |machine, _| assert!(!machine.tick(10)),
+            |machine, _| drop(machine.register("c5", None, 5, 1).unwrap()),
+            |machine, client| {
+                let (server, change, force) = (ServerId(5), AdminStateChange::Drain, ());
+                let drain = ClientCommand::SetCondition { server, change, force };
+                client.run(machine, drain).unwrap();
+            },
+            |machine, client| {
+                let abort = client.open(machine, "/aborted", 1).abort();
+                client.run(machine, abort).unwrap();
+            },
+            |machine, client| {
+                client.run(machine, remove("/4", false)).unwrap();
+                machine.tick(state::tests::SETTINGS.token_ms);
+                machine.settle();
+            },
+            |_, _| {},
+        ];
+        let mut machine = Machine::new();
+        let mut client = Client::new(&machine, 1);
+        for (number, step) in steps.into_iter().enumerate() {
+            client.put(&mut machine, &format!("/{number}"), 1);
+            step(&mut machine, &mut client);
+        }
+        machine.log.into_iter().map(|(command, _)| command).collect()
+    }
+
+    #[test]
+    fn a_current_copy_says_what_the_rows_say() {
+        let facts = |rows: &dyn Rows| {
+            let cluster = (read::cluster(rows), read::now(rows), read::level(rows));
+            format!("{cluster:?} {:?} {:?}", read::servers(rows), conditions::all(rows))
+        };
+        let (cache, mut rows, mut vouched_for) = (GrantRowsCache::default(), MemoryRows::default(), 0);
+        for (index, command) in (1..).zip(log()) {
+            let (mut batch, term, leader) = (Batch::new(&rows), 1, MasterId(1));
+            state::apply(&mut batch, LogAt { index, term, leader }, &command).unwrap();
+            cache.observe(batch.changes(), index);
+            rows.store(batch.into_changes());
+            let copy = cache.current();
+            let copy = copy.unwrap_or_else(|| cache.keep(GrantRows::copy(&rows, index).unwrap()));
+            assert_eq!(facts(&*copy), facts(&rows), "after {command:?}");
+            let chunks = read::chunks(&rows, None, 100).unwrap();
+            let is_vouched_for = |id: ChunkId| cache.current_for([id].into_iter()).is_some();
+            for (_, chunk) in chunks.iter().filter(|(id, _)| is_vouched_for(*id)) {
+                assert!(matches!(chunk.phase, Phase::Open | Phase::Sealed), "after {command:?}");
+                vouched_for += 1;
+            }
+        }
+        assert!(vouched_for >= 10, "only {vouched_for} times was a copy of use");
+        let copy = cache.current().unwrap();
+        assert!(key::get(&*copy, &CountersKey).is_err() && read::chunks(&*copy, None, 1).is_err());
+        cache.forget();
+        assert!(cache.current().is_none());
+    }
+}
