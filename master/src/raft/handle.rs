@@ -292,6 +292,11 @@ impl RaftHandle {
         self.0.machine.view().await
     }
 
+    /// Says that a client reads, so that for a while the rows are kept ready for views.
+    pub(crate) fn expect_reads(&self) {
+        self.0.machine.expect_reads();
+    }
+
     /// Subscribes to changes of the leadership.
     #[must_use]
     pub fn leader_watch(&self) -> watch::Receiver<Leadership> {
@@ -478,13 +483,16 @@ impl RaftHandle {
         &self.0.stats.sync_durations
     }
 
-    /// Waits until Raft has stopped on this master, and returns the reason. The process must then end.
+    /// Waits until Raft or the applying of its log has stopped on this master, and returns the reason. The process must then end.
     pub async fn failed(&self) -> String {
         let mut ended = self.0.ended.clone();
-        let why = ended.wait_for(Option::is_some).await;
-        why.ok()
-            .and_then(|why| why.clone())
-            .unwrap_or_else(|| "raft has ended".to_owned())
+        tokio::select! {
+            biased;
+            why = ended.wait_for(Option::is_some) => {
+                why.ok().and_then(|why| why.clone()).unwrap_or_else(|| "raft has ended".to_owned())
+            }
+            why = self.0.machine.failed() => why,
+        }
     }
 
     /// Returns whether the log was found damaged while this master ran, so that another start would fail, too.
@@ -516,6 +524,9 @@ impl RaftHandle {
             if let Err(error) = parts.log.barrier().await {
                 tracing::warn!(%error, "the log was not synced at the end");
             }
+            if let Err(error) = self.0.machine.write_staged().await {
+                tracing::warn!(%error, "state rows were not written; the log will be applied again");
+            }
         }
         let machine = Arc::clone(&self.0.machine);
         // Ending a runtime blocks, which an async task must not.
@@ -524,6 +535,7 @@ impl RaftHandle {
                 tracing::warn!(%error, "state rows were not flushed; the log will be applied again");
             }
             runtime.shutdown_timeout(STOP_TIMEOUT);
+            machine.end();
             drop(parts.log);
             parts.writer.join();
             drop(parts.directory);

@@ -1,16 +1,18 @@
 //! Connects Raft to the state machine: applies committed entries in batches, and makes and installs snapshots.
 //!
-//! A batch of entries becomes one atomic write of rows, together with the log id up to which the log is applied. A command
-//! sees the rows as the entries before it left them, also within the batch.
+//! A command sees the rows as the entries before it left them. Its changes are *staged* in memory, and written to RocksDB together
+//! with those of many others, in one atomic write that includes the log id up to which the log is applied. While no client reads,
+//! that write is put off: most rows of a busy master are soon changed again or removed. Nothing is risked by it, because it is the
+//! log that makes an entry durable.
 //!
 //! Invariants: entries are applied once each, in order, without gaps; a view contains all that was answered before it was
 //! requested; an error of the store below stops Raft on this master, because a skipped entry would make its state differ from
 //! the others'.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::{Arc, Weak, mpsc};
 
 use futures_util::{Stream, StreamExt};
 use gabion_protocol::MasterId;
@@ -21,23 +23,22 @@ use tokio::sync::{oneshot, watch};
 
 use super::codec::AppliedState;
 use super::snapshots::{SnapshotDir, Snapshots};
+use super::state_hashes::StateHashes;
 use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::blocking::blocking;
 use crate::space::Space;
 use crate::state::rows::{Batch, Rows, RowsError};
 use crate::state::{LogAt, Outcome, Reply};
 use crate::store::StoreError;
-use crate::store::hash::state_hash;
 use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::View;
 use crate::store::states::States;
 
-/// Most entries that are applied in one write.
+/// Most entries that are applied before they are answered.
 const BATCH_ENTRIES: usize = 1024;
-/// Number of state hashes that are remembered.
-const HASHES_MAX: usize = 16;
-/// Most state hashes that wait to be computed; each keeps a view open.
-const HASHES_WAITING_MAX: usize = 2;
+/// How many batches after a client's read are written at once: those of about a second, on a busy leader. Only a client that reads
+/// less often has to wait for many rows, some milliseconds.
+const BATCHES_AFTER_READ: u16 = 256;
 
 /// A deterministic state machine.
 pub trait Machine: Send + Sync + 'static {
@@ -73,24 +74,6 @@ pub trait Machine: Send + Sync + 'static {
 
 type Item = (Entry, Option<ApplyResponder<TypeConfig>>);
 
-/// The last few state hashes by log index; a background thread computes them.
-#[derive(Debug, Default)]
-pub(crate) struct StateHashes(Mutex<BTreeMap<u64, String>>);
-
-impl StateHashes {
-    pub(crate) fn all(&self) -> BTreeMap<u64, String> {
-        self.0.lock().clone()
-    }
-
-    fn insert(&self, index: u64, hash: String) {
-        let mut hashes = self.0.lock();
-        hashes.insert(index, hash);
-        while hashes.len() > HASHES_MAX {
-            hashes.pop_first();
-        }
-    }
-}
-
 /// Numbers of batches of entries since the start.
 #[derive(Default)]
 struct Writes {
@@ -112,8 +95,17 @@ pub(crate) struct Inner {
     writes: watch::Sender<Writes>,
     /// Whether an entry must directly follow the one before; only openraft's own storage tests leave gaps.
     gapless: bool,
-    pub(crate) hashes: Arc<StateHashes>,
-    to_hash: SyncSender<(u64, View)>,
+    pub(crate) hashes: StateHashes,
+    /// To the one thread that applies entries. It is always the same thread, because a batch reuses memory that the batch
+    /// before has freed and that is still in the CPU's cache; a thread pool would alternate between threads. The queue is short:
+    /// Raft waits for each of its jobs, and readers share one.
+    jobs: mpsc::Sender<Job>,
+    /// Why a job of that thread has failed.
+    failure: watch::Sender<Option<String>>,
+    /// Whether a job that readers have queued is still to begin.
+    is_write_requested: AtomicBool,
+    /// Number of batches that are still to be written at once.
+    prompt_batches: AtomicU16,
     /// Frees the disk's reserve when the disk is full.
     space: Option<Arc<Space>>,
 }
@@ -124,6 +116,9 @@ impl Inner {
     pub(crate) async fn view(&self) -> View {
         let Writes { answered, stored } = *self.writes.borrow();
         if stored < answered {
+            if !self.is_write_requested.swap(true, Ordering::SeqCst) {
+                drop(self.queue(Work::Write));
+            }
             // It cannot fail while the sender exists.
             let _ = self
                 .writes
@@ -134,24 +129,76 @@ impl Inner {
         self.states.current().view()
     }
 
+    /// Has the next batches written at once, because a client reads and is likely to read again.
+    pub(crate) fn expect_reads(&self) {
+        self.prompt_batches.store(BATCHES_AFTER_READ, Ordering::Relaxed);
+    }
+
+    /// Writes the staged rows. Fails if they cannot be written, or if applying has failed before.
+    pub(crate) async fn write_staged(&self) -> io::Result<()> {
+        self.queue(Work::Write).await
+    }
+
+    /// Waits until the apply thread has failed, and returns the reason. Raft alone would not learn of a write that fails for a
+    /// reader before its own next entry, and a master without a leader has none.
+    pub(crate) async fn failed(&self) -> String {
+        let mut failure = self.failure.subscribe();
+        // It cannot fail while the sender exists.
+        let failed = failure.wait_for(Option::is_some).await;
+        failed.ok().and_then(|why| why.clone()).unwrap_or_default()
+    }
+
+    /// Ends the apply thread, and blocks until it has let go of the rows. Those that are staged are lost.
+    pub(crate) fn end(&self) {
+        let (work, (done, ended)) = (Work::End, oneshot::channel());
+        let _ = self.jobs.send(Job { work, done });
+        let _ = ended.blocking_recv();
+    }
+
+    /// Hands `work` to the apply thread, and returns a future for the result that need not be polled.
+    fn queue(&self, work: Work) -> impl Future<Output = io::Result<()>> + use<> {
+        let (done, result) = oneshot::channel();
+        // A job that cannot be sent is dropped, which the future reports.
+        let _ = self.jobs.send(Job { work, done });
+        let ended = |_| io::Error::other("the thread that applies entries has ended");
+        async move { result.await.map_err(ended)? }
+    }
+
     /// Returns how far the log is applied. The rows of the last entries may not be written yet.
     pub(crate) fn applied(&self) -> AppliedState {
         self.applied.lock().clone()
     }
 
-    /// Applies all items. A write ends early after an entry whose state is to be hashed.
+    /// Writes the staged rows.
+    fn write_now(&self) -> io::Result<()> {
+        self.is_write_requested.store(false, Ordering::SeqCst);
+        self.store(&mut StagedWrite::begin(&self.states.current()))
+    }
+
+    /// Applies all items, and writes their rows or puts that off.
     fn apply_all(&self, mut items: VecDeque<Item>) -> io::Result<()> {
+        let db = self.states.current();
+        let mut write = StagedWrite::begin(&db);
         while !items.is_empty() {
-            self.apply_one_write(&mut items)?;
+            if let Some(index) = self.apply_batch(&mut write, &mut items)? {
+                self.store(&mut write)?;
+                self.hashes.request(index, db.view());
+            }
         }
+        let count_down = |left: u16| left.checked_sub(1);
+        let is_prompt = self
+            .prompt_batches
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+        if is_prompt.is_ok() || !write.may_be_put_off() {
+            return self.store(&mut write);
+        }
+        write.put_off();
         Ok(())
     }
 
-    /// Applies items up to the next state hash that is due, or all of them, and writes their changes at once.
-    fn apply_one_write(&self, items: &mut VecDeque<Item>) -> io::Result<()> {
-        let db = self.states.current();
+    /// Applies and answers items up to the next one whose state is to be hashed, and returns its index; or all of them.
+    fn apply_batch(&self, write: &mut StagedWrite<'_>, items: &mut VecDeque<Item>) -> io::Result<Option<u64>> {
         let mut applied = self.applied();
-        let mut write = StagedWrite::begin(&db);
         let mut replies = Vec::with_capacity(items.len());
         let mut mark = None;
         while let Some((entry, responder)) = items.pop_front() {
@@ -177,7 +224,7 @@ impl Inner {
                         term: id.leader_id.term,
                         leader: MasterId(id.leader_id.node_id),
                     };
-                    let mut batch = Batch::new(&write);
+                    let mut batch = Batch::new(write);
                     reply = self
                         .machine
                         .apply(&mut batch, at, &command.0)
@@ -194,20 +241,26 @@ impl Inner {
                 break;
             }
         }
-        let index = applied.last.map_or(0, |id| id.index);
-        self.applied.lock().clone_from(&applied);
+        *self.applied.lock() = applied;
         self.writes.send_modify(|writes| writes.answered += 1);
         // A batch waits for its first reply. That one comes last, so that its task is woken once.
         for (responder, reply) in replies.into_iter().rev() {
             responder.send(reply);
         }
-        let watched = self.machine.before_write(&write, index);
+        Ok(mark)
+    }
+
+    /// Writes the rows that are staged in `write`, unless all that was answered is written.
+    fn store(&self, write: &mut StagedWrite<'_>) -> io::Result<()> {
+        let Writes { answered, stored } = *self.writes.borrow();
+        if stored == answered {
+            return Ok(());
+        }
+        let applied = self.applied();
+        let watched = self.machine.before_write(write, applied.last.map_or(0, |id| id.index));
         watched.map_err(|error| io::Error::other(format!("cannot keep account of rows: {error}")))?;
         self.with_relief(|| write.store(&applied))?;
-        self.writes.send_modify(|writes| writes.stored += 1);
-        if let Some(index) = mark {
-            self.hash_in_background(index, db.view());
-        }
+        self.writes.send_modify(|writes| writes.stored = answered);
         Ok(())
     }
 
@@ -219,35 +272,47 @@ impl Inner {
             None => write(),
         }
     }
-
-    /// Lets a thread compute the hash of the state at `index`. Skips it if earlier ones are still being computed.
-    fn hash_in_background(&self, index: u64, view: View) {
-        match self.to_hash.try_send((index, view)) {
-            Ok(()) => {}
-            Err(TrySendError::Full(_)) => {
-                tracing::warn!(index, "state hash skipped, earlier ones are still being computed");
-            }
-            Err(TrySendError::Disconnected(_)) => {
-                tracing::error!(index, "state hash skipped, its thread has ended")
-            }
-        }
-    }
 }
 
-/// Entries to apply, and the channel on which the apply thread reports the result.
+/// What the apply thread is to do.
+enum Work {
+    Apply(VecDeque<Item>),
+    /// Write the staged rows.
+    Write,
+    End,
+}
+
+/// Work for the apply thread, and the channel on which it reports the result.
 struct Job {
-    inner: Arc<Inner>,
-    items: VecDeque<Item>,
+    work: Work,
     done: oneshot::Sender<io::Result<()>>,
+}
+
+/// Carries out jobs until it is told to end, or `inner` is gone. After one has failed all do: rows that were answered are
+/// missing then.
+fn run_jobs(inner: &Weak<Inner>, jobs: mpsc::Receiver<Job>) {
+    for Job { work, done } in jobs {
+        let Some(inner) = inner.upgrade() else { return };
+        let failure = inner.failure.borrow().clone();
+        let result = match (work, failure) {
+            (Work::End, _) => return,
+            (_, Some(failure)) => Err(io::Error::other(failure)),
+            (Work::Apply(items), None) => inner.apply_all(items),
+            (Work::Write, None) => inner.write_now(),
+        };
+        if let Err(error) = &result {
+            inner.failure.send_replace(Some(error.to_string()));
+        }
+        // The directory of the rows may be used by others once Raft has ended, so nothing may keep it open after the answer.
+        drop(inner);
+        let _ = done.send(result);
+    }
 }
 
 /// The state machine as openraft sees it; clones share one.
 #[derive(Clone)]
 pub(crate) struct StateMachine {
     pub(crate) inner: Arc<Inner>,
-    /// To the one thread that applies entries. It is always the same thread, because a batch reuses memory that the batch
-    /// before has freed and that is still in the CPU's cache; a thread pool would alternate between threads.
-    to_apply: SyncSender<Job>,
 }
 
 impl StateMachine {
@@ -261,30 +326,7 @@ impl StateMachine {
         space: Option<Arc<Space>>,
     ) -> io::Result<Self> {
         let applied = states.current().applied()?;
-        let hashes = Arc::new(StateHashes::default());
-        let (to_hash, waiting) = sync_channel::<(u64, View)>(HASHES_WAITING_MAX);
-        let results = Arc::clone(&hashes);
-        std::thread::Builder::new()
-            .name("state-hash".to_owned())
-            .spawn(move || {
-                for (index, view) in waiting {
-                    match state_hash(&view) {
-                        Ok(hash) => results.insert(index, hash),
-                        Err(error) => tracing::error!(index, %error, "cannot hash the state"),
-                    }
-                }
-            })?;
-        // A queue of one is enough: openraft waits for each batch before it sends another.
-        let (to_apply, jobs) = sync_channel::<Job>(1);
-        std::thread::Builder::new().name("apply".to_owned()).spawn(move || {
-            for Job { inner, items, done } in jobs {
-                let applied = inner.apply_all(items);
-                // The directory of the rows may be used by others once Raft has ended, so nothing may keep it open after the
-                // answer.
-                drop(inner);
-                let _ = done.send(applied);
-            }
-        })?;
+        let (jobs, queued) = mpsc::channel();
         let inner = Arc::new(Inner {
             machine,
             states,
@@ -292,11 +334,17 @@ impl StateMachine {
             applied: Mutex::new(applied),
             writes: watch::Sender::default(),
             gapless,
-            hashes,
-            to_hash,
+            hashes: StateHashes::start()?,
+            jobs,
+            failure: watch::Sender::default(),
+            is_write_requested: AtomicBool::new(false),
+            prompt_batches: AtomicU16::new(0),
             space,
         });
-        Ok(Self { inner, to_apply })
+        let weak = Arc::downgrade(&inner);
+        let thread = std::thread::Builder::new().name("apply".to_owned());
+        thread.spawn(move || run_jobs(&weak, queued))?;
+        Ok(Self { inner })
     }
 }
 
@@ -321,12 +369,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut chunks = entries.ready_chunks(BATCH_ENTRIES);
         while let Some(chunk) = chunks.next().await {
             let items = chunk.into_iter().collect::<Result<VecDeque<Item>, io::Error>>()?;
-            let (done, applied) = oneshot::channel();
-            let inner = Arc::clone(&self.inner);
-            let ended = |_| io::Error::other("the thread that applies entries has ended");
-            // The queue is never full, see where it is made.
-            self.to_apply.try_send(Job { inner, items, done }).map_err(ended)?;
-            applied.await.map_err(io::Error::other)??;
+            self.inner.queue(Work::Apply(items)).await?;
         }
         Ok(())
     }
@@ -344,6 +387,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 meta.last_log_id
             )));
         }
+        // Readers go on with the old rows until the new ones are in place.
+        self.inner.write_staged().await?;
         let inner = Arc::clone(&self.inner);
         disk_work(move || {
             // Checked before anything is replaced: a newer program must be able to continue from the old rows.
@@ -376,6 +421,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = Arc<SnapshotDir>;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<Arc<SnapshotDir>>, io::Error> {
+        self.inner.write_staged().await?;
         let inner = Arc::clone(&self.inner);
         let snapshot = disk_work(move || {
             let build = || inner.snapshots.build(&inner.states.current());

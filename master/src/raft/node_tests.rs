@@ -1,5 +1,8 @@
 //! Three masters in one process, over real loopback connections and real directories.
 
+#[path = "node_tests/put_off_rows.rs"]
+mod put_off_rows;
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::pin::pin;

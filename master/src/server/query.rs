@@ -67,6 +67,7 @@ impl Master {
             // The hash is that of this master's own state, whichever master leads.
             return self.state_hash(*index).await;
         }
+        self.raft.expect_reads();
         let view = match freshness {
             Freshness::Linearizable => self.view().await?,
             Freshness::Stale => self.raft.stale_view().await,

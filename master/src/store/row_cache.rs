@@ -7,11 +7,12 @@
 //! Invariants: a cached row that is not staged equals the row in the database, which has no other writer; staged rows are in the
 //! young generation, which is not replaced while there are any.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
 use foldhash::fast::RandomState;
+use indexmap::IndexMap;
+use indexmap::map::Entry;
 
 use crate::state::rows::RowKey;
 
@@ -33,7 +34,8 @@ pub(super) struct RowCache {
     old: Generation,
     /// The staged rows, each once, in the order of their first change.
     staged: Vec<Staged>,
-    /// The positions of the first staged rows by their keys. Most writes have no scan, so only a scan adds the rest.
+    /// The positions of the first staged rows in the young generation, by their keys. Most writes have no scan, so only a scan adds
+    /// the rest.
     ordered: BTreeMap<RowKey, usize>,
 }
 
@@ -41,22 +43,22 @@ pub(super) struct RowCache {
 /// the processor's cache.
 #[derive(Default)]
 struct Generation {
-    rows: HashMap<RowKey, Slot, RandomState>,
+    /// In the order of their first use: rows that are used together lie together, and a row is found again by its position.
+    rows: IndexMap<RowKey, Slot, RandomState>,
     values: Vec<u8>,
     /// Bytes of the keys, with their overhead.
     key_bytes: usize,
 }
 
-enum Slot {
-    /// The row is as in the database.
-    Stored(Span),
-    /// The row is at this position among the staged ones.
-    Staged(usize),
+struct Slot {
+    value: Span,
+    /// Its position among the staged rows; `None` if it is as in the database.
+    staged: Option<u32>,
 }
 
 struct Staged {
-    key: RowKey,
-    value: Span,
+    /// Its position in the young generation.
+    row: usize,
     /// The value in the database, if the young generation had it.
     stored: Option<Span>,
 }
@@ -64,6 +66,15 @@ struct Staged {
 impl Generation {
     fn value(&self, span: &Span) -> Value<'_> {
         span.clone().map(|range| &self.values[range])
+    }
+
+    /// Returns the row at `position`.
+    fn row(&self, position: usize) -> (&RowKey, Value<'_>) {
+        let (key, slot) = self
+            .rows
+            .get_index(position)
+            .expect("rows are removed only all at once");
+        (key, self.value(&slot.value))
     }
 
     fn is_full(&self) -> bool {
@@ -97,24 +108,18 @@ impl std::fmt::Debug for RowCache {
 impl RowCache {
     /// Returns the value under `key`, staged or stored, if the young generation has it.
     pub(super) fn recent(&self, key: &RowKey) -> Option<Value<'_>> {
-        Some(self.young.value(match self.young.rows.get(key)? {
-            Slot::Stored(span) => span,
-            Slot::Staged(at) => &self.staged[*at].value,
-        }))
+        Some(self.young.value(&self.young.rows.get(key)?.value))
     }
 
     /// Returns the value that the database has under `key`, if either generation knows it.
     pub(super) fn stored(&self, key: &RowKey) -> Option<Value<'_>> {
-        let young = self.young.rows.get(key).and_then(|slot| match slot {
-            Slot::Stored(span) => Some(span),
-            Slot::Staged(at) => self.staged[*at].stored.as_ref(),
+        let young = self.young.rows.get(key).and_then(|slot| match slot.staged {
+            None => Some(&slot.value),
+            Some(at) => self.staged[at as usize].stored.as_ref(),
         });
         match young {
             Some(span) => Some(self.young.value(span)),
-            None => match self.old.rows.get(key)? {
-                Slot::Stored(span) => Some(self.old.value(span)),
-                Slot::Staged(_) => None,
-            },
+            None => Some(self.old.value(&self.old.rows.get(key)?.value)),
         }
     }
 
@@ -123,39 +128,51 @@ impl RowCache {
         let young = &mut self.young;
         if !young.is_full() {
             young.key_bytes += OVERHEAD + key.len();
-            let span = append(&mut young.values, value);
-            young.rows.insert(key.clone(), Slot::Stored(span));
+            let value = append(&mut young.values, value);
+            young.rows.insert(key.clone(), Slot { value, staged: None });
         }
     }
 
     /// Stages `value` under `key`.
     pub(super) fn stage(&mut self, key: RowKey, value: Value<'_>) {
-        let (young, next) = (&mut self.young, Slot::Staged(self.staged.len()));
-        let stored = match young.rows.entry(key.clone()) {
+        let (young, staged) = (&mut self.young, Some(self.staged.len() as u32));
+        let entry = young.rows.entry(key);
+        let row = entry.index();
+        let stored = match entry {
             Entry::Vacant(vacant) => {
-                young.key_bytes += OVERHEAD + key.len();
-                vacant.insert(next);
+                young.key_bytes += OVERHEAD + vacant.key().len();
+                let value = append(&mut young.values, value);
+                vacant.insert(Slot { value, staged });
                 None
             }
-            Entry::Occupied(mut slot) => match slot.get() {
-                Slot::Staged(at) => return replace(&mut young.values, &mut self.staged[*at].value, value),
-                Slot::Stored(span) => {
-                    let span = span.clone();
-                    slot.insert(next);
-                    Some(span)
-                }
-            },
+            Entry::Occupied(slot) if slot.get().staged.is_some() => {
+                return replace(&mut young.values, &mut slot.into_mut().value, value);
+            }
+            Entry::Occupied(mut slot) => {
+                let value = append(&mut young.values, value);
+                Some(slot.insert(Slot { value, staged }).value)
+            }
         };
-        let value = append(&mut young.values, value);
-        self.staged.push(Staged { key, value, stored });
+        self.staged.push(Staged { row, stored });
+    }
+
+    /// Returns whether the young generation has outgrown its size, to which [`Self::mark_stored`] brings it back.
+    pub(super) fn is_full(&self) -> bool {
+        self.young.is_full()
+    }
+
+    /// Returns whether staged rows were put in order for a scan.
+    pub(super) fn was_scanned(&self) -> bool {
+        !self.ordered.is_empty()
     }
 
     /// Returns the staged rows that may differ from those in the database, in no particular order.
     pub(super) fn changes(&self) -> impl Iterator<Item = (&RowKey, Value<'_>)> {
-        let value = |span| self.young.value(span);
-        let staged = self.staged.iter();
-        let changed = staged.filter(move |row| row.stored.as_ref().map(value) != Some(value(&row.value)));
-        changed.map(move |row| (&row.key, value(&row.value)))
+        self.staged.iter().filter_map(|staged| {
+            let (key, value) = self.young.row(staged.row);
+            let stored = staged.stored.as_ref().map(|span| self.young.value(span));
+            (stored != Some(value)).then_some((key, value))
+        })
     }
 
     /// Returns the staged rows with `from <= key < to`, in the order of their keys. `from` must not be above `to`.
@@ -164,20 +181,21 @@ impl RowCache {
         from: &[u8],
         to: &[u8],
     ) -> impl Iterator<Item = (&[u8], Value<'_>)> + Clone {
-        let missing = self.staged.iter().enumerate().skip(self.ordered.len());
-        self.ordered.extend(missing.map(|(at, row)| (row.key.clone(), at)));
-        let Self { young, staged, .. } = &*self;
+        let young = &self.young;
+        let missing = self.staged.iter().skip(self.ordered.len());
+        self.ordered
+            .extend(missing.map(|staged| (young.row(staged.row).0.clone(), staged.row)));
         let between = self
             .ordered
             .range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
-        between.map(|(key, at)| (&key[..], young.value(&staged[*at].value)))
+        between.map(|(key, row)| (&key[..], young.row(*row).1))
     }
 
     /// Records that the staged rows are in the database. A full young generation becomes the old one, and the old one is dropped.
     pub(super) fn mark_stored(&mut self) {
         self.ordered.clear();
-        for Staged { key, value, .. } in self.staged.drain(..) {
-            self.young.rows.insert(key, Slot::Stored(value));
+        for Staged { row, .. } in self.staged.drain(..) {
+            self.young.rows[row].staged = None;
         }
         if self.young.is_full() {
             std::mem::swap(&mut self.young, &mut self.old);

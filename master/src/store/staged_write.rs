@@ -13,18 +13,36 @@ use super::state_db::{StateDb, WriterMemory};
 use crate::raft::codec::AppliedState;
 use crate::state::rows::{Changes, Row, RowKey, Rows, RowsError, scan_under};
 
-/// The rows of a database with changes that are not stored yet. Dropping it drops these changes.
+/// The rows of a database with changes that are not stored yet. Dropping it drops these changes, unless it is
+/// [put off](Self::put_off).
 #[derive(Debug)]
 pub struct StagedWrite<'a> {
     db: &'a StateDb,
     memory: RefCell<MutexGuard<'a, WriterMemory>>,
+    is_put_off: bool,
 }
 
 impl<'a> StagedWrite<'a> {
-    /// Begins a write of `db`. Waits while another one is under way.
+    /// Begins a write of `db`, or continues the one that was put off. Waits while another one is under way.
     pub(crate) fn begin(db: &'a StateDb) -> Self {
         let memory = RefCell::new(db.writer_memory());
-        Self { db, memory }
+        Self {
+            db,
+            memory,
+            is_put_off: false,
+        }
+    }
+
+    /// Leaves the changes to the next write.
+    pub(crate) fn put_off(mut self) {
+        self.is_put_off = true;
+    }
+
+    /// Returns whether more changes fit into memory, and cost no more there than in a write of their own. After a scan they would:
+    /// each scan steps over all staged rows in its range.
+    pub(crate) fn may_be_put_off(&self) -> bool {
+        let cache = &self.memory.borrow().cache;
+        !cache.is_full() && !cache.was_scanned()
     }
 
     /// Adds `changes` on top of those before.
@@ -79,7 +97,9 @@ impl<'a> StagedWrite<'a> {
 
 impl Drop for StagedWrite<'_> {
     fn drop(&mut self) {
-        self.memory.get_mut().cache.discard_staged();
+        if !self.is_put_off {
+            self.memory.get_mut().cache.discard_staged();
+        }
     }
 }
 

@@ -22,6 +22,7 @@ enum Step {
     Get(Vec<u8>),
     Scan(Vec<u8>, Vec<u8>, usize),
     Store,
+    PutOff,
     Discard,
 }
 
@@ -33,6 +34,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         6 => any_key().prop_map(Step::Get),
         3 => (any_key(), any_key(), 0usize..6).prop_map(|(from, to, limit)| Step::Scan(from, to, limit)),
         4 => Just(Step::Store),
+        3 => Just(Step::PutOff),
         1 => Just(Step::Discard),
     ]
 }
@@ -67,6 +69,10 @@ proptest! {
                     stored.clone_from(&staged);
                     let all = |rows: &dyn Rows| rows.scan(&[1], &[2], usize::MAX).unwrap();
                     prop_assert!(all(&db) == all(&stored), "step {}", number);
+                }
+                Step::PutOff => {
+                    write.put_off();
+                    write = StagedWrite::begin(&db);
                 }
                 Step::Discard => {
                     drop(write);
