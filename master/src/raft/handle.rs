@@ -306,6 +306,10 @@ impl RaftHandle {
     /// Returns the term that this master leads at this moment, `None` if it does not lead.
     #[must_use]
     pub fn established_term(&self) -> Option<u64> {
+        // Raft stops a moment after the apply thread, or only with its next entry.
+        if self.0.machine.has_failed() {
+            return None;
+        }
         let now = leadership(&self.0.raft.metrics().borrow_watched(), self.0.timings.lease());
         // The clock is read last: a suspension before the metrics were read would make them worthless.
         (now.established && self.0.sleep.new_sleep().is_none()).then_some(now.term)

@@ -148,6 +148,11 @@ impl Inner {
         failed.ok().and_then(|why| why.clone()).unwrap_or_default()
     }
 
+    /// Returns whether the apply thread has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.borrow().is_some()
+    }
+
     /// Ends the apply thread, and blocks until it has let go of the rows. Those that are staged are lost.
     pub(crate) fn end(&self) {
         let (work, (done, ended)) = (Work::End, oneshot::channel());
