@@ -1,7 +1,7 @@
 //! A copy in memory of the few rows that granting a chunk needs: settings, feature level, state time and chunkservers.
 //!
-//! State time changes once a second, the others seldom, and a busy leader grants chunks a thousand times as often. Each view that it took for that
-//! would have the newest changes written to RocksDB first, and then search it.
+//! State time changes once a second and the others seldom, while a busy leader opens hundreds of chunk pools a second. Each view
+//! that it took for one would have the newest changes written to RocksDB first, and then search it.
 //!
 //! Invariant: a copy is returned only while no applied entry has changed one of its rows.
 

@@ -32,8 +32,8 @@ pub(crate) const WINDOW: usize = 64;
 /// Longest wait for the answer to the oldest append in flight: longer than any healthy disk's sync.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(2000);
 /// Time between two updates of the commit index while there are entries to send. Followers apply entries this much later, or,
-/// if nothing follows, up to one heartbeat interval later, which is longer. A few rows change with every command: when
-/// commands are applied together, such a row is written once.
+/// if nothing follows, up to one heartbeat interval later, which is longer. Entries that are applied together wake the
+/// apply thread once, and find its rows in the processor's cache.
 const COMMIT_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends openraft's appends to a peer and returns the answers.
