@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use crate::common::cluster::until;
 use crate::common::*;
-use gabion_chunkserver::storage::{DiskError, Store, StoreOptions};
+use gabion_chunkserver::storage::{DiskError, Packet, Store, StoreOptions};
+use gabion_protocol::checksum::block_crcs;
 
 const LEN: usize = 100_000;
 
@@ -113,7 +115,7 @@ async fn a_segment_stays_as_long_as_a_start_needs_it() {
 }
 
 /// Others take the last byte: small chunks, which have no files whose removal makes room, can go all the same, and then there is
-/// room for new ones. A log that needs room to give some back would break it.
+/// room for new ones. A log that needs room to give some back, or that spends its reserve on new chunks, would break it.
 #[tokio::test]
 async fn small_chunks_go_from_a_disk_that_others_filled() {
     let Some(mount) = SmallDisk::mount(96) else {
@@ -125,24 +127,24 @@ async fn small_chunks_go_from_a_disk_that_others_filled() {
         ..options(&mount.0)
     };
     let (store, _) = Store::open(&options).unwrap();
+    let reserve = mount.0.join("reserve");
+    tokio::select! {
+        () = store.watch() => {}
+        () = until("there is a reserve", || reserve.exists()) => {}
+    }
     for n in 0..400 {
         put_with_patience(&store, n).await;
     }
     mount.fill(0);
-    let mut taken = 10_000..;
-    let refused = loop {
-        // What has its blocks already may still be taken, and for a moment what had room.
-        let n = taken.next().unwrap();
-        match put_small(&store, new_chunk(n), &content(1, LEN)).await {
-            Ok(_) => drop_all(&store, std::iter::once(n)).await,
-            Err(error) => break error,
-        }
-    };
-    assert!(
-        matches!(refused, DiskError::NoSpace { .. } | DiskError::Full { .. }),
-        "{refused}"
-    );
-    drop_all(&store, 0..390).await;
+    // They are admitted by the space that was measured last, and are more than the log has blocks for.
+    let bytes = content(1, LEN);
+    let packet = |n| Packet::verify(chunk(n), 0, block_crcs(&bytes), bytes.clone()).unwrap();
+    let late = (10_000..10_035).map(|n| (new_chunk(n), packet(n)));
+    let results = store.put_each_small(late.collect()).await;
+    let is_refused = |result: &Result<_, _>| matches!(result, Err(DiskError::NoSpace { .. } | DiskError::Full { .. }));
+    assert!(results.iter().any(is_refused), "{results:?}");
+    assert!(reserve.exists(), "new chunks got the reserve");
+    drop_all(&store, (0..390).chain(10_000..10_035)).await;
     for n in 2000..2100 {
         put_with_patience(&store, n).await;
     }

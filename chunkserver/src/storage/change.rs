@@ -58,6 +58,12 @@ impl CommitRequest {
         self.changes.iter().any(|change| matches!(change, Change::Move { .. }))
     }
 
+    /// Returns whether it brings the bytes of a new small chunk.
+    pub(super) fn adds_blob(&self) -> bool {
+        let adds = |change| matches!(change, &Change::Put { blob: Some(_), .. });
+        self.changes.iter().any(adds)
+    }
+
     /// Returns how many bytes of chunks it holds.
     pub(super) fn blob_len(&self) -> usize {
         self.changes.iter().map(Change::blob_len).sum()

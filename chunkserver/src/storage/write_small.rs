@@ -98,7 +98,12 @@ async fn commit(disk: Arc<Disk>, chunks: Vec<Prepared>) -> Result<(), DiskError>
         record: Arc::clone(&prepared.record),
         blob: Some(prepared.bytes.clone()),
     });
-    disk.commit(changes.collect()).await?;
+    let committed = disk.commit(changes.collect()).await;
+    if let Err(DiskError::Full { .. }) = committed {
+        // So that the next ones are refused before they reach the index. The commit's error says more than this one's would.
+        let _ = disk.space.now().await;
+    }
+    committed?;
     for prepared in &chunks {
         disk.chunks.fetch_add(1, Ordering::Relaxed);
         disk.count_sealed(prepared.chunk, &prepared.record);

@@ -148,8 +148,8 @@ impl Writer {
         }
     }
 
-    /// Commits the requests. If the disk is full, the space of the reserve file is used, and an index that had failed for want of
-    /// space is opened again once there is some.
+    /// Commits the requests. If the disk is full, the space of the reserve file is used unless they bring new chunks, and an index
+    /// that had failed for want of space is opened again once there is some.
     fn write(&mut self, together: &[CommitRequest]) -> Result<(), DiskError> {
         for change in together.iter().flat_map(|queued| &queued.changes) {
             if let Change::Epoch(epoch) = change {
@@ -168,8 +168,12 @@ impl Writer {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
+        // New chunks that find no space were admitted by an outdated measurement. They would use up what removals need.
+        let may_use_reserve = !together.iter().any(CommitRequest::adds_blob);
         let written = match self.commit(together) {
-            Err(DiskError::Full { .. }) if self.failed.is_none() && self.kept.release() => self.commit(together),
+            Err(DiskError::Full { .. }) if self.failed.is_none() && may_use_reserve && self.kept.release() => {
+                self.commit(together)
+            }
             written => written,
         };
         match written {
