@@ -106,8 +106,10 @@ impl ReplicaCounter {
     fn walk(&self, view: &View, fleet: &fleet::FleetView) {
         let began = monotonic();
         let counted = count_replicas(view, fleet, began);
-        // Before the result: a request that waits for it would take the scan for one that goes on.
-        self.pacer.lock().end(began, monotonic());
+        // Locked until the result is published: a request must neither wait for a scan that is over, nor take the former
+        // result for this one's.
+        let mut pacer = self.pacer.lock();
+        pacer.end(began, monotonic());
         match counted {
             Ok(count) => {
                 self.count.send_replace(Arc::new(count));
