@@ -54,16 +54,12 @@ fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
         assert_eq!(live.iter().filter(|server| **server != dead).count(), 3, "{info:?}");
     }
     files.assert_right(&cluster);
-    let status = cluster
-        .operator()
-        .args(["admin", "status", "-o", "json"])
-        .run()
-        .ok()
-        .json();
-    assert_eq!(
-        (&status["under_replicated"], &status["copies_in_progress"]),
-        (&0.into(), &0.into())
-    );
+    // A master answers with its last count of the chunks for a while, so that asking in a loop costs it little.
+    until("the status shows nothing to repair", seconds(20), || {
+        let status = cluster.operator().args(["admin", "status", "-o", "json"]);
+        let status = status.run().ok().json();
+        (status["under_replicated"] == 0 && status["copies_in_progress"] == 0).then_some(())
+    });
 
     cluster.start("c2");
     cluster.wait_ready();
