@@ -170,7 +170,9 @@ fn a_repeated_command_gets_no_fresh_tokens_for_a_chunk_that_was_given_up() {
         client.run(abort).await.unwrap();
         let fresh_expiry = async || granted(cluster.client().await.run(open("/g")).await).1;
         let kept_until = fresh_expiry().await;
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         while fresh_expiry().await == kept_until {
+            assert!(tokio::time::Instant::now() < deadline, "state time stands still");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let (_, expires) = granted(client.peer.ask(&first).await);
