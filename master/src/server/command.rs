@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{ChunkGrant, Op, PlacementRequest, Respon
 use gabion_protocol::process::wall_ms;
 
 use super::access::Signer;
-use super::placement::seed;
+use super::placement::write_seed;
 use super::shared::{Master, read_view};
 use crate::plan::placement::Placement;
 use crate::state::client_command::rules;
@@ -190,7 +190,7 @@ impl Master {
             count: usize::from(wish.request.chunks) / same,
             chunk_bytes: wish.chunk_bytes,
             avoid: wish.request.avoid,
-            seed: seed(),
+            seed: write_seed(),
         };
         if let Some(chains) = self.place_now(&wanted).await? {
             return Ok(Command::Client(logged(op.into_logged(asker, of_all(chains)))));

@@ -2,6 +2,8 @@
 //! heartbeats for a moment only, or may soon have more free space.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
@@ -18,6 +20,8 @@ use crate::state::{conditions, read};
 
 /// Longest wait for space for all replicas where there is space for enough of them.
 const ROOM_FOR_ALL: Duration = Duration::from_secs(4);
+/// The environment variable with which tests make the random choices of placement repeatable. It is not a setting.
+const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
 
 impl Master {
     /// Returns a chain of chunkservers for each chunk of `wanted`, or why there is none at present and whether it is hopeless to
@@ -191,7 +195,25 @@ struct PlacedChains {
     lacks_room: bool,
 }
 
-/// Returns a random seed for a placement.
+/// Returns a seed for placing the chunks of a client's write.
+pub(super) fn write_seed() -> u64 {
+    static DRAWN: AtomicU64 = AtomicU64::new(0);
+    next_seed(&DRAWN)
+}
+
+/// Returns a seed for a round of repair or compaction. These rounds run on timers, so they have a sequence of their own and do
+/// not shift the seeds of writes.
 pub(super) fn seed() -> u64 {
-    getrandom::u64().expect("the operating system provides randomness")
+    static DRAWN: AtomicU64 = AtomicU64::new(0);
+    next_seed(&DRAWN)
+}
+
+/// Returns a random seed or, if a test has injected one, the next seed of a fixed sequence. `drawn` is the position in it.
+fn next_seed(drawn: &AtomicU64) -> u64 {
+    static INJECTED: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var(SEED_VARIABLE).ok()?.parse().ok());
+    match *INJECTED {
+        // The rotation keeps the sequences of neighbouring seeds apart.
+        Some(seed) => seed.rotate_left(32).wrapping_add(drawn.fetch_add(1, Ordering::Relaxed)),
+        None => getrandom::u64().expect("the operating system provides randomness"),
+    }
 }
