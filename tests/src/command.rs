@@ -11,10 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::process::command;
-use crate::wait::{end_of, tell};
-
-/// No command of the suites takes longer, unless it says so.
-const DEADLINE: Duration = Duration::from_secs(120);
+use crate::wait::{DEADLINE, end_of, tell};
 
 /// A tool with its arguments and settings, not yet run.
 #[derive(Debug)]

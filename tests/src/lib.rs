@@ -18,6 +18,10 @@
 //!
 //! Rules of the suites:
 //! * waiting is always for an event with a deadline, never a sleep that hopes;
+//! * [`DEADLINE`] only guards against hangs: assert counts and order, never how long something took;
+//! * failure detection is slow, unless it is the subject of the test: [`Plan::short_timeouts`];
+//! * the status is cached, so read it through [`Cluster::settled`] or [`Cluster::fresh_status`];
+//! * arrange the placement that a test needs with [`Cluster::placing_on`]; `GABION_TEST_SEED` changes the placement seed;
 //! * a run in which the planned fault did not fire, or nothing succeeded meanwhile, fails: it proved nothing;
 //! * sizes are small unless `GABION_TEST_LONG=1`;
 //! * `GABION_TEST_TIMES=1` shows what a test waits for;
@@ -46,8 +50,8 @@ pub mod skip;
 pub mod syscalls;
 pub mod wait;
 
-pub use cluster::{Cluster, Plan};
-pub use wait::{seconds, until};
+pub use cluster::{Cluster, Detect, Plan};
+pub use wait::{DEADLINE, seconds, until};
 
 /// Whether the full sizes were asked for.
 #[must_use]

@@ -4,7 +4,7 @@
 //! Needs root, iproute2 and nsenter, nothing else: a disabled bridge port drops every frame silently and keeps its carrier.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,6 +17,8 @@ pub struct Network {
     id: String,
     subnet: String,
     hosts: RefCell<BTreeMap<String, Host>>,
+    /// The hosts that are cut off from all others.
+    cut_off: RefCell<BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone)]
@@ -77,6 +79,7 @@ impl Network {
             id: format!("gt{}x{count}", process % 100_000),
             subnet: format!("10.{}.{}", 128 + process % 100, (process / 100 + count) % 256),
             hosts: RefCell::default(),
+            cut_off: RefCell::default(),
         };
         must(&format!("ip link add {} type bridge", network.id));
         must(&format!("ip addr add {}.1/24 dev {}", network.subnet, network.id));
@@ -118,6 +121,7 @@ impl Network {
     /// If the network refuses, or packets still arrive: then the fault did not fire.
     pub fn cut(&self, name: &str, address: &str) {
         self.set(name, PORT_DISABLED);
+        self.cut_off.borrow_mut().insert(name.to_owned());
         let socket = address.parse().expect("a host's address is numeric");
         let tried = std::net::TcpStream::connect_timeout(&socket, std::time::Duration::from_millis(300));
         let silent = tried.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut);
@@ -130,6 +134,12 @@ impl Network {
     /// If the network refuses.
     pub fn join(&self, name: &str) {
         self.set(name, PORT_FORWARDING);
+        self.cut_off.borrow_mut().remove(name);
+    }
+
+    /// Returns whether `name` is cut off from all other hosts.
+    pub(crate) fn is_cut(&self, name: &str) -> bool {
+        self.cut_off.borrow().contains(name)
     }
 
     /// From now on nothing passes between `name` and `others`, silently, while everybody else reaches them all.

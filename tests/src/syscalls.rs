@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::process::command;
-use crate::wait::try_until;
+use crate::wait::{DEADLINE, try_until};
 
 /// Calls that fail as long as this lives.
 #[derive(Debug)]
@@ -48,8 +47,6 @@ fn threads(process: u32, prefix: &str) -> Vec<String> {
 
 /// Where files are sent to be read without a copy: a call is about the other file it names.
 const NOWHERE: &str = "/dev/null";
-/// Longest wait for strace to let go of its threads.
-const DETACH: Duration = Duration::from_secs(10);
 
 /// The calls of a log that returned. One that another thread's interrupts is logged in two lines, of which only the
 /// first names the file: `17 pread64(5</a>, <unfinished ...>` and `17 <... pread64 resumed>…) = -1 EIO (INJECTED)`.
@@ -166,7 +163,7 @@ impl FailingCalls {
         // On SIGTERM it lets go of the threads and ends. It has ended by itself if they have.
         let _ = kill_process(Pid::from_child(&self.strace), Signal::TERM);
         // It may hang if a process has just replaced its program by another. The kernel lets go of the threads when it is killed.
-        if try_until(DETACH, || self.strace.try_wait().ok().flatten()).is_none() {
+        if try_until(DEADLINE, || self.strace.try_wait().ok().flatten()).is_none() {
             let _ = self.strace.kill();
             let _ = self.strace.wait();
         }

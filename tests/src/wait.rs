@@ -8,6 +8,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
+/// How long a test waits for something that must happen. It only guards against a hang, and says nothing about speed.
+pub const DEADLINE: Duration = seconds(120);
+
 /// Between two polls: short against every time-out of the system.
 const POLL: Duration = Duration::from_millis(20);
 

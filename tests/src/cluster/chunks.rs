@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{ChunkInfo, ChunkProblem, Query, ReplicaS
 use gabion_protocol::{ChunkId, ServerId};
 
 use super::Cluster;
-use crate::wait::{seconds, try_until, until};
+use crate::wait::{DEADLINE, try_until, until};
 
 /// Servers of a chunk's replicas that are in this state.
 #[must_use]
@@ -127,14 +127,14 @@ impl Cluster {
     /// Waits until each chunk has exactly the replicas it wants, and no order is left.
     ///
     /// # Panics
-    /// After a minute.
+    /// After [`DEADLINE`].
     #[track_caller]
     pub fn await_exact(&self, chunks: &BTreeSet<ChunkId>, wanted: usize) {
         let exact = |id: &ChunkId| {
             let info = self.chunk_row(*id);
             info.replicas.len() == wanted && in_state(&info, ReplicaState::Live).len() == wanted
         };
-        until("every chunk has exactly its replicas", seconds(60), || {
+        until("every chunk has exactly its replicas", DEADLINE, || {
             chunks.iter().all(exact).then_some(())
         });
     }

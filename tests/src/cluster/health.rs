@@ -3,15 +3,14 @@
 use serde_json::Value;
 
 use super::Cluster;
-use crate::seconds;
-use crate::wait::try_until;
+use crate::wait::{DEADLINE, try_until};
 
 impl Cluster {
     /// Waits until `gabion admin health` exits with `exit_code` and shows the finding `code` as a warning or an error, and
     /// returns that finding.
     ///
     /// # Panics
-    /// If that takes over a minute.
+    /// If that takes longer than [`DEADLINE`].
     #[track_caller]
     pub fn await_finding(&self, code: &str, exit_code: i32) -> Value {
         self.await_health(&format!("{code} with exit code {exit_code}"), |findings, exited| {
@@ -23,7 +22,7 @@ impl Cluster {
     /// Waits until `gabion admin health` does not show the finding `code`.
     ///
     /// # Panics
-    /// If that takes over a minute.
+    /// If that takes longer than [`DEADLINE`].
     #[track_caller]
     pub fn await_no_finding(&self, code: &str) {
         self.await_health(&format!("the end of {code}"), |findings, _| {
@@ -35,7 +34,7 @@ impl Cluster {
     #[track_caller]
     fn await_health<T>(&self, what: &str, wanted: impl Fn(&[Value], i32) -> Option<T>) -> T {
         let mut last = String::new();
-        let found = try_until(seconds(60), || {
+        let found = try_until(DEADLINE, || {
             let outcome = self.operator().args(["admin", "health", "-o", "json"]).run();
             last = outcome.to_string();
             wanted(outcome.json()["findings"].as_array()?, outcome.code())

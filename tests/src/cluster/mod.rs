@@ -4,12 +4,15 @@
 //!
 //! Each cluster has a loopback address of its own, so several run side by side.
 
+mod arrange;
 mod chunks;
 mod health;
 mod lend;
 mod processes;
 mod programs;
 mod questions;
+mod settings;
+mod settle;
 mod tools;
 
 use std::cell::RefCell;
@@ -25,6 +28,7 @@ use tokio::runtime::Runtime;
 
 pub use chunks::in_state;
 pub use lend::Borrowed;
+pub use settings::Detect;
 
 use crate::command::Tool;
 use crate::loopback::own_loopback;
@@ -35,7 +39,7 @@ use crate::wait::tell;
 /// Lines of each log shown when a test fails.
 const LOG_LINES: usize = 60;
 
-/// What a cluster shall be like.
+/// Describes a cluster to start. Its failure detection is slow unless you ask for [`Plan::short_timeouts`].
 #[derive(Debug, Default)]
 pub struct Plan {
     masters: u64,
@@ -43,7 +47,8 @@ pub struct Plan {
     ipv6: bool,
     namespaces: bool,
     master_lines: String,
-    master_tables: String,
+    master_tables: toml::Table,
+    detects: Vec<Detect>,
     chunkserver_lines: String,
     dirs: BTreeMap<String, PathBuf>,
     second_dirs: BTreeMap<String, PathBuf>,
@@ -80,14 +85,6 @@ impl Plan {
     #[must_use]
     pub fn namespaces(mut self) -> Self {
         self.namespaces = true;
-        self
-    }
-
-    /// With tables in every master's configuration.
-    #[must_use]
-    pub fn master_tables(mut self, toml: &str) -> Self {
-        self.master_tables.push_str(toml);
-        self.master_tables.push('\n');
         self
     }
 
@@ -408,7 +405,7 @@ impl Cluster {
             node.address,
             self.advertised(&node.name),
             self.plan.master_lines,
-            self.plan.master_tables,
+            self.plan.merged_master_tables(),
         )
     }
 
@@ -490,6 +487,7 @@ impl Drop for Cluster {
         tell("(the cluster is killed)", began);
         if std::thread::panicking() {
             self.show_logs();
+            eprintln!("placement seed: GABION_TEST_SEED={}", settings::seed());
             if let Some(dir) = self.dir.take()
                 && std::env::var_os("GABION_TEST_KEEP").is_some()
             {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use super::settings::{SEED_VARIABLE, seed};
 use super::{Cluster, Node};
 use crate::command::Tool;
 use crate::network::Network;
 use crate::process::{Process, command};
-use crate::wait::seconds;
+use crate::wait::DEADLINE;
 
 impl Cluster {
     /// A server by name.
@@ -22,6 +23,11 @@ impl Cluster {
 
     fn node_mut(&mut self, name: &str) -> &mut Node {
         self.nodes.get_mut(name).unwrap_or_else(|| panic!("there is no {name}"))
+    }
+
+    /// Returns whether a server runs, and is neither paused nor cut off from the network.
+    pub(super) fn is_reachable(&self, name: &str) -> bool {
+        self.node(name).answers() && !self.network.as_ref().is_some_and(|network| network.is_cut(name))
     }
 
     /// Names of all masters.
@@ -63,6 +69,7 @@ impl Cluster {
         let node = self.node_mut(name);
         assert!(node.process.is_none(), "{name} runs already");
         let mut command = command(&program, node.namespace.as_deref());
+        command.env(SEED_VARIABLE, seed().to_string());
         command.arg("--config").arg(&node.config).envs(environment);
         node.process = Some(Process::start(name, command, &node.log));
     }
@@ -80,11 +87,11 @@ impl Cluster {
     /// Stops a server gracefully (SIGTERM) and asserts that it says so with exit code 0.
     ///
     /// # Panics
-    /// If it takes over 20 s or fails.
+    /// If it hangs or fails.
     pub fn stop(&mut self, name: &str) {
         let mut process = self.take(name);
         process.signal(Signal::TERM);
-        let status = process.wait(seconds(20));
+        let status = process.wait(DEADLINE);
         assert!(status.success(), "{name} stopped with {status}");
     }
 
@@ -97,7 +104,7 @@ impl Cluster {
         let before = process.ended();
         assert!(before.is_none(), "{name} had ended by itself: {before:?}");
         process.signal(Signal::KILL);
-        process.wait(seconds(10));
+        process.wait(DEADLINE);
     }
 
     /// Kills every running server at once.
@@ -115,7 +122,7 @@ impl Cluster {
         }
         processes.iter().for_each(|(_, process)| process.signal(Signal::KILL));
         for (_, process) in &mut processes {
-            process.wait(seconds(10));
+            process.wait(DEADLINE);
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::hello::Target;
 use gabion_protocol::ids::{Incarnation, SessionId};
@@ -14,12 +16,19 @@ use gabion_protocol::{ErrorCode, WireError};
 use tokio::runtime::Runtime;
 
 use super::{Cluster, fs_path};
-use crate::wait::{seconds, tell, try_until, until};
+use crate::wait::{DEADLINE, tell, try_until, until};
 
-/// For a question to one master, which may be dead, stopped or cut off.
-const ASK: Duration = Duration::from_millis(500);
-/// For the cluster to be whole after a start.
-const READY: Duration = seconds(30);
+/// Once one master has answered a poll, how long the poll waits for the others, which may hang. A later poll asks them again.
+const STRAGGLERS: Duration = Duration::from_millis(500);
+
+/// Closes a connection even if the request on it is abandoned.
+struct CloseOnDrop(Connection);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
 
 impl Cluster {
     /// How an operator dials a master.
@@ -66,7 +75,7 @@ impl Cluster {
             },
             ..self.dialer()
         };
-        self.runtime.block_on(dial(address, &dialer, ASK))
+        self.runtime.block_on(dial(address, &dialer, DEADLINE))
     }
 
     /// Puts a request on a connection and waits for the answer.
@@ -83,10 +92,16 @@ impl Cluster {
     /// # Errors
     /// As [`Self::call`].
     pub fn ask(&self, master: &str, request: &Request) -> Result<Response, WireError> {
-        let connection = self.dial(master, ASK)?;
-        let answer = self.call(&connection, request, ASK);
-        connection.close();
-        answer
+        self.runtime.block_on(self.request(master, request))
+    }
+
+    async fn request(&self, master: &str, request: &Request) -> Result<Response, WireError> {
+        let connection = dial(&self.node(master).address, &self.dialer(), DEADLINE).await?;
+        let connection = CloseOnDrop(connection);
+        let call = connection
+            .0
+            .call(Kind::MasterRequest, request, bytes::Bytes::new(), DEADLINE);
+        call.await.map(|(answer, _)| answer)
     }
 
     /// The runtime on which this cluster's own questions run.
@@ -95,49 +110,77 @@ impl Cluster {
         &self.runtime
     }
 
-    /// What one master believes, if it answers.
+    /// Returns one master's status, or `None` if that master is stopped, paused or cut off. Its chunk counts are cached.
     #[must_use]
     pub fn status_of(&self, master: &str) -> Option<Status> {
-        if !self.node(master).answers() {
+        self.runtime.block_on(self.request_status(master))
+    }
+
+    async fn request_status(&self, master: &str) -> Option<Status> {
+        if !self.is_reachable(master) {
             return None;
         }
         let request = Request::Query {
             query: Query::Status,
             freshness: Freshness::Stale,
         };
-        match self.ask(master, &request) {
+        match self.request(master, &request).await {
             Ok(Response::Status(status)) => Some(*status),
             Ok(_) | Err(_) => None,
         }
     }
 
-    /// The master that says it leads, of the highest term.
+    /// Returns the master that claims to lead in the highest term, if there is one at this moment.
     #[must_use]
     pub fn leader(&self) -> Option<String> {
-        self.masters()
-            .iter()
-            .filter_map(|name| self.status_of(name))
-            .filter(|status| status.leader == Some(status.answered_by))
-            .max_by_key(|status| status.term)
-            .map(|status| format!("m{}", status.answered_by))
+        self.leader_status().map(|status| format!("m{}", status.answered_by))
+    }
+
+    /// Asks all masters concurrently, and returns the status of the one that claims to lead in the highest term.
+    fn leader_status(&self) -> Option<Status> {
+        let masters = self.masters();
+        let leader_among = |answers: &[Status]| {
+            let claims = answers
+                .iter()
+                .filter(|status| status.leader == Some(status.answered_by));
+            claims.max_by_key(|status| status.term).cloned()
+        };
+        self.runtime.block_on(async {
+            let requests = masters.iter().map(|name| self.request_status(name));
+            let mut pending: FuturesUnordered<_> = requests.collect();
+            let (mut answers, mut timeout) = (Vec::new(), DEADLINE);
+            while let Ok(Some(answer)) = tokio::time::timeout(timeout, pending.next()).await {
+                let Some(status) = answer else { continue };
+                answers.push(status);
+                timeout = STRAGGLERS;
+                let has_majority = |leader: &Status| {
+                    let agreeing = answers.iter().filter(|status| status.term == leader.term);
+                    2 * agreeing.count() > masters.len()
+                };
+                if let Some(leader) = leader_among(&answers).filter(has_majority) {
+                    return Some(leader);
+                }
+            }
+            leader_among(&answers)
+        })
     }
 
     /// Waits for a leader.
     ///
     /// # Panics
-    /// If none appears within 15 s.
+    /// If none appears within [`DEADLINE`].
     #[track_caller]
     pub fn wait_leader(&self) -> String {
-        until("a master leads", seconds(15), || self.leader())
+        until("a master leads", DEADLINE, || self.leader())
     }
 
     /// Waits for a leader other than `old`.
     ///
     /// # Panics
-    /// If none appears within 15 s.
+    /// If none appears within [`DEADLINE`].
     #[track_caller]
     pub fn wait_leader_other_than(&self, old: &str) -> String {
-        until(&format!("a master other than {old} leads"), seconds(15), || {
+        until(&format!("a master other than {old} leads"), DEADLINE, || {
             self.leader().filter(|leader| leader != old)
         })
     }
@@ -151,30 +194,25 @@ impl Cluster {
         let leader = self.wait_leader();
         self.masters()
             .into_iter()
-            .find(|name| *name != leader && self.node(name).answers())
+            .find(|name| *name != leader && self.is_reachable(name))
             .expect("a follower runs")
     }
 
-    /// The leader's view.
+    /// Returns the leader's status. Its chunk counts and the servers' loads lag: to assert on them, use [`Self::settled`].
     ///
     /// # Panics
-    /// If there is no leader within 15 s.
+    /// If there is no leader within [`DEADLINE`].
     #[track_caller]
     pub fn status(&self) -> Status {
-        until("the leader tells its status", seconds(15), || {
-            self.status_of(&self.leader()?)
-        })
+        until("the leader tells its status", DEADLINE, || self.leader_status())
     }
 
     /// Why the cluster is not whole; `None` if it is: one leader that all running masters follow, and every running
     /// chunkserver alive in its eyes.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
-        let Some(leader) = self.leader() else {
+        let Some(status) = self.leader_status() else {
             return Some("no leader".to_owned());
-        };
-        let Some(status) = self.status_of(&leader) else {
-            return Some(format!("{leader} does not answer"));
         };
         for node in self.nodes.values().filter(|node| node.answers()) {
             let fine = if node.is_master() {
@@ -202,27 +240,28 @@ impl Cluster {
     /// Waits until the cluster is whole.
     ///
     /// # Panics
-    /// If that takes over 30 s.
+    /// If that takes longer than [`DEADLINE`].
     #[track_caller]
     pub fn wait_ready(&mut self) {
         let (began, mut why) = (Instant::now(), None);
-        let ready = try_until(READY, || {
+        let ready = try_until(DEADLINE, || {
             self.assert_all_run();
             why = self.not_ready();
             why.is_none().then_some(())
         });
-        assert!(ready.is_some(), "the cluster is not whole after {READY:?}: {why:?}");
+        assert!(ready.is_some(), "the cluster is not whole after {DEADLINE:?}: {why:?}");
         tell("(the cluster is whole)", began);
     }
 
-    /// Waits until `name` is alive in the leader's eyes, or is not any more.
+    /// Waits until `name` is alive in the leader's eyes, or is not any more. The latter needs
+    /// [`Plan::short_timeouts`](super::Plan::short_timeouts).
     ///
     /// # Panics
-    /// If that takes over 30 s.
+    /// If that takes longer than [`DEADLINE`].
     #[track_caller]
     pub fn wait_server(&self, name: &str, alive: bool) {
-        until(&format!("{name} is seen as alive = {alive}"), READY, || {
-            let status = self.status_of(&self.leader()?)?;
+        until(&format!("{name} is seen as alive = {alive}"), DEADLINE, || {
+            let status = self.leader_status()?;
             let server = status.servers.iter().find(|server| server.name == name)?;
             ((server.health == Health::Alive) == alive).then_some(())
         });
@@ -238,7 +277,7 @@ impl Cluster {
             query: query.clone(),
             freshness: Freshness::Linearizable,
         };
-        until(&format!("an answer to {query:?}"), seconds(15), || {
+        until(&format!("an answer to {query:?}"), DEADLINE, || {
             let leader = self.last_leader().or_else(|| self.leader())?;
             match self.ask(&leader, &request) {
                 Err(error) if error.code.exit_code() == 5 => {
@@ -256,7 +295,7 @@ impl Cluster {
     /// The master that answered the last linearizable read, if it runs: one that leads no more refuses the next.
     fn last_leader(&self) -> Option<String> {
         let last = self.answered.borrow().clone();
-        last.filter(|name| self.node(name).answers())
+        last.filter(|name| self.is_reachable(name))
     }
 
     /// What is at a path; `None` if nothing.

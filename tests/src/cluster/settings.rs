@@ -1,0 +1,109 @@
+//! The masters' settings in tests: long timeouts by default, short ones on request, and the placement seed.
+
+use toml::{Table, Value};
+
+use super::Plan;
+
+/// Failure detection that a busy machine does not trigger by accident. A silent chunkserver is never suspected within a test,
+/// so a test that needs this and does not ask for it fails every time.
+const LONG_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"5m\"\nlost = \"10m\"";
+/// The longest heartbeat interval that masters accept. A leader keeps its lease through a stall of two seconds, and a dead
+/// leader is replaced after four to five.
+const LONG_LEADER_TIMEOUTS: &str = "[raft]\nheartbeat = \"500ms\"";
+/// Chunkservers send two heartbeats a second, whatever these settings are.
+const SHORT_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"3s\"\nlost = \"4s\"\n[repair]\nurgent = \"500ms\"";
+
+/// The variable from which a master takes its placement seed.
+pub(super) const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
+/// The placement seed, unless `GABION_TEST_SEED` names another.
+const DEFAULT_SEED: u64 = 1;
+
+/// A kind of failure that a test needs the masters to detect quickly.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detect {
+    /// A silent chunkserver is suspect after three seconds and lost after four.
+    Chunkservers,
+    /// A dead leader is replaced within a second, as with the default settings of the product.
+    Leader,
+}
+
+impl Plan {
+    /// Shortens the timeouts that detect one kind of failure. Call it twice for both kinds.
+    ///
+    /// On a busy machine, short timeouts also expire by accident. The test's assertions must therefore hold even if a healthy
+    /// chunkserver is suspected, or a healthy leader is replaced.
+    #[must_use]
+    pub fn short_timeouts(mut self, detect: Detect) -> Self {
+        self.detects.push(detect);
+        self
+    }
+
+    /// Adds tables to every master's configuration. Each key replaces the harness's default for that key, and any value from an
+    /// earlier call.
+    ///
+    /// # Panics
+    /// If the text is not TOML.
+    #[must_use]
+    pub fn master_tables(mut self, toml: &str) -> Self {
+        merge(&mut self.master_tables, parse(toml));
+        self
+    }
+
+    /// Returns the tables of a master's configuration file: the timeouts, overridden by the test's own settings.
+    pub(super) fn merged_master_tables(&self) -> String {
+        let mut tables = parse(if self.detects.contains(&Detect::Chunkservers) {
+            SHORT_CHUNKSERVER_TIMEOUTS
+        } else {
+            LONG_CHUNKSERVER_TIMEOUTS
+        });
+        // The first release rejects `raft.heartbeat`, so programs of another build keep their own default.
+        if !self.detects.contains(&Detect::Leader) && self.programs.is_none() {
+            merge(&mut tables, parse(LONG_LEADER_TIMEOUTS));
+        }
+        merge(&mut tables, self.master_tables.clone());
+        tables.to_string()
+    }
+}
+
+/// Returns the placement seed of this test run.
+///
+/// # Panics
+/// If `GABION_TEST_SEED` is not a number.
+pub(super) fn seed() -> u64 {
+    match std::env::var("GABION_TEST_SEED") {
+        Ok(text) if !text.is_empty() => text.parse().expect("GABION_TEST_SEED is a number"),
+        _ => DEFAULT_SEED,
+    }
+}
+
+fn parse(toml: &str) -> Table {
+    toml.parse().unwrap_or_else(|error| panic!("{toml}: {error}"))
+}
+
+/// Copies every key of `overrides` into `base`. Tables that exist in both are merged.
+fn merge(base: &mut Table, overrides: Table) {
+    for (key, value) in overrides {
+        match (base.get_mut(&key), value) {
+            (Some(Value::Table(old)), Value::Table(new)) => merge(old, new),
+            (_, value) => {
+                base.insert(key, value);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_of_a_test_replace_the_defaults_key_by_key() {
+        let plan = Plan::default()
+            .master_tables("[timing]\nlost = \"8s\"\ntoken = \"1s\"")
+            .short_timeouts(Detect::Chunkservers)
+            .master_tables("[timing]\ntoken = \"2s\"");
+        let expected = "timing = { suspect = \"3s\", lost = \"8s\", token = \"2s\" }\n\
+                        repair.urgent = \"500ms\"\nraft.heartbeat = \"500ms\"";
+        assert_eq!(parse(&plan.merged_master_tables()), parse(expected));
+    }
+}
