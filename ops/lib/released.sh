@@ -1,39 +1,49 @@
-# Programs of a release, built once from this repository's own history and kept: what is new has to work beside them.
-# Sourced after rocksdb.sh.
+# The programs of the releases, built once from this repository's history and cached. The upgrade tests run them beside
+# the current programs. Source this file after rocksdb.sh.
 # shellcheck shell=bash disable=SC2154
 
-# The release whose data and programs users have.
-released=e3b02ca
+# Each release, followed by the programs that the tests need from it. tests/src/released.rs lists the same releases.
+releases=(
+  'e3b02ca gabion gabion-master gabion-chunkserver gabion-verify'
+  'fba1805 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
+)
 
-# released_programs: prints the directory of the release's programs, and builds them if they are not there. Fails, and says
-# why, in a clone without that history, or if they cannot be built. An interrupted build goes on where it was.
-released_programs() {
-  local dir=$target_dir-released/$released program
-  local build=$dir.build programs=(gabion gabion-master gabion-chunkserver gabion-verify)
-  mkdir -p "${dir%/*}" || return
-  # Of two runs that need them at the same time, one waits for the other.
+# build_release DIR COMMIT PROGRAM…: builds the programs of COMMIT into DIR/COMMIT, unless that directory exists. An
+# interrupted build resumes where it stopped. The body is a subshell, which releases the lock when it ends.
+build_release() (
+  local commit=$2 dir=$1/$2 programs=("${@:3}") program
+  local build=$dir.build
+  # If two runs need the same release, one waits for the other.
   exec 8>"$dir.lock"
   if have flock; then flock 8; fi
-  if [ ! -d "$dir" ]; then
-    if ! git -C "$top" cat-file -e "$released^{commit}" 2>/dev/null; then
-      say "note: this clone has no commit $released, whose programs the upgrade begins with: git fetch --unshallow"
-      return 1
-    fi
-    say "building the programs of $released, once, in $build"
-    rm -rf "$build/source"
-    mkdir -p "$build/source" "$build/programs" || return
-    git -C "$top" archive "$released" | tar -x -C "$build/source" || return
-    # With the RocksDB of that release.
-    (
-      unset ROCKSDB_LIB_DIR
-      begin_rocksdb "$build/source"
-      await_rocksdb
-      cd "$build/source" && CARGO_TARGET_DIR=$build/target cargo build --release --locked --workspace "${programs[@]/#/--bin=}"
-    ) >&2 || return
-    for program in "${programs[@]}"; do cp "$build/target/release/$program" "$build/programs/" || return; done
-    # Whole or not at all.
-    mv "$build/programs" "$dir" || return
-    rm -rf "$build"
+  [ ! -d "$dir" ] || return 0
+  if ! git -C "$top" cat-file -e "$commit^{commit}" 2>/dev/null; then
+    say "note: this clone lacks commit $commit, which an upgrade test starts from: git fetch --unshallow"
+    return 1
   fi
+  say "building the programs of $commit, once, in $build"
+  rm -rf "$build/source"
+  mkdir -p "$build/source" "$build/programs" || return
+  git -C "$top" archive "$commit" | tar -x -C "$build/source" || return
+  # Use the RocksDB version of that release.
+  unset ROCKSDB_LIB_DIR
+  begin_rocksdb "$build/source"
+  await_rocksdb
+  (cd "$build/source" && CARGO_TARGET_DIR=$build/target cargo build --release --locked --workspace "${programs[@]/#/--bin=}") || return
+  for program in "${programs[@]}"; do cp "$build/target/release/$program" "$build/programs/" || return; done
+  # The directory appears atomically, with all its programs.
+  mv "$build/programs" "$dir" || return
+  rm -rf "$build"
+)
+
+# released_programs: builds the releases that are missing, and prints the directory that has a subdirectory of programs
+# for each release. If a release cannot be built, it says why, prints nothing and fails.
+released_programs() {
+  local dir=$target_dir-released release words
+  mkdir -p "$dir" || return
+  for release in "${releases[@]}"; do
+    read -ra words <<<"$release"
+    build_release "$dir" "${words[@]}" >&2 || return
+  done
   printf '%s\n' "$dir"
 }
