@@ -21,19 +21,16 @@ pub(crate) enum Change {
     },
     /// Deletes a record, and the chunk's bytes if it is a small one.
     Delete { chunk: ChunkId, place: Place },
-    /// Moves a small chunk's bytes to the end of the log, if they are still at `from`; `None` stands for RocksDB, where format 2
-    /// has them.
+    /// Moves a small chunk's bytes to the end of the log, if they are still at `from`.
     Move {
         chunk: ChunkId,
-        from: Option<BlobLocation>,
+        from: BlobLocation,
         blob: Bytes,
     },
     /// Stores the highest epoch whose orders were followed.
     Epoch(Epoch),
     /// Stores the encoded scrub cursor.
     Scrub(Vec<u8>),
-    /// Records that the log has the bytes of all small chunks ([`super::migrate_v2`]).
-    MigrationDone,
 }
 
 impl Change {

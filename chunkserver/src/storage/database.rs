@@ -1,7 +1,6 @@
 //! RocksDB as the index of a disk uses it: its directory and its settings.
 //!
-//! It writes no log of its own: rows that are not in tables yet are in the log of the disk ([`super::log`]). Disks of format 2
-//! had one, which the first start replays.
+//! It writes no log of its own: rows that are not in tables yet are in the log of the disk ([`super::log`]).
 //!
 //! All databases of a process write and compact their tables on the same threads. A thread waits for as long as its disk hangs.
 //! So there are as many as all databases can use at one time, and one disk that hangs delays no other.
@@ -10,9 +9,8 @@ use std::ffi::c_int;
 use std::ops::Deref;
 use std::path::Path;
 
-use gabion_protocol::wal_tail;
 use parking_lot::Mutex;
-use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, Env, Options};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DB, Env, Options};
 
 use super::error::DiskError;
 
@@ -97,29 +95,13 @@ pub(super) fn open_db_to_read(disk_dir: &Path) -> Result<Database, DiskError> {
     Ok(Database { db, _threads: threads })
 }
 
-/// Opens the RocksDB of the disk in `disk_dir` for writing; it is created only if `make` is set. On a disk of format 2, zeros
-/// that a power cut left at the end of RocksDB's own log are removed.
+/// Opens the RocksDB of the disk in `disk_dir` for writing; it is created only if `make` is set.
 pub(super) fn open_db(disk_dir: &Path, make: bool) -> Result<Database, DiskError> {
-    let failed = |why: String| failed(disk_dir, why);
     let threads = Share::take();
     let mut options = options();
     options.create_if_missing(make);
-    let path = disk_dir.join(DIR_NAME);
-    let db = match DB::open(&options, &path) {
-        Err(error) if error.kind() == rocksdb::ErrorKind::Corruption => {
-            let cut = wal_tail::trim_zero_tail(&path).map_err(|e| failed(e.to_string()))?;
-            let Some(cut) = cut else {
-                return Err(failed(error.into_string()));
-            };
-            tracing::warn!(
-                ?cut,
-                "the index's log ended in zeros after a power cut; opening it again"
-            );
-            DB::open(&options, &path)
-        }
-        opened => opened,
-    };
-    let db = db.map_err(|e| failed(e.into_string()))?;
+    let opened = DB::open(&options, disk_dir.join(DIR_NAME));
+    let db = opened.map_err(|e| failed(disk_dir, e.into_string()))?;
     Ok(Database { db, _threads: threads })
 }
 
@@ -154,10 +136,6 @@ fn options() -> Options {
     options.set_max_open_files(256);
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(1 << 20);
-    // For the log of a disk of format 2. A torn last record is a write that was never acknowledged. Anything else that is wrong
-    // there is damage to rows that were acknowledged: the default mode would silently stop replaying.
-    options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-    options.set_track_and_verify_wals_in_manifest(true);
     options.set_paranoid_checks(true);
     options
 }

@@ -16,9 +16,6 @@
 //! damaged identity is never taken for a new disk. The file is written before the index exists and once more after,
 //! so an index that vanished later is noticed instead of being made again, empty. The list of disks is what tells the
 //! empty directory below a disk that is not mounted from a new disk ([`super::disk_set`]).
-//!
-//! Format 2 has the same lines; its disks have no log ([`super::migrate_v2`]). They are read, and get this format before anything
-//! else changes: an older program would not see what is in the log.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,7 +30,6 @@ pub(crate) const FILE_NAME: &str = "disk.id";
 
 const FORMAT: u32 = 3;
 const FIRST_LINE: &str = "gabion disk 3";
-const FORMER_FIRST_LINE: &str = "gabion disk 2";
 
 /// The content of `disk.id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,18 +51,14 @@ pub struct DiskIdentity {
 }
 
 impl DiskIdentity {
-    /// Returns the text of `disk.id` in the current format.
+    /// Returns the text of `disk.id`.
     #[must_use]
     pub fn encode(&self) -> String {
-        self.encode_as(FIRST_LINE)
-    }
-
-    fn encode_as(&self, first_line: &str) -> String {
         let server = self.server.map_or_else(|| "none".to_owned(), |id| id.to_string());
         let index = if self.indexed { "made" } else { "none" };
         let disks: Vec<_> = self.disks.iter().map(DiskId::to_string).collect();
         let body = format!(
-            "{first_line}\ncluster {}\nincarnation {}\ndisk {}\ndisks {}\nserver {server}\nboot {}\nindex {index}\n",
+            "{FIRST_LINE}\ncluster {}\nincarnation {}\ndisk {}\ndisks {}\nserver {server}\nboot {}\nindex {index}\n",
             self.cluster,
             self.incarnation,
             self.disk,
@@ -76,34 +68,33 @@ impl DiskIdentity {
         format!("{body}crc32 {:08x}\n", gabion_protocol::checksum::crc(body.as_bytes()))
     }
 
-    /// Parses `text`, the content of `disk.id` in this format or the one before.
+    /// Parses `text`, the content of `disk.id`.
     ///
     /// # Errors
     /// A message if the format is unknown or newer, or if the checksum or any byte is wrong.
     pub fn decode(text: &str) -> Result<Self, String> {
-        let first_line = if is_former(text) { FORMER_FIRST_LINE } else { FIRST_LINE };
         let unknown = || {
             let format = text.strip_prefix("gabion disk ").and_then(|rest| rest.lines().next());
             match format.and_then(|format| format.parse::<u32>().ok()) {
                 Some(format) if format > FORMAT => {
                     format!("it seems to have format {format}, of a newer version: start that one")
                 }
-                _ => format!("it is not a disk identity of format {} or {FORMAT}", FORMAT - 1),
+                _ => format!("it is not a disk identity of format {FORMAT}"),
             }
         };
-        let identity = Self::fields(text, first_line).ok_or_else(unknown)?;
+        let identity = Self::fields(text).ok_or_else(unknown)?;
         // One text per identity: comparing with our own encoding checks the CRC, the order of the disks and every byte
         // between the fields.
-        if identity.encode_as(first_line) == text && identity.disks.contains(&identity.disk) {
+        if identity.encode() == text && identity.disks.contains(&identity.disk) {
             Ok(identity)
         } else {
             Err("its checksum or its list of disks is wrong".to_owned())
         }
     }
 
-    fn fields(text: &str, first_line: &str) -> Option<Self> {
+    fn fields(text: &str) -> Option<Self> {
         let mut lines = text.lines();
-        if lines.next()? != first_line {
+        if lines.next()? != FIRST_LINE {
             return None;
         }
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
@@ -153,23 +144,16 @@ impl DiskIdentity {
     }
 
     /// As [`Self::store`], but succeeds on a full disk, which keeps its older identity: it lacks only the last start or the
-    /// server's number, which the masters repeat each time. This does not hold for an identity of the format before, which must
-    /// be replaced: an older program must not take the disk for one that it knows.
+    /// server's number, which the masters repeat each time.
     pub(crate) fn store_again(&self, dir: &Path) -> Result<(), DiskError> {
-        let is_former = std::fs::read_to_string(dir.join(FILE_NAME)).is_ok_and(|text| is_former(&text));
         match self.store(dir) {
-            Err(error @ DiskError::Full { .. }) if !is_former => {
+            Err(error @ DiskError::Full { .. }) => {
                 tracing::warn!(%error, "the disk serves with the identity that it had");
                 Ok(())
             }
             stored => stored,
         }
     }
-}
-
-/// Returns whether `text` has the format before.
-fn is_former(text: &str) -> bool {
-    text.lines().next() == Some(FORMER_FIRST_LINE)
 }
 
 #[cfg(test)]
@@ -197,18 +181,6 @@ mod tests {
             ..identity()
         };
         assert_eq!(DiskIdentity::decode(&new.encode()), Ok(new));
-    }
-
-    #[test]
-    fn the_format_before_is_read_and_replaced() {
-        let former = include_str!("golden/former_disk.id");
-        assert_eq!(DiskIdentity::decode(former), Ok(identity()));
-        assert!(DiskIdentity::decode(&former.replace("disk 2", "disk 3")).is_err());
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(FILE_NAME), former).unwrap();
-        identity().store_again(dir.path()).unwrap();
-        let now = std::fs::read_to_string(dir.path().join(FILE_NAME)).unwrap();
-        assert_eq!(now, include_str!("golden/disk.id"));
     }
 
     #[test]

@@ -234,10 +234,7 @@ impl Index {
         let mut last = None;
         loop {
             let spot = self.rows()?.spot(chunk)?;
-            let bytes = match spot {
-                Some(spot) => self.logged_blob(chunk, spot)?,
-                None => self.former_blob(chunk)?,
-            };
+            let bytes = spot.map_or(Ok(None), |spot| self.logged_blob(chunk, spot))?;
             match bytes {
                 Some(bytes) => return Ok(bytes),
                 // They may have been moved since the lookup.
@@ -262,21 +259,6 @@ impl Index {
         })
     }
 
-    /// Returns the bytes of a small chunk that is still in RocksDB, as format 2 stored it; `None` if they are not there.
-    fn former_blob(&self, chunk: ChunkId) -> Result<Option<Bytes>, DiskError> {
-        let bytes = self
-            .rows()?
-            .get(&chunk_key(KeyKind::Blob, chunk), &ReadOptions::default());
-        match bytes {
-            Ok(bytes) => Ok(bytes.map(Bytes::from)),
-            Err(e) if e.kind() == rocksdb::ErrorKind::Corruption => {
-                let what = e.into_string();
-                Err(DiskError::Damaged { chunk, what })
-            }
-            Err(e) => Err(self.failed(e)),
-        }
-    }
-
     /// Returns whether a removal of the small chunk `chunk` finds the row that it needs in memory.
     pub(crate) fn is_removed_from_memory(&self, chunk: ChunkId) -> bool {
         self.in_memory(&chunk_key(KeyKind::Spot, chunk)).is_some()
@@ -291,12 +273,6 @@ impl Index {
     #[cfg(test)]
     pub(super) fn spot(&self, chunk: ChunkId) -> Option<BlobLocation> {
         self.rows().unwrap().spot(chunk).unwrap()
-    }
-
-    /// Returns whether some small chunks' bytes may not be in the log yet.
-    #[cfg(test)]
-    pub(super) fn has_former(&self) -> Result<bool, DiskError> {
-        Ok(self.get(&super::record::former_key())?.is_some())
     }
 
     /// Returns the highest epoch whose orders were followed, as this disk has stored it.
@@ -384,7 +360,7 @@ impl Index {
             .flatten()
             .flatten();
         for path in entries.map(|entry| entry.path()) {
-            if path.extension().is_some_and(|ext| ext == "sst" || ext == "blob")
+            if path.extension().is_some_and(|ext| ext == "sst")
                 && let Ok(file) = std::fs::File::open(&path)
             {
                 drop_cache(&file);

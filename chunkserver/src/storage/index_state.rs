@@ -13,7 +13,6 @@ use super::error::{DiskError, index_error};
 use super::log::{Log, Position};
 use super::newest_chunks::NewestChunks;
 use super::parallel::ProgressCounter;
-use super::record::former_key;
 use super::rows::Rows;
 use super::threads::BusySince;
 
@@ -91,14 +90,10 @@ pub(super) fn open_to_write(
     let rows = Rows::new(disk_dir, open_db(disk_dir, make)?, false);
     let flushed = match rows.position()? {
         Some(position) => position,
-        // An index that has a log always knows its position in it: this one is new, or of format 2.
+        None if !make => return Err(failed("it does not record its position in the log".to_owned())),
         None => {
             let first = log.begin()?;
-            let mut batch = WriteBatch::default();
-            if !make {
-                batch.put(former_key(), []);
-            }
-            rows.write(batch, first).map_err(failed)?;
+            rows.write(WriteBatch::default(), first).map_err(failed)?;
             rows.db().flush().map_err(|e| failed(e.into_string()))?;
             first
         }
@@ -114,7 +109,7 @@ pub(super) fn open_to_write(
 pub(super) fn open_to_read(disk_dir: &Path, log: &Log) -> Result<Opened, DiskError> {
     let mut rows = Rows::new(disk_dir, open_db_to_read(disk_dir)?, true);
     let Some(flushed) = rows.position()? else {
-        // Of format 2: all it has is in RocksDB.
+        // Its creation was interrupted, so it has no rows and no log yet.
         let none = Position::first(0);
         let (flushed, end) = (none, none);
         return Ok(Opened { rows, flushed, end });

@@ -44,7 +44,6 @@ mod inventory;
 mod lock;
 mod log;
 mod lookup;
-mod migrate_v2;
 mod newest_chunks;
 mod open_files;
 mod options;

@@ -124,16 +124,14 @@ fn select_segments(held: &[SegmentUsage], free: u64, least: u64) -> BTreeSet<u32
 
 /// The thread that frees the space of one disk's log.
 pub(super) struct Cleaner {
-    pub(super) shared: Arc<Shared>,
-    pub(super) kept: Arc<ReserveFile>,
+    shared: Arc<Shared>,
+    kept: Arc<ReserveFile>,
     /// To the writer; weak, so that it does not keep the writer running.
     queue: mpsc::WeakSender<CommitRequest>,
     /// All rows of segments before this one are in RocksDB's tables.
     flushed: u32,
     /// Segments that could not be emptied, as when the disk cannot read them: they stay until their chunks are dropped.
     stuck: BTreeSet<u32>,
-    /// Whether the disk may still have small chunks as format 2 stored them, and a migration is to be tried.
-    pub(super) has_former: bool,
 }
 
 impl Cleaner {
@@ -149,14 +147,13 @@ impl Cleaner {
             queue,
             flushed,
             stuck: BTreeSet::new(),
-            has_former: true,
         }
     }
 
     pub(super) fn run(mut self, woken: &CleanerWakeups) {
         let mut wanted = Some(false);
         while let Some(room_wanted) = wanted {
-            match self.collect_garbage(room_wanted).and_then(|()| self.migrate_v2_blobs()) {
+            match self.collect_garbage(room_wanted) {
                 Ok(()) | Err(DiskError::Stopping) => {}
                 Err(error) => {
                     let dir = self.shared.dir.display();
@@ -189,7 +186,7 @@ impl Cleaner {
     }
 
     /// Does what costs little: creates the next segment, flushes RocksDB's rows, and removes segments that are not needed.
-    pub(super) fn maintain_segments(&mut self, room_wanted: bool) -> Result<(), DiskError> {
+    fn maintain_segments(&mut self, room_wanted: bool) -> Result<(), DiskError> {
         self.remove_dead()?;
         if self.shared.rows()?.is_to_read() {
             // The writer opens the index for writing again when there is space.
@@ -214,7 +211,7 @@ impl Cleaner {
     }
 
     /// Returns the free bytes of the disk; 0 if that is unknown.
-    pub(super) fn free(&self) -> u64 {
+    fn free(&self) -> u64 {
         Space::of(&self.shared.dir).map_or(0, |space| space.free)
     }
 
@@ -229,7 +226,7 @@ impl Cleaner {
     ///
     /// # Errors
     /// [`DiskError::Full`] if there is too little space for it.
-    pub(super) fn flush(&mut self, wins_room: bool) -> Result<(), DiskError> {
+    fn flush(&mut self, wins_room: bool) -> Result<(), DiskError> {
         let written = self.written()?;
         let rows = self.shared.rows()?;
         let room = room_to_flush(rows.db());
@@ -270,7 +267,7 @@ impl Cleaner {
                     continue;
                 }
                 match self.shared.log.read(spot) {
-                    Ok(Some(blob)) => step.add(chunk, Some(spot), blob),
+                    Ok(Some(blob)) => step.add(chunk, spot, blob),
                     Ok(None) => {}
                     Err(error) => tracing::warn!(%chunk, %error, "a small chunk cannot be moved"),
                 }
@@ -283,7 +280,7 @@ impl Cleaner {
     }
 
     /// Sends the moves of `step` to the writer, waits until they are durable, and returns how many bytes they have.
-    pub(super) fn take(&self, step: &mut Step) -> Result<u64, DiskError> {
+    fn take(&self, step: &mut Step) -> Result<u64, DiskError> {
         let Step { changes, bytes } = std::mem::take(step);
         let (done, answer) = oneshot::channel();
         let queue = self.queue.upgrade().ok_or(DiskError::Stopping)?;
@@ -297,18 +294,18 @@ impl Cleaner {
 
 /// Moves of small chunks' bytes that share a sync.
 #[derive(Debug, Default)]
-pub(super) struct Step {
-    pub(super) changes: Vec<Change>,
-    pub(super) bytes: usize,
+struct Step {
+    changes: Vec<Change>,
+    bytes: usize,
 }
 
 impl Step {
-    pub(super) fn add(&mut self, chunk: ChunkId, from: Option<BlobLocation>, blob: Bytes) {
+    fn add(&mut self, chunk: ChunkId, from: BlobLocation, blob: Bytes) {
         self.bytes += blob.len();
         self.changes.push(Change::Move { chunk, from, blob });
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.bytes >= STEP_BYTES || self.changes.len() >= STEP_CHUNKS
     }
 }

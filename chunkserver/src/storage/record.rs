@@ -6,8 +6,8 @@
 //! |---|---|---|
 //! | 0x00 | a name | a setting of the disk (`epoch`: term u64, leader u64; `scrub`: `crate::scrub::ScrubCursor`; `log`: [`Position`]) |
 //! | 0x01 | chunk id | [`Record`] |
-//! | 0x02 | chunk id | the bytes of a chunk whose record's place is [`Place::Blob`], as disks of format 2 have them ([`super::migrate_v2`]) |
-//! | 0x03 | chunk id | where the log has those bytes: [`BlobLocation`] |
+//! | 0x02 | | not used |
+//! | 0x03 | chunk id | where the log has the bytes of a chunk whose place is [`Place::Blob`]: [`BlobLocation`] |
 //!
 //! A record's value, numbers big-endian:
 //!
@@ -36,7 +36,6 @@ const FIXED_BYTES: usize = 48;
 pub(crate) enum KeyKind {
     Setting = 0,
     Record = 1,
-    Blob = 2,
     Spot = 3,
 }
 
@@ -50,11 +49,6 @@ impl KeyKind {
 /// Returns the key of the disk's setting `name`.
 pub(crate) fn setting_key(name: &str) -> Vec<u8> {
     [&[KeyKind::Setting as u8], name.as_bytes()].concat()
-}
-
-/// Returns the key of the row that exists as long as some small chunks' bytes may not be in the log.
-pub(super) fn former_key() -> Vec<u8> {
-    setting_key("former")
 }
 
 /// Returns the chunk id in `key`; `None` if it contains none.
@@ -227,7 +221,7 @@ mod tests {
             chunk_key(KeyKind::Record, chunk),
             [1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0x2a]
         );
-        assert_eq!(chunk_key(KeyKind::Blob, chunk)[0], 2);
+        assert_eq!(chunk_key(KeyKind::Spot, chunk)[0], 3);
         assert_eq!(chunk_key(KeyKind::Spot, chunk)[0], 3);
         assert_eq!(chunk_of(&chunk_key(KeyKind::Spot, chunk)), Some(chunk));
         assert_eq!(KeyKind::Setting as u8, 0);

@@ -22,8 +22,6 @@ const AGAIN: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct ReserveFile {
     file: Reserve,
-    /// Size of the whole reserve in bytes.
-    reserve: u64,
     bytes: u64,
     /// Bytes that the file takes at present.
     held: AtomicU64,
@@ -39,16 +37,10 @@ impl ReserveFile {
         let tried = Mutex::default();
         Arc::new(Self {
             file,
-            reserve,
             bytes,
             held,
             tried,
         })
-    }
-
-    /// Returns the number of bytes that should be free, those of the file included.
-    pub(super) fn reserve(&self) -> u64 {
-        self.reserve
     }
 
     /// Returns the number of bytes that the file takes at present.

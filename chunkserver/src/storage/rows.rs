@@ -154,12 +154,6 @@ impl Rows {
         Ok(row.is_some_and(|row| row == spot.encode()))
     }
 
-    /// Returns whether the bytes of `chunk` are still in RocksDB, as format 2 stored them.
-    pub(super) fn has_former_blob(&self, chunk: ChunkId) -> Result<bool, DiskError> {
-        let row = self.db.get_pinned(chunk_key(KeyKind::Blob, chunk));
-        Ok(row.map_err(|e| self.failed(e))?.is_some())
-    }
-
     /// Calls `see` with the location of each small chunk's bytes in the log.
     pub(super) fn spots(&self, mut see: impl FnMut(BlobLocation)) -> Result<(), DiskError> {
         let (first, end) = KeyKind::Spot.range();

@@ -23,7 +23,7 @@ use super::index_state::{Shared, open_to_read, open_to_write};
 use super::log::{BlobLocation, Entry, Position, Tail};
 use super::parallel::ProgressCounter;
 use super::reclaim::CleanerHandle;
-use super::record::{KeyKind, Place, chunk_key, former_key, setting_key};
+use super::record::{KeyKind, Place, chunk_key, setting_key};
 use super::reserve_file::ReserveFile;
 use super::rows::Rows;
 use super::space::Space;
@@ -62,29 +62,19 @@ impl Commit {
             Change::Delete { chunk, place } => {
                 self.batch.delete(chunk_key(KeyKind::Record, *chunk));
                 if *place == Place::Blob {
-                    let spot = rows.spot(*chunk)?;
-                    self.unwanted.extend(spot);
-                    let kind = if spot.is_some() { KeyKind::Spot } else { KeyKind::Blob };
-                    self.batch.delete(chunk_key(kind, *chunk));
+                    self.unwanted.extend(rows.spot(*chunk)?);
+                    self.batch.delete(chunk_key(KeyKind::Spot, *chunk));
                 }
             }
             Change::Move { chunk, from, blob } => {
-                let is_there = match from {
-                    Some(spot) => rows.is_at(*chunk, *spot)?,
-                    None => rows.has_former_blob(*chunk)?,
-                };
-                if is_there {
+                if rows.is_at(*chunk, *from)? {
                     self.put_blob(*chunk, blob);
-                    self.unwanted.extend(*from);
-                    if from.is_none() {
-                        self.batch.delete(chunk_key(KeyKind::Blob, *chunk));
-                    }
+                    self.unwanted.push(*from);
                 }
             }
             // Written with the next entry: see `Writer::epoch`.
             Change::Epoch(_) => {}
             Change::Scrub(mark) => self.batch.put(setting_key("scrub"), mark),
-            Change::MigrationDone => self.batch.delete(former_key()),
         }
         Ok(())
     }

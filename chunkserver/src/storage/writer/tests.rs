@@ -1,7 +1,29 @@
+use gabion_protocol::checksum::block_crcs;
+use gabion_protocol::{Generation, Ino, ReplicaNumber};
+
 use super::*;
 use crate::storage::index::Index;
-use crate::storage::migrate_v2::tests::{bytes, record};
+use crate::storage::record::{Record, State};
 use crate::storage::testing::chunk;
+
+fn bytes(counter: u64) -> Vec<u8> {
+    vec![counter as u8; 30_000]
+}
+
+fn record(counter: u64) -> Record {
+    let crcs = block_crcs(&bytes(counter));
+    Record {
+        state: State::Sealed,
+        place: Place::Blob,
+        generation: Generation(1),
+        replica: ReplicaNumber(counter),
+        owner: Ino(9),
+        file_offset: 0,
+        length: bytes(counter).len() as u64,
+        crc: crcs[0],
+        crcs,
+    }
+}
 
 /// The cleaner finds out what is wanted and has it moved later: what happened in between counts.
 #[tokio::test]
@@ -16,13 +38,13 @@ async fn bytes_are_moved_only_from_where_they_are() {
     .unwrap();
     let (id, blob) = (chunk(1), Bytes::from(bytes(1)));
     let move_from = async |from: BlobLocation| {
-        let (chunk, from, blob) = (id, Some(from), blob.clone());
+        let (chunk, blob) = (id, blob.clone());
         index.commit(vec![Change::Move { chunk, from, blob }]).await.unwrap();
         index.spot(id)
     };
     let put = Change::Put {
         chunk: id,
-        record: Arc::new(record(1, Place::Blob)),
+        record: Arc::new(record(1)),
         blob: Some(blob.clone()),
     };
     index.commit(vec![put]).await.unwrap();
@@ -55,7 +77,7 @@ async fn a_chunk_that_is_there_is_never_taken_for_a_new_one() {
         assert!(is_new(&index, n));
         let put = Change::Put {
             chunk: chunk(n),
-            record: Arc::new(record(n, Place::Blob)),
+            record: Arc::new(record(n)),
             blob: Some(bytes(n).into()),
         };
         index.commit(vec![put]).await.unwrap();
