@@ -35,12 +35,24 @@ pub const VERSION_MAX: u16 = Version::V1 as u16;
 /// The feature level of a new cluster, and the only one that the first release supports.
 pub const LEVEL_FIRST: u32 = 1;
 
-/// The highest feature level that this program supports. No command or changed outcome is used before every master
-/// supports it.
-pub const LEVEL_MAX: u32 = 2;
+/// The highest feature level that this program supports. No command, changed outcome or order is used before every master
+/// and chunkserver supports it.
+pub const LEVEL_MAX: u32 = 3;
+
+/// The first feature level that chunkservers must support too. The levels below it concern only the masters.
+pub const LEVEL_CHUNKSERVERS: u32 = 3;
+
+/// The first feature level at which servers report their version and uptime.
+pub const LEVEL_PROGRAMS: u32 = 3;
 
 /// The feature level from which on chunkservers take several small chunks in one request, and masters several commands.
 pub const LEVEL_BATCHES: u32 = 2;
+
+/// Returns the highest cluster level at which a chunkserver may serve, if its program supports `supported`.
+#[must_use]
+pub fn cluster_level_for_chunkserver(supported: u32) -> u32 {
+    supported.max(LEVEL_CHUNKSERVERS - 1)
+}
 
 /// The peer that a dialer wants to reach, so that a wrong address is noticed before the first request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+use std::time::Duration;
+
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool};
@@ -28,7 +30,7 @@ fn finish(cluster: &Cluster) -> Outcome {
 #[track_caller]
 fn wait_level(cluster: &Cluster, level: u32) {
     for master in cluster.masters() {
-        until(&format!("{master} has level {level}"), seconds(20), || {
+        until(&format!("{master} has level {level}"), seconds(60), || {
             (cluster.status_of(&master)?.level == level).then_some(())
         });
     }
@@ -90,7 +92,7 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
     cluster.wait_ready();
     wait_level(&cluster, 1);
 
-    until("all masters can be reached", seconds(20), || {
+    until("all masters can be reached", seconds(60), || {
         status(&cluster)["can_finish"].as_bool()?.then_some(())
     });
     finish(&cluster).ok();
@@ -102,6 +104,36 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
     cluster.wait_ready();
     wait_level(&cluster, LEVEL_MAX);
     cluster.assert_clean();
+}
+
+/// The status shows the version of every server, and an uptime that belongs to its current process.
+#[test]
+fn the_status_shows_versions_and_uptimes() {
+    let mut cluster = Cluster::plan().start();
+    let follower = cluster.follower();
+    for name in [follower.as_str(), "c2"] {
+        cluster.kill(name);
+        cluster.start(name);
+    }
+    cluster.wait_ready();
+    let uptimes = until("every server has reported its uptime", seconds(60), || {
+        let status = cluster.operator().args(["admin", "status", "-o", "json"]);
+        let status = status.run().ok().json();
+        let masters = status["masters"].as_array()?.iter();
+        let masters = masters.map(|master| (format!("m{}", master["id"]), master));
+        let servers = status["servers"].as_array()?.iter();
+        let servers = servers.map(|server| (server["name"].as_str().unwrap().to_owned(), server));
+        let uptimes = masters.chain(servers).map(|(name, record)| {
+            let uptime = record["uptime_ms"].as_u64()?;
+            assert_eq!(record["version"], env!("CARGO_PKG_VERSION"), "{name}");
+            Some((name, Duration::from_millis(uptime)))
+        });
+        uptimes.collect::<Option<Vec<_>>>()
+    });
+    assert_eq!(uptimes.len(), 6);
+    for (name, uptime) in uptimes {
+        assert!(uptime <= cluster.node(&name).process().age(), "{name}: {uptime:?}");
+    }
 }
 
 /// One of each kind of change, and what is read back of them.

@@ -80,6 +80,8 @@ pub(super) struct Inner {
     pub(super) intact: PendingReplicas,
     pub(super) scrub: ScrubTracker,
     pub(super) counters: Arc<RequestCounters>,
+    /// When this server started.
+    pub(super) started: Instant,
 }
 
 impl Masters {
@@ -109,6 +111,7 @@ impl Masters {
             intact: PendingReplicas::new(RECHECKS_MAX),
             scrub: ScrubTracker::default(),
             counters: Arc::default(),
+            started: Instant::now(),
         })))
     }
 

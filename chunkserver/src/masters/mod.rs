@@ -17,6 +17,7 @@ mod handle;
 mod heartbeats;
 mod inventory;
 mod pending;
+mod program;
 mod recheck;
 mod reports;
 mod scrub;

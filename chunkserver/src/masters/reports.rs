@@ -1,4 +1,5 @@
-//! Sends the leader all reports that are no heartbeats: of the inventory, the disks, the scrub and the traffic.
+//! Sends all reports other than heartbeats. Every master gets that of the program. The leader also gets those of the
+//! inventory, the disks, the scrub and the traffic.
 //!
 //! They go beside the heartbeats on the same connection: a leader that is slow to take one, or a failing disk that is
 //! slow to list its replicas, must not make this server look dead.
@@ -12,9 +13,17 @@ use super::handle::Masters;
 use super::inventory::Round;
 
 impl Masters {
+    /// Sends all reports on this connection. It never returns.
+    pub(super) async fn send_reports(&self, server: ServerId, connection: &Connection, led: &Notify) {
+        tokio::join!(
+            self.report_program(server, connection),
+            self.report_to_leader(server, connection, led)
+        );
+    }
+
     /// Sends the reports that are due each time that `led` signals a heartbeat answered by the leader on this
     /// connection. It never returns.
-    pub(super) async fn send_reports(&self, server: ServerId, connection: &Connection, led: &Notify) {
+    async fn report_to_leader(&self, server: ServerId, connection: &Connection, led: &Notify) {
         let mut traffic = None;
         let (mut round, mut disks, mut last_scrub) = (Round::default(), DiskReports::default(), None);
         loop {

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_protocol::WireError;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{Request, Response};
 use gabion_protocol::net::Dialer;
+use gabion_protocol::{ErrorCode, WireError};
 
 use super::in_doubt::InDoubt;
+use super::request::is_too_new;
 use crate::connection::CachedConnection;
 
 /// The client address of a master, and the connection to it.
@@ -80,6 +81,13 @@ impl Endpoint {
         self.level.store(peer.level, Ordering::Relaxed);
         if let Ok(id) = peer.identity.id.parse() {
             self.learn_id(id);
+        }
+        if is_too_new(request, peer.level) {
+            let message = format!(
+                "{} runs an older release, which does not know this request",
+                self.label()
+            );
+            return Err(WireError::new(ErrorCode::Protocol, message));
         }
         let call = connection.call(Kind::MasterRequest, request, Bytes::new(), deadline);
         let (answer, _) = doubts.track(call).await?;

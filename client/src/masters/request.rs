@@ -1,7 +1,14 @@
 //! Kinds of requests: which masters can answer them, whether they may be sent twice, and whether others see their
 //! effect.
 
+use gabion_protocol::hello::LEVEL_PROGRAMS;
 use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op, Request, TreeCopy};
+
+/// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
+/// their callers handle the refusal with which a master of the first release answers.
+pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
+    matches!(request, Request::Admin(Admin::Programs)) && level < LEVEL_PROGRAMS
+}
 
 /// Returns whether only the leader can answer `request`.
 pub(super) fn needs_leader(request: &Request) -> bool {
@@ -12,6 +19,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         Request::Access { .. }
         | Request::Admin(
             Admin::Overview
+            | Admin::Programs
             | Admin::Events {
                 freshness: Freshness::Stale,
                 ..
@@ -29,6 +37,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Inventory(_)
         | Request::Disks(_)
         | Request::Traffic(_)
+        | Request::Program(_)
         | Request::Append(_)
         | Request::Admin(_) => true,
     }
@@ -55,6 +64,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::RepairChunk { .. }
             | Admin::UpgradeStatus
             | Admin::Overview
+            | Admin::Programs
             | Admin::Events { .. }
             // If it was done already, the answer is the same.
             | Admin::FinishUpgrade { .. },
@@ -64,7 +74,9 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Beat(_)
         | Request::ScrubReport(_)
         | Request::Inventory(_)
-        | Request::Disks(_) | Request::Traffic(_)
+        | Request::Disks(_)
+        | Request::Traffic(_)
+        | Request::Program(_)
         | Request::Append(_) => false,
     }
 }

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -15,9 +15,10 @@ use futures_util::future::{BoxFuture, Shared};
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::Overview;
-use gabion_protocol::hello::Target;
+use gabion_protocol::hello::{LEVEL_PROGRAMS, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation};
 use gabion_protocol::keys::{Identity, Key, Role};
+use gabion_protocol::messages::master::Program;
 use gabion_protocol::net::{self, Connection, Dialer};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -103,6 +104,8 @@ pub(crate) struct PeerConnections {
     pub(crate) reports: Mutex<BTreeMap<u64, String>>,
     /// Where the peers' requests for an overview go; `None` until the master has started.
     pub(crate) overview_requests: Mutex<Option<mpsc::Sender<OverviewRequest>>>,
+    /// When this master started.
+    started: Instant,
     #[cfg(test)]
     pretended_levels: Mutex<BTreeMap<u64, u32>>,
 }
@@ -117,6 +120,7 @@ impl PeerConnections {
             refused: Mutex::new(None),
             reports: Mutex::new(BTreeMap::new()),
             overview_requests: Mutex::new(None),
+            started: Instant::now(),
             #[cfg(test)]
             pretended_levels: Mutex::default(),
         }
@@ -230,6 +234,28 @@ impl PeerConnections {
             return Ok(*level);
         }
         Ok(connection.peer().introduction.level)
+    }
+
+    /// Returns the program of this master.
+    pub(crate) fn own_program(&self) -> Program {
+        Program::own(self.started.elapsed())
+    }
+
+    /// Returns the program that a peer runs. The caller limits how long this takes.
+    pub(crate) async fn ask_program(self: &Arc<Self>, (id, node): (u64, &MasterNode)) -> Result<Program, WireError> {
+        let connection = self.connect(id, node, Purpose::Control).await?;
+        let level = connection.peer().introduction.level;
+        if level < LEVEL_PROGRAMS {
+            return Ok(Program::from_level(level));
+        }
+        let answer = connection.call(Kind::RaftRequest, &Request::Program, Bytes::new(), Duration::MAX);
+        match answer.await? {
+            (Response::Program(program), _) => Ok(program),
+            _ => Err(WireError::new(
+                ErrorCode::Protocol,
+                format!("master {id} did not describe its program"),
+            )),
+        }
     }
 
     /// Makes `peer` appear to run a program that knows the feature level `level`.

@@ -1,10 +1,13 @@
-//! Finds out which feature level the other masters know: each names it in its handshake.
+//! Finds out which programs the other masters run, and which feature level these know: each names it in its handshake.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::ids::MasterId;
+use gabion_protocol::messages::master::Program;
+use tokio::time::timeout;
 
 use super::handle::RaftHandle;
 use super::membership::MembershipError;
@@ -40,6 +43,23 @@ impl RaftHandle {
             (*id, PeerLevel { known, silent })
         });
         join_all(asked).await.into_iter().collect()
+    }
+
+    /// Returns the programs of all members, sorted by id. A member that does not answer within `deadline` is reported with
+    /// the level that it named last, or left out if it has never named one.
+    pub async fn programs(&self, deadline: Duration) -> Vec<(MasterId, Program)> {
+        let (members, links) = (self.watched().membership_config.membership().clone(), &self.0.links);
+        let asked = members.nodes().map(|(id, node)| async move {
+            if *id == self.id() {
+                return Some((MasterId(*id), links.own_program()));
+            }
+            let program = match timeout(deadline, links.ask_program((*id, node))).await {
+                Ok(Ok(program)) => program,
+                Ok(Err(_)) | Err(_) => Program::from_level(links.last_level(*id)?),
+            };
+            Some((MasterId(*id), program))
+        });
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// Returns the lowest feature level that another member named last, without asking; `None` if none has named one.

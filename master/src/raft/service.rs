@@ -224,6 +224,7 @@ impl Service {
             Request::Space => Ok(Response::Space(self.space.room())),
             Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.heartbeat_view(monotonic()))),
             Request::Overview => self.overview().await,
+            Request::Program => Ok(Response::Program(self.links.own_program())),
             Request::Vote(ask) => {
                 self.note_vote(connection, &ask.vote());
                 Ok(self.raft.vote(ask.into()).await.map_err(stopped)?.into())

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use gabion_protocol::health::Overview;
+use gabion_protocol::messages::master::Program;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
@@ -119,6 +120,8 @@ pub(crate) enum Request {
     HeartbeatView,
     /// Asks the leader for its overview of the cluster.
     Overview,
+    /// Asks which program the master runs. Known from [`gabion_protocol::hello::LEVEL_PROGRAMS`] on.
+    Program,
 }
 
 /// The response to a request.
@@ -160,6 +163,8 @@ pub(crate) enum Response {
     HeartbeatView(HeartbeatView),
     /// To `Overview`.
     Overview(Box<Overview>),
+    /// To `Program`.
+    Program(Program),
 }
 
 impl From<AckedState> for Response {
@@ -429,6 +434,7 @@ mod tests {
             (Request::Space, vec![9]),
             (Request::HeartbeatView, vec![10]),
             (Request::Overview, vec![11]),
+            (Request::Program, vec![12]),
         ];
         for (request, golden) in requests {
             assert_eq!(encode(&request), golden);
@@ -483,6 +489,7 @@ mod tests {
                 }),
                 vec![9, 200, 1, 1, 3, 4],
             ),
+            (Response::Program(Program::from_level(3)), vec![11, 3, 0, 0]),
         ];
         for (response, golden) in responses {
             assert_eq!(encode(&response), golden);

@@ -22,12 +22,13 @@ impl Master {
     /// # Errors
     /// The reason why the request is refused; or a redirect to the leader.
     pub(super) async fn admin(&self, operator: &Identity, admin: Admin) -> Result<Response, WireError> {
-        if !matches!(admin, Admin::Overview | Admin::Events { .. }) {
+        if !matches!(admin, Admin::Overview | Admin::Programs | Admin::Events { .. }) {
             // This read fails with a redirect if another master leads.
             drop(self.view().await?);
         }
         match admin {
             Admin::Overview => Ok(Response::Overview(Box::new(self.overview().await?.fitting_a_message()))),
+            Admin::Programs => self.programs().await.map(Response::Programs),
             Admin::Events { from, freshness } => self.list_events(from, freshness).await,
             Admin::Mute { code, for_ms } => self.mute(operator, &code, for_ms).await,
             Admin::MarkHash => self.mark_hash().await,

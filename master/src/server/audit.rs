@@ -173,6 +173,7 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::InspectChunk { .. }
         | Admin::UpgradeStatus
         | Admin::Overview
+        | Admin::Programs
         | Admin::Events { .. } => return None,
     })
 }

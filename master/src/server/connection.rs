@@ -11,7 +11,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
-use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::hello::PeerInfo;
+use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::{Request, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
@@ -81,9 +82,9 @@ async fn carry_out(
     frame: Frame,
     _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
 ) {
-    let identity = &connection.peer().introduction.identity;
+    let peer = &connection.peer().introduction;
     let handled = async {
-        let answer = Box::pin(handle(&master, identity, &frame)).await;
+        let answer = Box::pin(handle(&master, peer, &frame)).await;
         if let Err(error) = &answer {
             master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request refused");
@@ -103,13 +104,13 @@ async fn carry_out(
     }
 }
 
-/// Decodes a request, checks that the role of `identity` allows it, and carries it out within [`REQUEST_MAX`].
-async fn handle(master: &Arc<Master>, identity: &Identity, frame: &Frame) -> Answer<Response> {
+/// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`].
+async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<Response> {
     let request: Request = decode(&frame.message).map_err(|error| {
         WireError::new(ErrorCode::Protocol, format!("cannot read the request: {error}"))
             .help("the client may be newer than this master: update the masters first")
     })?;
-    roles::check(identity, &request)?;
+    roles::check(&peer.identity, &request)?;
     let timeout = || {
         WireError::new(
             ErrorCode::Timeout,
@@ -121,13 +122,14 @@ async fn handle(master: &Arc<Master>, identity: &Identity, frame: &Frame) -> Ans
         )
     };
     let (durations, began) = (master.memory.counters.count(&request), Instant::now());
-    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, identity, request)).await;
+    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, request)).await;
     durations.record(began.elapsed());
     done.unwrap_or_else(|_| Err(timeout()))
 }
 
 /// Passes a request to the function that answers it.
-async fn dispatch(master: &Arc<Master>, identity: &Identity, request: Request) -> Answer<Response> {
+async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> Answer<Response> {
+    let identity = &peer.identity;
     let audit = match identity.role {
         Role::Operator => Box::pin(master.begin_audit(identity, &request)).await,
         _ => None,
@@ -149,12 +151,13 @@ async fn dispatch(master: &Arc<Master>, identity: &Identity, request: Request) -
             options,
         } => Box::pin(master.query_with_options(identity, query, freshness, options)),
         Request::Access { server } => Box::pin(master.access(identity, server)),
-        Request::Register(registration) => Box::pin(master.register(identity, registration)),
-        Request::Beat(heartbeat) => Box::pin(master.heartbeat(identity, heartbeat)),
+        Request::Register(registration) => Box::pin(master.register(peer, registration)),
+        Request::Beat(heartbeat) => Box::pin(master.heartbeat(peer, heartbeat)),
         Request::ScrubReport(report) => Box::pin(master.scrub_report(identity, report)),
         Request::Inventory(report) => Box::pin(master.inventory(identity, *report)),
         Request::Disks(report) => Box::pin(master.disk_report(identity, *report)),
         Request::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
+        Request::Program(report) => Box::pin(master.program_report(peer, report)),
         Request::Append(records) => Box::pin(master.append(identity, *records)),
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.

@@ -4,8 +4,12 @@
 //! established leader gives orders, and only such as the log holds, read after a read barrier. What a server reports as done
 //! is logged before the heartbeat is answered: once an answer names an epoch, the server may forget what it has reported.
 //! Orders to re-read a replica change nothing and need no barrier (`suspect_replicas`).
+//!
+//! A chunkserver whose program is too old for the cluster's feature level is refused. It could not decode an answer with an
+//! order of that level, and it would count as a healthy server that never follows its orders.
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
 use gabion_protocol::ids::{Epoch, Incarnation, ServerId, StateTime};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
@@ -29,12 +33,10 @@ impl Master {
     ///
     /// # Errors
     /// [`ErrorCode::Conflict`] if a living chunkserver uses the name; the refusal if its directory is an older copy, not the
-    /// registered one, or that of a server that an operator has removed; or a redirect to the leader.
-    pub(super) async fn register(
-        &self,
-        identity: &Identity,
-        registration: Registration,
-    ) -> Result<Response, WireError> {
+    /// registered one, or that of a server that an operator has removed; as [`check_program`]; or a redirect to the leader.
+    pub(super) async fn register(&self, peer: &PeerInfo, registration: Registration) -> Result<Response, WireError> {
+        let identity = &peer.identity;
+        check_program(peer, self.cluster_level().await?)?;
         self.check_name(identity, &registration).await?;
         let (address, incarnation) = (registration.address.clone(), registration.incarnation);
         let (known, boot) = (registration.server, registration.boot);
@@ -49,6 +51,7 @@ impl Master {
             return Err(unexpected(&command, &outcome));
         };
         tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
+        self.memory.programs.lock().heard(server, peer);
         self.fleet.restarted(server, monotonic());
         self.fleet.announce();
         if boot_before != Some(boot) {
@@ -88,16 +91,21 @@ impl Master {
     /// Records a heartbeat, logs the results that it reports, and returns orders if this master leads.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if the server must register (again); [`ErrorCode::WrongRole`] if `identity` has another name than
+    /// [`ErrorCode::NotFound`] if the server must register (again); [`ErrorCode::WrongRole`] if `peer` has another name than
     /// the server; [`ErrorCode::StaleDirectory`] if its directory is not the one that is registered; the refusal if an operator
-    /// has removed the server.
-    pub(super) async fn heartbeat(&self, identity: &Identity, heartbeat: Heartbeat) -> Result<Response, WireError> {
-        let server = heartbeat.server;
+    /// has removed the server; as [`check_program`].
+    pub(super) async fn heartbeat(&self, peer: &PeerInfo, heartbeat: Heartbeat) -> Result<Response, WireError> {
+        let (identity, server) = (&peer.identity, heartbeat.server);
         let known = self.read_stale(move |view| {
             let was_removed = conditions::was_removed(view, server)?;
-            Ok((was_removed, read::server(view, server)?, read::now(view)?))
+            Ok((
+                was_removed,
+                read::server(view, server)?,
+                read::now(view)?,
+                read::level(view)?,
+            ))
         });
-        let (was_removed, row, now) = known.await?;
+        let (was_removed, row, now, level) = known.await?;
         if was_removed {
             let cannot = format!("c{server} ({}) may not serve", identity.id);
             return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
@@ -109,6 +117,8 @@ impl Master {
             // A follower may lag behind the registration: it neither records the heartbeat nor refuses it.
             None => return Ok(self.heartbeat_reply(None, now, Vec::new())),
         }
+        self.memory.programs.lock().heard(server, peer);
+        check_program(peer, level)?;
         self.fleet
             .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
         if epoch.is_none() {
@@ -117,7 +127,7 @@ impl Master {
         self.log_order_results(server, heartbeat.done).await?;
         self.log_damage(server, &heartbeat.damaged).await?;
         let mut orders = self.verify_orders(server).await?;
-        orders.extend(self.orders(server, identity).await?);
+        orders.extend(self.orders(server, peer).await?);
         Ok(self.heartbeat_reply(epoch, now, orders))
     }
 
@@ -161,7 +171,7 @@ impl Master {
 
     /// Returns the replicas that a chunkserver is to remove, to replicate and to build by compaction. Mostly there are none,
     /// and that needs no read barrier to know.
-    async fn orders(&self, server: ServerId, identity: &Identity) -> Result<Vec<Order>, WireError> {
+    async fn orders(&self, server: ServerId, peer: &PeerInfo) -> Result<Vec<Order>, WireError> {
         let any = self.read_stale(move |view| {
             Ok(!read::drop_orders(view, server, 1)?.is_empty()
                 || !repair::replications_on(view, server, 1)?.is_empty()
@@ -174,7 +184,7 @@ impl Master {
         let access = OrderAccess {
             target: server,
             keys: self.keys.clone(),
-            identity: identity.clone(),
+            identity: peer.identity.clone(),
             fleet: self.fleet_now(),
         };
         let assigned = self.memory.repairs.state.lock().assigned.clone();
@@ -187,9 +197,11 @@ impl Master {
             let mut orders: Vec<Order> = drops.into_iter().map(drop).collect();
             orders.extend(replicate_orders(view, &access, &assigned)?);
             orders.extend(compact_orders(view, &access, &built)?);
-            Ok((orders, last))
+            Ok((orders, last, read::level(view)?))
         });
-        let (orders, last) = orders.await?;
+        let (orders, last, level) = orders.await?;
+        // The level may have risen since the heartbeat arrived, and these orders may need it.
+        check_program(peer, level)?;
         let mut drops = self.memory.drops.lock();
         match last {
             Some(last) => drops.insert(server, last),
@@ -197,6 +209,22 @@ impl Master {
         };
         Ok(orders)
     }
+}
+
+/// Checks that the program of a chunkserver supports `level`, the cluster's feature level.
+///
+/// # Errors
+/// [`ErrorCode::WrongVersion`] if it does not.
+fn check_program(peer: &PeerInfo, level: u32) -> Result<(), WireError> {
+    if cluster_level_for_chunkserver(peer.level) >= level {
+        return Ok(());
+    }
+    let message = format!(
+        "{} may not serve: the cluster has feature level {level}, and its program supports only level {}",
+        peer.identity, peer.level
+    );
+    Err(WireError::new(ErrorCode::WrongVersion, message)
+        .help("install the newer release on this chunkserver and start it again; its data is unchanged"))
 }
 
 /// Checks that a heartbeat or report comes from the directory that is registered as `server`.

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 use gabion_protocol::WireError;
 use gabion_protocol::health::{Event, EventsFrom, Overview};
+use gabion_protocol::messages::master::Programs;
 use gabion_protocol::net::ConnectionLimiter;
 use gabion_status::metrics::{Scrape, measure_connections};
 use gabion_status::{ClusterSource, Source, Subject};
@@ -97,6 +98,10 @@ impl ClusterSource for MasterSource {
 
     fn overview(&self) -> BoxFuture<'_, Result<Arc<Overview>, WireError>> {
         Box::pin(self.master.overview())
+    }
+
+    fn programs(&self) -> BoxFuture<'_, Result<Programs, WireError>> {
+        Box::pin(self.master.programs())
     }
 
     fn events(&self, count: u32) -> BoxFuture<'_, Result<Vec<Event>, WireError>> {

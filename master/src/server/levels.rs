@@ -3,13 +3,17 @@
 //! The level rises only if every master, voter or learner, answers at that moment and knows the new level. No master is added
 //! meanwhile, and a change of leaders ends the attempt. One case remains: a master can be replaced by an older program between
 //! its answer and the log entry. That program stops when it comes to the entry, and the newer one goes on from there.
+//!
+//! From [`gabion_protocol::hello::LEVEL_CHUNKSERVERS`] on, every chunkserver must send heartbeats and know the new level too.
+//! Older chunkservers are refused afterwards, so rising without a silent one could make its replicas unavailable.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::hello::cluster_level_for_chunkserver;
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{MasterLevel, UpgradeStatus};
+use gabion_protocol::messages::master::{MasterLevel, ServerProgram, UpgradeStatus};
 
 use super::shared::{Master, just_beginning, read_view};
 use crate::state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
@@ -56,12 +60,10 @@ impl Master {
         Err(Refusal::Level { needs, level }.to_wire(cannot))
     }
 
-    /// Returns whether the cluster is expected to reach `level` without an operator: it is new, and no master is known to be
+    /// Returns whether the cluster is expected to reach `level` without an operator: it is new, and no server is known to be
     /// too old.
     async fn will_rise_to(&self, level: u32) -> Result<bool, WireError> {
-        let wanted = self.level_for_new_clusters();
-        let all_know = self.raft.lowest_peer_level().is_none_or(|known| known >= wanted);
-        Ok(level <= wanted && all_know && self.is_new_and_low().await?)
+        Ok(self.is_new_and_low().await? && level <= self.reachable_level().await?)
     }
 
     /// Raises the level of a new cluster that has begun too low, because a master answered late or the leader changed. Gives up
@@ -70,9 +72,9 @@ impl Master {
     /// # Errors
     /// A redirect to the leader.
     pub(super) async fn rise_before_first_use(&self) -> Result<(), WireError> {
-        let (wanted, began) = (self.level_for_new_clusters(), Instant::now());
-        while self.will_rise_to(wanted).await? {
-            match self.raise_level(wanted).await {
+        let began = Instant::now();
+        while self.is_new_and_low().await? {
+            match self.raise_to_reachable_level().await {
                 Ok(()) => break,
                 Err(_) if began.elapsed() < FIRST_RISE_WAIT => tokio::time::sleep(ASK / 10).await,
                 Err(error) => {
@@ -125,7 +127,7 @@ impl Master {
     /// Raises the cluster's feature level to `level`; does nothing if it is as high already.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] names the masters that do not know the level or do not answer; [`ErrorCode::Busy`] while a
+    /// [`ErrorCode::Conflict`] names the servers that do not know the level or do not answer; [`ErrorCode::Busy`] while a
     /// master is being added; or a redirect to the leader.
     pub(super) async fn raise_level(&self, level: u32) -> Result<(), WireError> {
         let command = Command::SetLevel { level };
@@ -142,7 +144,8 @@ impl Master {
         if level <= status.level {
             return Ok(());
         }
-        if let Some(error) = refusal(&command.cannot(), &status, level) {
+        let servers = self.servers_in_the_way(level).await?;
+        if let Some(error) = refusal(&command.cannot(), &status, &servers, level) {
             return Err(error);
         }
         self.propose_in_term(term, &command).await?;
@@ -150,7 +153,37 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the feature level that a new cluster rises to.
+    /// Raises the level of a new cluster as far as its servers allow.
+    async fn raise_to_reachable_level(&self) -> Result<(), WireError> {
+        let level = self.reachable_level().await?;
+        if level > self.cluster_level().await? {
+            self.raise_level(level).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the chunkservers that keep the cluster from rising to `level`. A silent one does not while nothing was ever
+    /// stored, because it has no replicas.
+    async fn servers_in_the_way(&self, level: u32) -> Result<Vec<ServerProgram>, WireError> {
+        let is_unused = read_view(self.view().await?, |view| Ok(read::is_unused(view)?)).await?;
+        let mut servers = self.server_programs().await?;
+        servers.retain(|server| server.is_too_old(level) || !(is_unused || server.is_ready(level)));
+        Ok(servers)
+    }
+
+    /// Returns the highest level that a new cluster can have with the servers that this master has heard from.
+    async fn reachable_level(&self) -> Result<u32, WireError> {
+        let programs = self
+            .server_programs()
+            .await?
+            .into_iter()
+            .filter_map(|server| server.program);
+        let limits = programs.map(|program| cluster_level_for_chunkserver(program.level));
+        let limits = limits.chain(self.raft.lowest_peer_level());
+        Ok(limits.fold(self.level_for_new_clusters(), u32::min))
+    }
+
+    /// Returns the feature level that a new cluster rises to if its servers know it.
     fn level_for_new_clusters(&self) -> u32 {
         self.config.cluster.level.unwrap_or(LEVEL_KNOWN)
     }
@@ -165,44 +198,64 @@ impl Master {
         .await
     }
 
-    /// Returns the level for a cluster that has no state yet: the configured one if all masters know it, else the first.
+    /// Returns the level for a cluster that has no state yet: the highest that it can have if all masters answer, else the
+    /// first.
     ///
     /// # Errors
     /// A redirect to the leader.
     pub(super) async fn level_to_begin_with(&self) -> Result<u32, WireError> {
-        let wanted = self.level_for_new_clusters();
-        if wanted == LEVEL_FIRST || self.upgrade_status().await?.in_the_way(wanted).next().is_some() {
+        if self.level_for_new_clusters() == LEVEL_FIRST {
             return Ok(LEVEL_FIRST);
         }
-        Ok(wanted)
+        // This comes first, because it makes the masters name their levels.
+        let status = self.upgrade_status().await?;
+        let level = self.reachable_level().await?;
+        let is_possible = status.in_the_way(level).next().is_none();
+        Ok(if is_possible { level } else { LEVEL_FIRST })
     }
 }
 
-/// Returns the error that names the masters that keep the level from rising; `None` if there are none.
-fn refusal(cannot: &str, status: &UpgradeStatus, level: u32) -> Option<WireError> {
-    let names: Vec<_> = status
-        .in_the_way(level)
-        .map(|master| format!("m{}", master.id))
-        .collect();
-    if names.is_empty() {
-        return None;
-    }
-    let message = format!("{cannot}: not every master is known to know it: {}", names.join(", "));
-    let error = WireError::new(ErrorCode::Conflict, message)
-        // A retry does not help: an operator has to update or start those masters first.
-        .action(Action::GiveUp)
-        .help("install the newer release on those masters, start them, then repeat; see: gabion admin upgrade status");
-    Some(status.in_the_way(level).fold(error, |error, master| {
-        let known = master.known.map_or_else(
+/// Returns the error that names the servers that keep the level from rising; `None` if there are none.
+fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], level: u32) -> Option<WireError> {
+    let knows = |known: Option<u32>| {
+        known.map_or_else(
             || "has not answered yet".to_owned(),
             |known| format!("knows feature level {known}"),
-        );
+        )
+    };
+    let masters = status.in_the_way(level).map(|master| {
         let silent = master.silent.as_ref().map(|why| format!(", does not answer: {why}"));
-        error.tried(format!("m{}", master.id), known + &silent.unwrap_or_default())
-    }))
+        (
+            format!("m{}", master.id),
+            knows(master.known) + &silent.unwrap_or_default(),
+        )
+    });
+    let servers = servers.iter().map(|server| {
+        let known = server.program.as_ref().map(|program| program.level);
+        let silent = if server.is_silent { ", sends no heartbeats" } else { "" };
+        (server.name.clone(), knows(known) + silent)
+    });
+    let obstacles: Vec<_> = masters.chain(servers).collect();
+    if obstacles.is_empty() {
+        return None;
+    }
+    let names: Vec<_> = obstacles.iter().map(|(name, _)| name.as_str()).collect();
+    let message = format!(
+        "{cannot}: these servers are too old or do not answer: {}",
+        names.join(", ")
+    );
+    let error = WireError::new(ErrorCode::Conflict, message)
+        // A retry does not help: an operator has to update or start those servers first.
+        .action(Action::GiveUp)
+        .help("install the newer release on those servers, start them, then repeat; see: gabion admin upgrade status");
+    Some(
+        obstacles
+            .into_iter()
+            .fold(error, |error, (name, why)| error.tried(name, why)),
+    )
 }
 
-/// Raises the level of a cluster that holds nothing but its root as soon as every master knows the configured one, so that new
+/// Raises the level of a cluster that holds nothing but its root as far as its servers allow, up to the configured one, so that new
 /// clusters have all features. Runs for ever while this master leads.
 pub(super) async fn lead(master: &Master) {
     let mut timer = every(master.config.timing.tick.0);
@@ -211,7 +264,7 @@ pub(super) async fn lead(master: &Master) {
     loop {
         timer.tick().await;
         let raised = match master.is_new_and_low().await {
-            Ok(true) => master.raise_level(master.level_for_new_clusters()).await,
+            Ok(true) => master.raise_to_reachable_level().await,
             // This holds for good: inode numbers are never used twice, and levels never go down.
             Ok(false) => return std::future::pending().await,
             Err(error) => Err(error),

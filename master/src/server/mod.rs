@@ -75,6 +75,7 @@ mod order_results;
 mod overview;
 mod peer_heartbeats;
 mod placement;
+mod programs;
 mod query;
 mod reclaim;
 mod records;

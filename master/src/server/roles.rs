@@ -62,6 +62,7 @@ fn kind(request: &Request) -> Kind {
         | Request::Inventory(_)
         | Request::Disks(_)
         | Request::Traffic(_)
+        | Request::Program(_)
         | Request::Append(_) => Kind::Server,
         Request::Admin(_) => Kind::Admin,
     }

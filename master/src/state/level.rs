@@ -9,6 +9,7 @@
 //! |---|---|
 //! | 1 | what the first release knows |
 //! | 2 | what the second one knows |
+//! | 3 | everything added since then; this level is still open |
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 

@@ -125,8 +125,8 @@ checks! {
         "Raise that chunkserver's `scrub_rate`, or begin a pass: `gabion admin scrub start`.";
     UPGRADE_OPEN: Warning, exit EXIT_WARNING, grace 7 * 24 * 60 * 60,
         "A master's release knows a higher feature level than the cluster has.",
-        "New features wait, events and mutes among them.",
-        "Install the new release on all masters, then: `gabion admin upgrade finish`.";
+        "The features of the new release are not available yet.",
+        "Install the new release on all masters and chunkservers, then: `gabion admin upgrade finish`.";
     SERVER_SUSPECT: Note, exit 0, grace 0,
         "A chunkserver that is not in maintenance has been silent for `timing.suspect`.",
         "It gets no new chunks. Its replicas still count.",

@@ -146,6 +146,7 @@ fn golden_messages() {
     all.extend(edits::metadata());
     all.extend(key_listing::key_listing());
     all.extend(health::health());
+    all.extend(upgrades::programs());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

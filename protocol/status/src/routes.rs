@@ -148,10 +148,14 @@ async fn cluster_page(cluster: &dyn ClusterSource, uri: &Uri) -> Result<Option<P
     let steps: Vec<_> = uri.path().split('/').skip(1).collect();
     Ok(match steps[..] {
         [""] => {
-            let (overview, events) = (cluster.overview().await?, cluster.events(EVENTS_FEW).await?);
-            Some(page::cluster(&overview, &events, page_number(uri)))
+            let (overview, programs) = tokio::try_join!(cluster.overview(), cluster.programs())?;
+            let events = cluster.events(EVENTS_FEW).await?;
+            Some(page::cluster(&overview, &programs, &events, page_number(uri)))
         }
-        ["server", name] => page::server(&*cluster.overview().await?, name),
+        ["server", name] => {
+            let (overview, programs) = tokio::try_join!(cluster.overview(), cluster.programs())?;
+            page::server(&overview, &programs, name)
+        }
         ["events"] => Some(page::events(&cluster.events(EVENTS_MANY).await?)),
         ["help", code] => {
             let overview = cluster.overview().await?;

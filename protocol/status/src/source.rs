@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use gabion_protocol::WireError;
 use gabion_protocol::health::{Event, Overview};
-use gabion_protocol::messages::master::DiskInfo;
+use gabion_protocol::messages::master::{DiskInfo, Programs};
 
 use crate::metrics::Scrape;
 
@@ -40,6 +40,9 @@ pub trait ClusterSource: std::fmt::Debug + Send + Sync {
 
     /// Returns the leader's overview, or this master's own if no leader answers. Fails if it cannot read its state.
     fn overview(&self) -> BoxFuture<'_, Result<Arc<Overview>, WireError>>;
+
+    /// Returns the programs that the servers run. Fails if it cannot read its state.
+    fn programs(&self) -> BoxFuture<'_, Result<Programs, WireError>>;
 
     /// Returns the newest `count` events, the oldest first. Fails if it cannot read its state.
     fn events(&self, count: u32) -> BoxFuture<'_, Result<Vec<Event>, WireError>>;

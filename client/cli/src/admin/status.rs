@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
-use gabion_protocol::ErrorCode;
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
-use gabion_protocol::messages::master::{MasterInfo, ServerInfo, ServerInventory, Status};
+use gabion_protocol::messages::master::{MasterInfo, Program, Programs, ServerInfo, ServerInventory, Status};
 use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::rough_span;
+use gabion_protocol::{ErrorCode, MasterId};
 use rustix::termios::isatty;
 use serde::Serialize;
 
@@ -36,8 +37,29 @@ struct StatusRecord {
     chunks_by_copies: Vec<u64>,
     under_replicated: u64,
     damaged: u64,
-    masters: Vec<MasterRecord>,
-    servers: Vec<ServerRecord>,
+    masters: Vec<WithProgram<MasterRecord>>,
+    servers: Vec<WithProgram<ServerRecord>>,
+}
+
+/// The record of a server, with the program that it runs.
+#[derive(Serialize)]
+struct WithProgram<T> {
+    #[serde(flatten)]
+    record: T,
+    /// `null` if it is not known, as with a client's key.
+    version: Option<String>,
+    /// `null` if it is not known, or if the server does not answer.
+    uptime_ms: Option<u64>,
+}
+
+impl<T> WithProgram<T> {
+    fn new(record: T, program: Option<&Program>) -> Self {
+        Self {
+            record,
+            version: program.and_then(|program| program.version.clone()),
+            uptime_ms: program.and_then(|program| program.uptime_ms),
+        }
+    }
 }
 
 /// The status together with the state of repair and compaction.
@@ -135,7 +157,9 @@ impl ServerRecord {
 }
 
 impl StatusRecord {
-    fn new(status: &Status) -> Self {
+    fn new(status: &Status, programs: &Programs) -> Self {
+        let master = |info: &MasterInfo| WithProgram::new(MasterRecord::new(info, status), programs.of_master(info.id));
+        let server = |info: &ServerInfo| WithProgram::new(ServerRecord::new(info), programs.of_server(info.server));
         Self {
             cluster: status.cluster.to_string(),
             answered_by: status.answered_by.0,
@@ -152,8 +176,8 @@ impl StatusRecord {
             chunks_by_copies: status.copies.clone(),
             under_replicated: status.under_replicated,
             damaged: status.damaged,
-            masters: master_records(status),
-            servers: status.servers.iter().map(ServerRecord::new).collect(),
+            masters: status.masters.iter().map(master).collect(),
+            servers: status.servers.iter().map(server).collect(),
         }
     }
 }
@@ -205,6 +229,7 @@ struct Asked {
     merges: CompactionStatus,
     inventories: Vec<ServerInventory>,
     overview: Overview,
+    programs: Programs,
 }
 
 /// Asks for all that is shown, except for the `overview` if the caller has one.
@@ -215,16 +240,21 @@ async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Ask
     let merges = operator.compaction_status().await.unwrap_or_default();
     // For operators only; other users see the rest.
     let inventories = operator.inventories().await.unwrap_or_default();
-    let overview = match overview {
-        Some(overview) => Ok(overview),
-        None => operator.overview().await,
+    let overview = async {
+        match overview {
+            Some(overview) => Ok(overview),
+            None => operator.overview().await,
+        }
     };
+    // Both wait for masters that hang, so they run concurrently.
+    let (overview, programs) = tokio::join!(overview, operator.programs());
     Ok(Asked {
         overview: overview.unwrap_or_else(|_| assess_status(status.clone(), wall_ms())),
         status,
         copying,
         merges,
         inventories,
+        programs: programs.unwrap_or_default(),
     })
 }
 
@@ -234,7 +264,7 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
             let stopped = asked.inventories.iter().filter(|server| server.stopped);
             let silent = asked.overview.masters.iter().filter(|master| master.silent.is_some());
             let record = FullStatusRecord {
-                status: StatusRecord::new(&asked.status),
+                status: StatusRecord::new(&asked.status, &asked.programs),
                 copies_in_progress: asked.copying,
                 merges_done: asked.merges.done,
                 merges_in_progress: asked.merges.under_way,
@@ -248,7 +278,13 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
             output.object(format, &record)
         }
         Format::Table => {
-            output.bytes(render(&asked.status, &asked.overview, arguments.printing.bytes).as_bytes())?;
+            let tables = render(
+                &asked.status,
+                &asked.overview,
+                &asked.programs,
+                arguments.printing.bytes,
+            );
+            output.bytes(tables.as_bytes())?;
             if asked.status.damaged > 0 {
                 let replicas = text::count(asked.status.damaged, "replica");
                 output.line(&format!("\ndamage    {replicas} reported damaged"))?;
@@ -275,7 +311,7 @@ fn merges(merges: CompactionStatus) -> String {
 }
 
 /// Formats the status for a terminal.
-fn render(status: &Status, overview: &Overview, exact: bool) -> String {
+fn render(status: &Status, overview: &Overview, programs: &Programs, exact: bool) -> String {
     let leader = status
         .leader
         .map_or_else(|| "none".to_owned(), |leader| format!("m{leader}"));
@@ -290,8 +326,8 @@ fn render(status: &Status, overview: &Overview, exact: bool) -> String {
             .map_or_else(|| "none yet".to_owned(), |index| index.to_string()),
         contents(status, exact),
         health(overview),
-        masters(status, overview, exact),
-        servers(status, exact),
+        masters(status, overview, programs, exact),
+        servers(status, programs, exact),
         copies(status).map_or_else(String::new, |table| format!("\n{table}")),
     )
 }
@@ -310,7 +346,7 @@ fn health(overview: &Overview) -> String {
     lines.join("\n          ")
 }
 
-fn masters(status: &Status, overview: &Overview, exact: bool) -> Table {
+fn masters(status: &Status, overview: &Overview, programs: &Programs, exact: bool) -> Table {
     let disk_free = |master: &MasterRecord| {
         let known = overview.masters.iter().find(|known| known.info.id.0 == master.id)?;
         Some(text::size_or_bytes(known.disk.as_ref()?.bytes_free, exact))
@@ -323,10 +359,12 @@ fn masters(status: &Status, overview: &Overview, exact: bool) -> Table {
         .names("clients", |master| &master.client_address)
         .names("masters", |master| &master.raft_address)
         .numbers("disk free", |master| or_dash(disk_free(master)))
+        .words("version", |master| version(programs.of_master(MasterId(master.id))))
+        .numbers("uptime", |master| uptime(programs.of_master(MasterId(master.id))))
         .table()
 }
 
-fn servers(status: &Status, exact: bool) -> Table {
+fn servers(status: &Status, programs: &Programs, exact: bool) -> Table {
     Columns::of(&status.servers)
         .names("server", |server| &server.name)
         .words("health", |server| health_name(server.health))
@@ -343,7 +381,22 @@ fn servers(status: &Status, exact: bool) -> Table {
         })
         .names("rack", |server| &server.rack)
         .names("address", |server| &server.address)
+        .words("version", |server| version(programs.of_server(server.server)))
+        .numbers("uptime", |server| uptime(programs.of_server(server.server)))
         .table()
+}
+
+fn version(program: Option<&Program>) -> String {
+    or_dash(
+        program
+            .and_then(|program| program.version.as_deref())
+            .map(text::printable),
+    )
+}
+
+fn uptime(program: Option<&Program>) -> String {
+    let uptime = program.and_then(|program| program.uptime_ms).map(Duration::from_millis);
+    or_dash(uptime.map(rough_span))
 }
 
 /// Returns a table of the numbers of chunks by their replicas, if there are chunks.
@@ -357,8 +410,8 @@ fn copies(status: &Status) -> Option<Table> {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::{Health, Load};
-    use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
+    use gabion_protocol::messages::master::{Health, Load, ServerProgram};
+    use gabion_protocol::{ClusterId, ServerId, StateTime};
 
     use super::*;
 
@@ -407,6 +460,25 @@ mod tests {
         }
     }
 
+    /// The programs in the middle of an upgrade.
+    fn programs() -> Programs {
+        let new = |seconds: u64| Program {
+            level: 3,
+            version: Some("0.2.0".to_owned()),
+            uptime_ms: Some(seconds * 1000),
+        };
+        Programs {
+            is_from_leader: true,
+            masters: vec![(MasterId(1), Program::from_level(2)), (MasterId(2), new(40))],
+            servers: vec![ServerProgram {
+                server: ServerId(1),
+                name: "c1".to_owned(),
+                program: Some(new(9 * 86_400)),
+                is_silent: false,
+            }],
+        }
+    }
+
     #[test]
     fn the_status_screen_is_pinned() {
         let expected = "\
@@ -417,32 +489,39 @@ health    warning; what to do: gabion admin health
           warning SERVER_LOST: 1 chunkserver lost: c2
           warning CHUNKS_UNDER: 2 chunks with fewer replicas than wanted
 
-MASTER  ROLE      MATCHED  LAG  CLIENTS  MASTERS  DISK FREE
-m1      follower       98    2  h1:7001  h1:7101          -
-m2      leader        100    0  h2:7001  h2:7101          -
-m3      follower        -    -  h3:7001  h3:7101          -
+MASTER  ROLE      MATCHED  LAG  CLIENTS  MASTERS  DISK FREE  VERSION  UPTIME
+m1      follower       98    2  h1:7001  h1:7101          -  0.1.0         -
+m2      leader        100    0  h2:7001  h2:7101          -  0.2.0      40 s
+m3      follower        -    -  h3:7001  h3:7101          -  -             -
 
-SERVER  HEALTH  LAST HEARTBEAT    USED    FREE  CHUNKS  STREAMS  DISKS  RACK  ADDRESS
-c1      alive       120 ms ago  40 GiB  60 GiB      20        1  1 ok   r1    h1:7201
-c2      lost             never  40 GiB  60 GiB      20        1  1 ok   r1    h2:7201
+SERVER  HEALTH  LAST HEARTBEAT    USED    FREE  CHUNKS  STREAMS  DISKS  RACK  ADDRESS  VERSION  UPTIME
+c1      alive       120 ms ago  40 GiB  60 GiB      20        1  1 ok   r1    h1:7201  0.2.0    9 days
+c2      lost             never  40 GiB  60 GiB      20        1  1 ok   r1    h2:7201  -             -
 
 LIVE REPLICAS  CHUNKS
             2       2
             3      18
 ";
         assert_eq!(
-            render(&status_of_three(), &assess_status(status_of_three(), 0), false),
+            render(
+                &status_of_three(),
+                &assess_status(status_of_three(), 0),
+                &programs(),
+                false
+            ),
             expected
         );
     }
 
     #[test]
     fn json_has_the_same_facts() {
-        let json = serde_json::to_value(StatusRecord::new(&status_of_three())).unwrap();
+        let json = serde_json::to_value(StatusRecord::new(&status_of_three(), &programs())).unwrap();
         assert_eq!(json["masters"][0]["lag"], 2);
         assert_eq!(json["servers"][1]["health"], "lost");
         assert_eq!(json["chunks_by_copies"][3], 18);
         assert_eq!(json["leader"], 2);
+        assert_eq!(json["masters"][1]["uptime_ms"], 40_000);
+        assert_eq!(json["servers"][0]["version"], "0.2.0");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `gabion admin upgrade`: shows and raises the cluster's feature level.
 
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
-use gabion_client::{MasterLevel, UpgradeStatus};
+use gabion_client::{MasterLevel, ServerProgram, UpgradeStatus};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
@@ -18,11 +18,28 @@ struct UpgradeRecord {
     /// Whether `gabion admin upgrade finish --apply` would raise it now.
     can_finish: bool,
     masters: Vec<MasterRecord>,
+    /// The chunkservers; none if all masters are too old to list them.
+    servers: Vec<ServerRecord>,
 }
 
 #[derive(Serialize)]
 struct MasterRecord {
     id: u64,
+    #[serde(flatten)]
+    readiness: Readiness,
+}
+
+#[derive(Serialize)]
+struct ServerRecord {
+    id: u32,
+    name: String,
+    #[serde(flatten)]
+    readiness: Readiness,
+}
+
+/// Whether a master or chunkserver allows the level to rise.
+#[derive(Serialize)]
+struct Readiness {
     /// The highest level that it knows; `null` if the leader cannot tell.
     level: Option<u32>,
     /// `ready`, `old`, `silent`, or `unknown` if the leader is of the first release.
@@ -32,21 +49,50 @@ struct MasterRecord {
 }
 
 impl UpgradeRecord {
-    fn new(status: &UpgradeStatus) -> Self {
-        let record = |master| MasterRecord::new(master, status.newest);
-        let is_ready = status.in_the_way(status.newest).next().is_none();
+    fn new(status: &UpgradeStatus, servers: &[ServerProgram]) -> Self {
+        let master = |master: &MasterLevel| MasterRecord {
+            id: master.id.0,
+            readiness: Readiness::of_master(master, status.newest),
+        };
+        let server = |server: &ServerProgram| ServerRecord {
+            id: server.server.0,
+            name: server.name.clone(),
+            readiness: Readiness::of_server(server, status.newest),
+        };
+        let is_ready = status.in_the_way(status.newest).next().is_none()
+            && servers.iter().all(|server| server.is_ready(status.newest));
         Self {
             level: status.level,
             newest_level: status.newest,
             can_finish: is_ready && status.level < status.newest,
-            masters: status.masters.iter().map(record).collect(),
+            masters: status.masters.iter().map(master).collect(),
+            servers: servers.iter().map(server).collect(),
         }
     }
 
-    /// Returns the names of the masters in this state.
+    async fn ask(context: &Context) -> Result<Self, Failure> {
+        let status = context.operator.upgrade_status().await?;
+        let servers = match context.operator.programs().await {
+            Ok(programs) => programs.servers,
+            // The masters are too old to tell.
+            Err(error) if error.code() == ErrorCode::Protocol => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self::new(&status, &servers))
+    }
+
+    /// Returns all masters and chunkservers with their printable names.
+    fn all(&self) -> impl Iterator<Item = (String, &Readiness)> {
+        let masters = self.masters.iter();
+        let masters = masters.map(|master| (format!("m{}", master.id), &master.readiness));
+        let servers = self.servers.iter();
+        masters.chain(servers.map(|server| (text::printable(&server.name).into_owned(), &server.readiness)))
+    }
+
+    /// Returns the names of the masters and chunkservers in this state.
     fn named(&self, state: &str) -> Option<String> {
-        let masters = self.masters.iter().filter(|master| master.state == state);
-        let names: Vec<_> = masters.map(|master| format!("m{}", master.id)).collect();
+        let matching = self.all().filter(|(_, readiness)| readiness.state == state);
+        let names: Vec<_> = matching.map(|(name, _)| name).collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 
@@ -55,7 +101,7 @@ impl UpgradeRecord {
         let old = self.named("old");
         let old = old.map(|names| format!("install the newer release on {names}"));
         let silent = self.named("silent");
-        let silent = silent.map(|names| format!("have {names} run and reach the leader"));
+        let silent = silent.map(|names| format!("start {names}, or remove those that are gone permanently"));
         old.into_iter().chain(silent).collect()
     }
 
@@ -65,15 +111,15 @@ impl UpgradeRecord {
             return format!("next: {}", missing.join("; "));
         }
         if self.can_finish {
-            return "next: gabion admin upgrade finish --apply; until then masters can go back to the release before"
+            return "next: gabion admin upgrade finish --apply; until then servers can go back to the previous release"
                 .to_owned();
         }
         "nothing is to be done".to_owned()
     }
 }
 
-impl MasterRecord {
-    fn new(master: &MasterLevel, newest: u32) -> Self {
+impl Readiness {
+    fn of_master(master: &MasterLevel, newest: u32) -> Self {
         let state = if master.is_ready(newest) {
             "ready"
         } else if master.known.is_some_and(|known| known < newest) {
@@ -84,26 +130,47 @@ impl MasterRecord {
             "unknown"
         };
         Self {
-            id: master.id.0,
             level: master.known,
             state,
             error: master.silent.clone(),
         }
     }
 
-    /// Returns why this master keeps the level from rising.
-    fn why(&self) -> String {
-        let id = self.id;
+    fn of_server(server: &ServerProgram, newest: u32) -> Self {
+        let state = if server.is_ready(newest) {
+            "ready"
+        } else if server.is_too_old(newest) {
+            "old"
+        } else {
+            "silent"
+        };
+        Self {
+            level: server.program.as_ref().map(|program| program.level),
+            state,
+            error: server.is_silent.then(|| "it sends no heartbeats".to_owned()),
+        }
+    }
+
+    /// Returns why the server `name` keeps the level from rising.
+    fn why(&self, name: &str) -> String {
         match (self.level, &self.error) {
-            (Some(level), _) if self.state == "old" => format!("m{id} knows level {level} at most"),
-            (_, Some(error)) => format!("m{id} does not answer ({error})"),
-            (_, None) => format!("the leader cannot tell what m{id} knows"),
+            (Some(level), _) if self.state == "old" => format!("{name} knows level {level} at most"),
+            (_, Some(error)) => format!("{name} does not answer ({error})"),
+            (_, None) => format!("the leader cannot tell what {name} knows"),
+        }
+    }
+
+    /// Returns the state as the table shows it.
+    fn describe(&self) -> String {
+        match &self.error {
+            Some(why) => format!("{}: {}", self.state, text::printable(why)),
+            None => self.state.to_owned(),
         }
     }
 }
 
 pub(crate) async fn status(context: &Context, arguments: args::UpgradeStatus) -> Result<(), Failure> {
-    let record = UpgradeRecord::new(&context.operator.upgrade_status().await?);
+    let record = UpgradeRecord::ask(context).await?;
     print_record(arguments.printing.output, &record, &|output| {
         output.bytes(render(&record).as_bytes())
     })?;
@@ -112,40 +179,44 @@ pub(crate) async fn status(context: &Context, arguments: args::UpgradeStatus) ->
 }
 
 fn render(record: &UpgradeRecord) -> String {
-    let table = Columns::of(&record.masters)
+    let masters = Columns::of(&record.masters)
         .words("master", |master| format!("m{}", master.id))
-        .numbers("knows level", |master| or_dash(master.level))
-        .words("state", |master| match &master.error {
-            Some(why) => format!("{}: {}", master.state, text::printable(why)),
-            None => master.state.to_owned(),
-        })
+        .numbers("knows level", |master| or_dash(master.readiness.level))
+        .words("state", |master| master.readiness.describe())
         .table();
-    format!(
-        "feature level {}, highest known {}\n\n{table}",
-        record.level, record.newest_level
-    )
+    let servers = Columns::of(&record.servers)
+        .names("server", |server| &server.name)
+        .numbers("knows level", |server| or_dash(server.readiness.level))
+        .words("state", |server| server.readiness.describe())
+        .table();
+    let head = format!("feature level {}, highest known {}", record.level, record.newest_level);
+    if record.servers.is_empty() {
+        return format!("{head}\n\n{masters}");
+    }
+    format!("{head}\n\n{masters}\n{servers}")
 }
 
 pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) -> Result<(), Failure> {
-    let mut record = UpgradeRecord::new(&context.operator.upgrade_status().await?);
+    let mut record = UpgradeRecord::ask(context).await?;
     let (level, newest) = (record.level, record.newest_level);
     if level >= newest {
         context.say(&format!(
             "nothing is to be done: the cluster has feature level {level}, and no master knows more"
         ));
     } else if !record.can_finish {
-        let why = record.masters.iter().filter(|master| master.state != "ready");
-        let why = why.map(MasterRecord::why).collect::<Vec<_>>().join("; ");
+        let why = record.all().filter(|(_, readiness)| readiness.state != "ready");
+        let why: Vec<_> = why.map(|(name, readiness)| readiness.why(&name)).collect();
+        let why = why.join("; ");
         let message = format!("cannot raise the feature level from {level} to {newest}: {why}");
         return Err(Failure::code(ErrorCode::Conflict, message, record.missing().join("; ")));
     } else {
         context.say(&format!(
-            "plan: the cluster's feature level rises from {level} to {newest}, for good: no master can run the release before \
-             any more"
+            "plan: the cluster's feature level rises from {level} to {newest} permanently: no server can run the previous \
+             release afterwards"
         ));
         if arguments.apply {
             context.operator.finish_upgrade(newest).await?;
-            record = UpgradeRecord::new(&context.operator.upgrade_status().await?);
+            record = UpgradeRecord::ask(context).await?;
             context.say(&format!("the cluster has feature level {}", record.level));
         } else {
             context.not_applied()?;
@@ -156,7 +227,8 @@ pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) ->
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::MasterId;
+    use gabion_client::Program;
+    use gabion_protocol::{MasterId, ServerId};
 
     use super::*;
 
@@ -166,11 +238,14 @@ mod tests {
             known: *known,
             silent: silent.map(str::to_owned),
         });
-        UpgradeRecord::new(&UpgradeStatus {
-            level,
-            newest: 2,
-            masters: masters.collect(),
-        })
+        UpgradeRecord::new(
+            &UpgradeStatus {
+                level,
+                newest: 2,
+                masters: masters.collect(),
+            },
+            &[],
+        )
     }
 
     #[test]
@@ -196,10 +271,56 @@ m4                2  silent: gone
         assert_eq!(render(&mixed), expected);
         assert_eq!(
             mixed.next(),
-            "next: install the newer release on m2; have m3, m4 run and reach the leader"
+            "next: install the newer release on m2; start m3, m4, or remove those that are gone permanently"
         );
-        let expected = r#"{"level":1,"newest_level":2,"can_finish":false,"masters":[{"id":1,"level":2,"state":"ready","error":null},{"id":2,"level":1,"state":"old","error":null},{"id":3,"level":null,"state":"silent","error":"refused"},{"id":4,"level":2,"state":"silent","error":"gone"}]}"#;
+        let expected = r#"{"level":1,"newest_level":2,"can_finish":false,"masters":[{"id":1,"level":2,"state":"ready","error":null},{"id":2,"level":1,"state":"old","error":null},{"id":3,"level":null,"state":"silent","error":"refused"},{"id":4,"level":2,"state":"silent","error":"gone"}],"servers":[]}"#;
         assert_eq!(serde_json::to_string(&mixed).unwrap(), expected);
+    }
+
+    #[test]
+    fn chunkservers_count_from_level_three_on() {
+        let server = |id, level: Option<u32>, is_silent| ServerProgram {
+            server: ServerId(id),
+            name: format!("c{id}"),
+            program: level.map(Program::from_level),
+            is_silent,
+        };
+        let servers = [
+            server(1, Some(3), false),
+            server(2, Some(1), false),
+            server(3, None, true),
+        ];
+        let rising_to = |newest, servers: &[ServerProgram]| {
+            let masters = vec![MasterLevel {
+                id: MasterId(1),
+                known: Some(newest),
+                silent: None,
+            }];
+            UpgradeRecord::new(
+                &UpgradeStatus {
+                    level: 1,
+                    newest,
+                    masters,
+                },
+                servers,
+            )
+        };
+        assert!(rising_to(2, &servers).can_finish);
+        assert!(rising_to(3, &servers[..1]).can_finish);
+        let mixed = rising_to(3, &servers);
+        assert!(!mixed.can_finish);
+        let expected = "
+SERVER  KNOWS LEVEL  STATE
+c1                3  ready
+c2                1  old
+c3                -  silent: it sends no heartbeats
+";
+        assert!(render(&mixed).ends_with(expected), "{}", render(&mixed));
+        assert!(
+            mixed
+                .next()
+                .starts_with("next: install the newer release on c2; start c3")
+        );
     }
 
     #[test]
@@ -210,7 +331,7 @@ m4                2  silent: gone
         // A leader of the first release knows of itself alone, and another one leads while it is exchanged.
         let first = record(1, &[(Some(1), None), (None, None)]);
         assert_eq!(first.next(), "next: install the newer release on m1");
-        assert_eq!((first.masters[1].state, first.can_finish), ("unknown", false));
+        assert_eq!((first.masters[1].readiness.state, first.can_finish), ("unknown", false));
         // An older program was started after the level had risen: it has stopped.
         let back = record(2, &[(Some(2), None), (Some(1), Some("refused"))]);
         assert!(back.next().contains("newer release on m2"), "{}", back.next());

@@ -11,6 +11,7 @@ pub(crate) mod health;
 pub(crate) mod highest_ids;
 pub(crate) mod inventories;
 pub(crate) mod levels;
+pub(crate) mod programs;
 pub(crate) mod reclaims;
 pub(crate) mod repairs;
 pub(crate) mod replica_counts;
@@ -49,5 +50,6 @@ pub(crate) struct Memory {
     pub(crate) balance: Notify,
     pub(crate) compactions: compactions::Compactions,
     pub(crate) levels: levels::Levels,
+    pub(crate) programs: Mutex<programs::ServerPrograms>,
     pub(crate) reclaims: reclaims::Reclaims,
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
-use gabion_protocol::ids::MasterId;
+use gabion_protocol::hello::{LEVEL_CHUNKSERVERS, PeerInfo};
+use gabion_protocol::ids::{Incarnation, MasterId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::*;
 
@@ -327,5 +328,92 @@ fn a_master_below_the_cluster_s_level_does_not_start_and_says_what_to_do() {
         );
         set_level(LEVEL_KNOWN);
         stop(cluster.start().await).await;
+    });
+}
+
+/// Returns the handshake of another process of `server`, whose program supports `level`.
+fn process_of(server: &FakeServer, level: u32) -> PeerInfo {
+    PeerInfo {
+        identity: server.peer.dialer.identity.clone(),
+        boot: 1,
+        incarnation: Incarnation::random(),
+        level,
+        nonce: [0; 16],
+    }
+}
+
+#[test]
+fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_risen() {
+    block_on(async {
+        let mut cluster = low(1);
+        // A server that has sent one heartbeat stays alive.
+        cluster.configs[0].timing.suspect = gabion_protocol::config::Span::from_millis(300_000);
+        cluster.configs[0].timing.lost = gabion_protocol::config::Span::from_millis(600_000);
+        let masters = cluster.start().await;
+        let master = &masters[0].master;
+        let mut operator = cluster.peer(Role::Operator, "root");
+        cluster.client().await.run(mkdir("/a")).await.unwrap();
+        let mut old = FakeServer::register(&cluster, "old").await;
+        let mut silent = FakeServer::register(&cluster, "silent").await;
+        let old_process = process_of(&old, LEVEL_FIRST);
+        master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
+
+        // The levels of the first two releases concern only the masters.
+        finish(&mut operator, LEVEL_CHUNKSERVERS - 1).await.unwrap();
+        master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
+
+        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+        assert_eq!((refused.code, refused.action), (ErrorCode::Conflict, Action::GiveUp));
+        assert!(refused.message.ends_with(": old, silent"), "{}", refused.report());
+        old.beat().await.unwrap();
+        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+        assert!(refused.message.ends_with(": silent"), "{}", refused.report());
+        silent.beat().await.unwrap();
+        finish(&mut operator, LEVEL_KNOWN).await.unwrap();
+
+        let registration = Registration {
+            server: Some(old.beat.server),
+            incarnation: old.beat.incarnation,
+            boot: 2,
+            address: "old.example:1".to_owned(),
+            rack: String::new(),
+        };
+        let old_process = process_of(&old, LEVEL_KNOWN - 1);
+        for answer in [
+            master.register(&old_process, registration).await,
+            master.heartbeat(&old_process, old.beat.clone()).await,
+        ] {
+            let refused = answer.unwrap_err();
+            assert_eq!(
+                (refused.code, refused.action),
+                (ErrorCode::WrongVersion, Action::GiveUp)
+            );
+        }
+        old.beat().await.unwrap();
+        stop(masters).await;
+    });
+}
+
+#[test]
+fn a_new_cluster_rises_as_far_as_its_oldest_master_allows() {
+    block_on(async {
+        let mut cluster = low(3);
+        let masters = cluster.start().await;
+        cluster.client().await;
+        stop(masters).await;
+        let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
+        let mut masters = Vec::new();
+        for config in &mut cluster.configs {
+            config.cluster.level = None;
+            masters.push(start(config).await.unwrap());
+            pretend(&masters[masters.len() - 1], LEVEL_KNOWN - 1);
+        }
+        let mut operator = cluster.peer(Role::Operator, "root");
+        wait_level(&mut operator, LEVEL_KNOWN - 1).await;
+        // A chunkserver that has never sent a heartbeat has no replicas, so nothing waits for it.
+        FakeServer::register(&cluster, "silent").await;
+        masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
+        wait_level(&mut operator, LEVEL_KNOWN).await;
+        stop(masters).await;
     });
 }

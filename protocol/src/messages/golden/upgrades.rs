@@ -24,3 +24,31 @@ pub(super) fn upgrades() -> Vec<String> {
     all.extend(lines("master response", &[Response::UpgradeStatus(status)]));
     all
 }
+
+pub(super) fn programs() -> Vec<String> {
+    use master::{Admin, Program, ProgramReport, Programs, Request, Response, ServerProgram};
+    let program = Program {
+        level: 3,
+        version: Some("v".to_owned()),
+        uptime_ms: Some(4),
+    };
+    let programs = Programs {
+        is_from_leader: true,
+        masters: vec![(MasterId(5), program.clone())],
+        servers: vec![ServerProgram {
+            server: ServerId(6),
+            name: "c".to_owned(),
+            program: None,
+            is_silent: true,
+        }],
+    };
+    let report = ProgramReport {
+        server: ServerId(6),
+        incarnation: Incarnation([7; 16]),
+        program,
+    };
+    let requests = [Request::Program(report), Request::Admin(Admin::Programs)];
+    let mut all = lines("master request", &requests);
+    all.extend(lines("master response", &[Response::Programs(programs)]));
+    all
+}

@@ -82,7 +82,7 @@ pub enum Admin {
     /// Reads the feature level of the cluster, and the levels that its masters support. Answer:
     /// `Response::UpgradeStatus`.
     UpgradeStatus,
-    /// Raises the cluster's feature level, for good, if every master answers and supports the new one. Answer:
+    /// Raises the cluster's feature level, for good, if every server answers and supports the new one. Answer:
     /// `Response::Done`, also if the cluster has that level already.
     FinishUpgrade {
         /// The new level.
@@ -104,6 +104,9 @@ pub enum Admin {
         /// Milliseconds of state time, at most [`crate::limits::MUTE_MS_MAX`]; 0 ends the mute.
         for_ms: u64,
     },
+    /// Reads which programs the servers run. Any master answers, from [`crate::hello::LEVEL_PROGRAMS`] on. Answer:
+    /// `Response::Programs`.
+    Programs,
 }
 
 impl Admin {
@@ -116,6 +119,7 @@ impl Admin {
             | Self::DiskStatus
             | Self::InspectChunk { .. }
             | Self::Overview
+            | Self::Programs
             | Self::Events { .. }
             | Self::UpgradeStatus => true,
             Self::MarkHash

@@ -24,6 +24,7 @@ mod metadata;
 mod namespace;
 mod options;
 mod overview;
+mod programs;
 mod quota;
 mod record;
 mod scrub;
@@ -71,6 +72,7 @@ pub use overview::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview,
     ServerOverview, TrafficReport,
 };
+pub use programs::{Program, ProgramReport, Programs, ServerProgram};
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
@@ -154,6 +156,9 @@ pub enum Request {
     /// A chunkserver tells the leader how much it reads and writes. Answer: [`Response::Done`]. Masters of the first release
     /// do not know it.
     Traffic(TrafficReport),
+    /// A chunkserver describes its program, once on each connection. Answer: [`Response::Done`]. Masters know it from
+    /// [`crate::hello::LEVEL_PROGRAMS`] on.
+    Program(ProgramReport),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -491,4 +496,6 @@ pub enum Response {
     Overview(Box<Overview>),
     /// A page of events.
     Events(EventPage),
+    /// The programs that the servers run.
+    Programs(Programs),
 }

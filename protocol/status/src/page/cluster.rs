@@ -1,19 +1,19 @@
 //! The first page of a master: the whole cluster.
 
 use gabion_protocol::health::{ChunkGroup, Event, MasterOverview, Overview, Severity, checks};
-use gabion_protocol::messages::master::Health;
+use gabion_protocol::messages::master::{Health, Programs};
 use gabion_protocol::text::{count, printable, size};
 use maud::{Markup, html};
 
 use super::frame::Page;
-use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table};
+use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table, version};
 use super::{activity, events, findings, servers};
 
 /// A count of chunks that is older than this is shown with its age.
 const COUNT_FRESH_MS: u64 = 10_000;
 
 /// Returns the page with the chunkservers of page `number`.
-pub(crate) fn cluster(overview: &Overview, events: &[Event], number: usize) -> Page {
+pub(crate) fn cluster(overview: &Overview, programs: &Programs, events: &[Event], number: usize) -> Page {
     if overview.masters.is_empty() {
         return not_formed(overview);
     }
@@ -24,11 +24,11 @@ pub(crate) fn cluster(overview: &Overview, events: &[Event], number: usize) -> P
         div.tiles { (space(overview)) (replicas(overview)) (files(overview)) }
         h2 { "Masters" }
         (table(
-            ["Name", "State", "Address", "Log", "Space"],
-            overview.masters.iter().map(|master| master_row(overview, master)),
+            ["Name", "State", "Version", "Address", "Log", "Space"],
+            overview.masters.iter().map(|master| master_row(overview, programs, master)),
         ))
         h2 { "Chunkservers" }
-        (servers::list(overview, number))
+        (servers::list(overview, programs, number))
         (activity::graphs(&overview.activity))
         h2 { "Latest events" }
         (events::list(events))
@@ -168,7 +168,7 @@ fn files(overview: &Overview) -> Markup {
     }
 }
 
-fn master_row(overview: &Overview, master: &MasterOverview) -> [Markup; 5] {
+fn master_row(overview: &Overview, programs: &Programs, master: &MasterOverview) -> [Markup; 6] {
     let role = match overview.leader {
         _ if master.refused.is_some() => state(Tone::Error, "refused"),
         _ if master.silent.is_some() => state(Tone::Error, "does not answer"),
@@ -188,6 +188,7 @@ fn master_row(overview: &Overview, master: &MasterOverview) -> [Markup; 5] {
     [
         html! { "m" (master.info.id) },
         role,
+        version(programs.of_master(master.info.id)),
         html! { (printable(&master.info.client_address)) },
         or_dash(log),
         or_dash(disk),

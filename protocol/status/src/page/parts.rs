@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use gabion_protocol::health::Severity;
+use gabion_protocol::messages::master::Program;
 use gabion_protocol::text::{printable, rough_span, size};
 use maud::{Markup, html};
 
@@ -82,6 +83,14 @@ pub(super) fn space(free: u64, total: u64) -> Markup {
 
 pub(super) fn span(millis: u64) -> String {
     rough_span(Duration::from_millis(millis))
+}
+
+/// Returns the version of a server, and its uptime if that is known.
+pub(super) fn version(program: Option<&Program>) -> Markup {
+    html! {
+        (or_dash(program.and_then(|program| program.version.as_deref()).map(printable)))
+        @if let Some(uptime) = program.and_then(|program| program.uptime_ms) { " · up " (span(uptime)) }
+    }
 }
 
 pub(super) fn or_dash(value: Option<impl maud::Render>) -> Markup {

@@ -1,17 +1,17 @@
 //! Chunkservers and their disks.
 
 use gabion_protocol::health::{Overview, ServerOverview};
-use gabion_protocol::messages::master::{AdminState, DiskInfo, DiskState, Health};
+use gabion_protocol::messages::master::{AdminState, DiskInfo, DiskState, Health, Programs};
 use gabion_protocol::text::{count, printable};
 use maud::{Markup, html};
 
 use super::frame::Page;
-use super::parts::{Tone, aside, banner, or_dash, space, span, state, table};
+use super::parts::{Tone, aside, banner, or_dash, space, span, state, table, version};
 
 const SERVERS_PER_PAGE: usize = 100;
 
 /// Returns the chunkservers of page `number`, which counts from 1. Those in trouble come first.
-pub(super) fn list(overview: &Overview, number: usize) -> Markup {
+pub(super) fn list(overview: &Overview, programs: &Programs, number: usize) -> Markup {
     let pages = overview.servers.len().div_ceil(SERVERS_PER_PAGE).max(1);
     let number = number.clamp(1, pages);
     let mut servers: Vec<_> = overview.servers.iter().collect();
@@ -19,7 +19,7 @@ pub(super) fn list(overview: &Overview, number: usize) -> Markup {
     servers.sort_by_key(|server| (!server.is_in_trouble(), server.info.name.len(), &server.info.name));
     let servers = servers.into_iter().skip((number - 1) * SERVERS_PER_PAGE);
     html! {
-        (server_table(servers.take(SERVERS_PER_PAGE)))
+        (server_table(servers.take(SERVERS_PER_PAGE), programs))
         @if pages > 1 {
             p {
                 "Page"
@@ -32,12 +32,12 @@ pub(super) fn list(overview: &Overview, number: usize) -> Markup {
 }
 
 /// Returns a master's page about the chunkserver `name`, if it knows one.
-pub(crate) fn server(overview: &Overview, name: &str) -> Option<Page> {
+pub(crate) fn server(overview: &Overview, programs: &Programs, name: &str) -> Option<Page> {
     let server = overview.servers.iter().find(|server| server.info.name == name)?;
     let title = printable(name).into_owned();
     let body = html! {
         h1 { "Chunkserver " (title) }
-        (server_table([server].into_iter()))
+        (server_table([server].into_iter(), programs))
         h2 { "Disks" @if server.info.health != Health::Alive { ", as it last reported them" } }
         (disk_table(&server.disks))
         p { "See more: " code { "gabion admin server show " (title) } }
@@ -64,7 +64,7 @@ pub(crate) fn own_disks(name: &str, readiness: &Result<(), String>, disks: &[Dis
     Page { title, body }
 }
 
-fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>) -> Markup {
+fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>, programs: &Programs) -> Markup {
     let row = |server: &ServerOverview| {
         let (info, name) = (&server.info, printable(&server.info.name));
         // What a lost server reported last is not there to be used.
@@ -72,12 +72,16 @@ fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>) -> Markup
         [
             html! { a href={ "/server/" (name) } { (name) } },
             server_state(server),
+            version(programs.of_server(info.server)),
             html! { (printable(&info.address)) @if !info.rack.is_empty() { " · " (printable(&info.rack)) } },
             or_dash(load.map(|load| load.chunks)),
             or_dash(load.map(|load| space(load.bytes_free, load.bytes_total))),
         ]
     };
-    table(["Name", "State", "Address", "Replicas", "Space"], servers.map(row))
+    table(
+        ["Name", "State", "Version", "Address", "Replicas", "Space"],
+        servers.map(row),
+    )
 }
 
 /// Returns all that is unusual about `server`, in the tone of the worst.

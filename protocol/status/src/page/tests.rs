@@ -1,5 +1,7 @@
 use gabion_protocol::health::{Event, Finding, Overview, Severity, checks};
-use gabion_protocol::messages::master::{DiskInfo, DiskState, Health, Load, MasterInfo, ServerInfo, Status};
+use gabion_protocol::messages::master::{
+    DiskInfo, DiskState, Health, Load, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status,
+};
 use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
 
 use super::Page;
@@ -47,6 +49,30 @@ fn overview(servers: u32, text: &str) -> Overview {
     Overview::from_status(status, 0)
 }
 
+/// The programs of all servers in `overview`: each has `version`, and has run for three hours.
+fn programs(overview: &Overview, version: &str) -> Programs {
+    let program = Program {
+        level: 3,
+        version: Some(version.to_owned()),
+        uptime_ms: Some(3 * 3_600_000),
+    };
+    let servers = overview.servers.iter().map(|server| ServerProgram {
+        server: server.info.server,
+        name: server.info.name.clone(),
+        program: Some(program.clone()),
+        is_silent: false,
+    });
+    Programs {
+        is_from_leader: true,
+        servers: servers.collect(),
+        masters: vec![(MasterId(1), program)],
+    }
+}
+
+fn cluster(overview: &Overview, number: usize) -> Page {
+    super::cluster(overview, &programs(overview, "0.2.0"), &[], number)
+}
+
 fn finding(code: &str, severity: Severity, text: &str) -> Finding {
     Finding {
         code: code.to_owned(),
@@ -90,8 +116,8 @@ fn names_stay_text() {
         operator: Some(text.to_owned()),
     }];
     let pages = [
-        super::cluster(&overview, &events, 1),
-        super::server(&overview, &format!("{text}1")).unwrap(),
+        super::cluster(&overview, &programs(&overview, text), &events, 1),
+        super::server(&overview, &programs(&overview, text), &format!("{text}1")).unwrap(),
         super::own_disks("c1", &Ok(()), &overview.servers[0].disks),
         super::help(&checks::SERVER_LOST, &overview),
         super::events(&events),
@@ -106,17 +132,18 @@ fn names_stay_text() {
 fn a_large_cluster_has_small_pages() {
     let overview = overview(1001, "storage-node-");
     for (number, first, servers) in [(0, 1, 100), (2, 101, 100), (11, 1001, 1), (usize::MAX, 1001, 1)] {
-        let page = html(super::cluster(&overview, &[], number));
+        let page = html(cluster(&overview, number));
         assert!(page.len() < 60_000, "{} bytes", page.len());
         assert!(page.contains(&format!("\"/server/storage-node-{first}\"")));
         assert_eq!(page.matches("\"/server/").count(), servers);
+        assert_eq!(page.matches("0.2.0 · up 3 h").count(), servers + 1, "and the master");
     }
 }
 
 #[test]
 fn the_headline_is_no_better_than_the_cluster() {
     let mut overview = overview(3, "c");
-    let title = |overview: &Overview| super::cluster(overview, &[], 1).title;
+    let title = |overview: &Overview| cluster(overview, 1).title;
     assert_eq!(title(&overview), "OK: All is well");
     overview.findings = vec![finding("MASTER_DOWN", Severity::Note, "")];
     assert_eq!(title(&overview), "Notice: A fault is being watched");
@@ -125,7 +152,7 @@ fn the_headline_is_no_better_than_the_cluster() {
     overview.findings = vec![finding("CHUNKS_MISSING", Severity::Error, "")];
     assert_eq!(title(&overview), "Error: Parts of files cannot be read");
     overview.findings.push(finding("SERVER_LOST", Severity::Warning, ""));
-    let page = html(super::cluster(&overview, &[], 1));
+    let page = html(cluster(&overview, 1));
     assert!(
         page.contains("SERVER_LOST") && !page.contains("server remove"),
         "no advice against the error's"
