@@ -1,7 +1,10 @@
 //! Errors that travel between processes: a code, what failed and why, what was tried, and what the caller should do.
 //!
 //! Programs branch on [`ErrorCode`] and [`Action`], never on text. Codes are numbered by position and only ever
-//! appended; a peer that does not know a code still knows the action.
+//! appended. [`Action`] never changes, so a peer that does not know a code still knows what to do. See [`compatibility`]
+//! for how codes reach peers of other releases.
+
+pub(crate) mod compatibility;
 
 use std::fmt;
 
@@ -85,6 +88,8 @@ pub enum ErrorCode {
     QuotaExceeded,
     /// The path does not lead to what the caller has demanded.
     PreconditionFailed,
+    /// A newer release has sent a code that this program does not know. The error's message and action still apply.
+    Unknown,
 }
 
 impl ErrorCode {
@@ -148,6 +153,7 @@ impl ErrorCode {
             Self::ReadOnly => ("READ_ONLY", 4, GiveUp),
             Self::QuotaExceeded => ("QUOTA_EXCEEDED", 9, GiveUp),
             Self::PreconditionFailed => ("PRECONDITION_FAILED", 4, GiveUp),
+            Self::Unknown => ("UNKNOWN", 1, GiveUp),
         }
     }
 }
@@ -158,7 +164,7 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// What the caller of a failed request should do.
+/// What the caller of a failed request should do. No variant may be added, because released programs could not decode it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Send the same request again after a while.
@@ -188,6 +194,7 @@ pub struct Tried {
 #[error("[{code}]: {message}")]
 pub struct WireError {
     /// The condition.
+    #[serde(with = "compatibility")]
     pub code: ErrorCode,
     /// What the caller should do.
     pub action: Action,

@@ -47,7 +47,7 @@ impl Writer {
         Outgoing::Frame {
             kind: Kind::FromServer,
             stream: self.stream,
-            message: encode(message),
+            message: self.connection.encode(message),
             payload: Bytes::new(),
         }
     }

@@ -19,7 +19,7 @@ mod golden;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::WireError;
+use crate::error::{WireError, compatibility};
 
 /// Length that most messages stay below. From nothing, a vector would be allocated five times on its way there.
 const USUAL_BYTES: usize = 128;
@@ -42,6 +42,16 @@ pub enum DecodeError {
 #[must_use]
 pub fn encode<T: Serialize + ?Sized>(message: &T) -> Vec<u8> {
     encode_onto(Vec::with_capacity(USUAL_BYTES), message)
+}
+
+/// Encodes `message` for a peer that supports the feature level `level`. An error code that the peer could not decode is
+/// replaced by one that it knows.
+///
+/// # Panics
+/// As [`encode`].
+#[must_use]
+pub fn encode_for<T: Serialize + ?Sized>(level: u32, message: &T) -> Vec<u8> {
+    compatibility::for_receiver(level, || encode(message))
 }
 
 /// Appends the encoded `message` to `bytes` and returns both in one vector.

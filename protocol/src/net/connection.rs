@@ -20,7 +20,7 @@ use crate::error::{ErrorCode, WireError};
 use crate::frame::{Frame, FrameLimits, Kind};
 use crate::hello::PeerInfo;
 use crate::limits::{SEND_QUEUE_FRAMES, STREAMS_PER_CONNECTION_MAX};
-use crate::messages::{Answer, decode, encode};
+use crate::messages::{Answer, decode, encode_for};
 
 /// The peer at the other end, whose identity the handshake has proved.
 #[derive(Debug, Clone)]
@@ -129,6 +129,12 @@ impl Connection {
         &self.0.peer
     }
 
+    /// Encodes `message` so that the peer's release can decode its error codes.
+    #[must_use]
+    pub fn encode<M: Serialize + ?Sized>(&self, message: &M) -> Vec<u8> {
+        encode_for(self.0.peer.introduction.level, message)
+    }
+
     /// Returns whether both are clones of one connection.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
@@ -168,7 +174,7 @@ impl Connection {
         Q: Serialize + ?Sized,
         A: DeserializeOwned,
     {
-        let frame = self.call_raw(kind, encode(request), payload, deadline).await?;
+        let frame = self.call_raw(kind, self.encode(request), payload, deadline).await?;
         let answer: Answer<A> = decode(&frame.message).map_err(|error| {
             self.close();
             WireError::new(
@@ -254,7 +260,7 @@ impl Connection {
         self.send(Outgoing::Frame {
             kind,
             stream,
-            message: encode(message),
+            message: self.encode(message),
             payload,
         })
         .await

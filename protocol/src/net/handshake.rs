@@ -18,13 +18,13 @@ use crate::buffer::Pool;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::{FrameLimits, Head, Kind};
 use crate::hello::{
-    Challenge, Hello, LEVEL_MAX, PeerInfo, Proof, Target, Transcript, VERSION_MAX, VERSION_MIN, check_target,
-    choose_version,
+    Challenge, Hello, LEVEL_FIRST, LEVEL_MAX, PeerInfo, Proof, Target, Transcript, VERSION_MAX, VERSION_MIN,
+    check_target, choose_version,
 };
 use crate::ids::{ClusterId, Incarnation};
 use crate::keys::{Identity, Key, Purpose, Ticket};
 use crate::limits::{HANDSHAKE_MS_MAX, SEND_QUEUE_FRAMES, UNACKNOWLEDGED_MS_MAX};
-use crate::messages::{Answer, decode, encode};
+use crate::messages::{Answer, decode, encode_for};
 
 /// Bytes of unused payload buffers that each process keeps: the windows of a few streams.
 const POOL_BYTES: usize = 32 << 20;
@@ -256,7 +256,8 @@ impl HandshakeSocket {
 
     async fn send<M: Serialize>(&mut self, kind: Kind, message: &M) -> Result<(), WireError> {
         let mut bytes = bytes::BytesMut::new();
-        Head::write(kind, 0, 0, &encode(message), 0, &mut bytes);
+        // The peer's level is not proved yet, so it gets only error codes that every release knows.
+        Head::write(kind, 0, 0, &encode_for(LEVEL_FIRST, message), 0, &mut bytes);
         let written = self.writer.write_all(&bytes).await;
         written.map_err(|error| broken(&self.address, &error))
     }
