@@ -77,6 +77,9 @@ pub(crate) struct WriterStats {
     pub(crate) durable_index: AtomicU64,
     /// When the write that is in progress began, in monotonic milliseconds; 0 if there is none.
     pub(crate) writing_since: AtomicU64,
+    /// Nothing is written while a test holds this lock.
+    #[cfg(test)]
+    pub(crate) gate: tokio::sync::Mutex<()>,
 }
 
 impl WriterStats {
@@ -108,6 +111,8 @@ impl WriterStats {
 /// Writes what comes through `queue`, until the queue is closed and empty.
 pub(crate) fn run(db: &DB, mut queue: mpsc::Receiver<Operation>, stats: &Arc<WriterStats>, space: Option<&Space>) {
     while let Some(first) = queue.blocking_recv() {
+        #[cfg(test)]
+        drop(stats.gate.blocking_lock());
         let mut pending = Pending::default();
         pending.add(first);
         while pending.batch.size_in_bytes() < BATCH_BYTES_MAX

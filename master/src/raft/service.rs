@@ -269,6 +269,9 @@ impl Service {
                 };
                 let response = self.raft.install_full_snapshot(vote.into(), snapshot).await;
                 let vote = response.map_err(stopped)?.vote.into();
+                // The leader takes this answer as proof that everything up to `last` is durable here. But openraft skips a
+                // snapshot that the committed entries already cover, and then answers before those entries are synced.
+                self.log.barrier().await.map_err(stopped)?;
                 Ok(Response::Installed { vote })
             }
         }
