@@ -17,7 +17,8 @@ use crate::keys::{Identity, Key, Role, Ticket, connection_key, unwrap_connection
 use crate::limits::{SEND_QUEUE_FRAMES, UNACKNOWLEDGED_MS_MAX};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
-const SECOND: Duration = Duration::from_secs(1);
+/// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn identity(role: Role, id: &str) -> Identity {
     Identity { role, id: id.into() }
@@ -65,7 +66,7 @@ async fn meet(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let accepted = async { accept(listener.accept().await.unwrap().0, acceptor).await };
-    tokio::join!(dial(&address, dialer, SECOND), accepted)
+    tokio::join!(dial(&address, dialer, HANG_TIMEOUT), accepted)
 }
 
 async fn pair() -> (Connection, Connection, Incoming) {
@@ -165,7 +166,7 @@ async fn calls_are_answered_whatever_the_order() {
         tokio::spawn(async move {
             let payload = Bytes::from(vec![n as u8; n as usize * 100_000]);
             let (answer, echoed): (u32, Bytes) = dialed
-                .call(Kind::MasterRequest, &n, payload.clone(), SECOND * 5)
+                .call(Kind::MasterRequest, &n, payload.clone(), HANG_TIMEOUT)
                 .await
                 .unwrap();
             assert_eq!((answer, echoed), (n * 2, payload));
@@ -180,7 +181,7 @@ async fn calls_are_answered_whatever_the_order() {
 #[tokio::test]
 async fn a_peer_that_vanishes_fails_calls_at_once() {
     let (dialed, accepted, mut incoming) = pair().await;
-    let call = dialed.call::<_, ()>(Kind::MasterRequest, &1u32, Bytes::new(), SECOND * 60);
+    let call = dialed.call::<_, ()>(Kind::MasterRequest, &1u32, Bytes::new(), HANG_TIMEOUT);
     let vanish = async {
         incoming.recv().await.unwrap();
         accepted.close();
@@ -189,7 +190,7 @@ async fn a_peer_that_vanishes_fails_calls_at_once() {
     assert_eq!(answer.unwrap_err().code, ErrorCode::Unreachable);
     dialed.closed().await;
     let again = dialed
-        .call::<_, ()>(Kind::MasterRequest, &1u32, Bytes::new(), SECOND)
+        .call::<_, ()>(Kind::MasterRequest, &1u32, Bytes::new(), HANG_TIMEOUT)
         .await;
     assert_eq!(again.unwrap_err().code, ErrorCode::Unreachable);
 }
@@ -210,7 +211,7 @@ async fn a_reader_may_pause() {
         Ok::<_, WireError>(stream)
     });
     // Nobody takes what comes, so that soon nothing is read any more.
-    tokio::time::sleep(Duration::from_millis(u64::from(UNACKNOWLEDGED_MS_MAX)) + SECOND * 4).await;
+    tokio::time::sleep(Duration::from_millis(u64::from(UNACKNOWLEDGED_MS_MAX)) + Duration::from_secs(4)).await;
     assert!(!sending.is_finished(), "nobody waits for the reader any more");
     for number in 0..FRAMES {
         let frame = incoming.recv().await.expect("the connection lives");
@@ -271,12 +272,12 @@ async fn a_file_is_sent_whole_or_the_connection_ends() {
     };
     let ask = async {
         let first = dialed
-            .call::<_, u8>(Kind::DataRequest, &0u8, Bytes::new(), SECOND * 5)
+            .call::<_, u8>(Kind::DataRequest, &0u8, Bytes::new(), HANG_TIMEOUT)
             .await
             .unwrap();
         assert_eq!(first.1, content[1000..2_001_000]);
         let second = dialed
-            .call::<_, u8>(Kind::DataRequest, &0u8, Bytes::new(), SECOND * 5)
+            .call::<_, u8>(Kind::DataRequest, &0u8, Bytes::new(), HANG_TIMEOUT)
             .await;
         assert_eq!(second.unwrap_err().code, ErrorCode::Unreachable);
     };
@@ -302,9 +303,8 @@ async fn strangers_are_turned_away_at_once() {
         };
         let (server, _) = (acceptor(), ());
         let accepted = async { accept(listener.accept().await.unwrap().0, &server).await.map(|_| ()) };
-        let ((), accepted) = tokio::time::timeout(SECOND, async { tokio::join!(stranger, accepted) })
-            .await
-            .unwrap();
-        assert!(accepted.is_err());
+        let ((), accepted) = tokio::join!(stranger, accepted);
+        let error = accepted.unwrap_err();
+        assert_ne!(error.code, ErrorCode::Timeout, "the server waited for more: {error}");
     }
 }
