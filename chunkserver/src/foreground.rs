@@ -122,8 +122,8 @@ mod tests {
         let next = disk.begin();
         tokio::time::sleep(MOMENT).await;
         assert!(!waiting.is_finished(), "the next piece came within a moment");
-        drop(next);
         let ended = Instant::now();
+        drop(next);
         let (waited, at) = waiting.await.unwrap();
         // A timer of the runtime may be a millisecond early against the system's clock.
         assert!(

@@ -102,6 +102,7 @@ impl<T> Pending<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::testing::until;
     use std::sync::mpsc::Receiver;
 
     #[test]
@@ -145,10 +146,6 @@ mod tests {
         drop(all);
         // What it makes after all is dropped.
         drop(end);
-        let until = Instant::now() + Duration::from_secs(20);
-        while Arc::strong_count(&dropped) > 1 {
-            assert!(Instant::now() < until, "it is held");
-            std::thread::yield_now();
-        }
+        until("the late result is dropped", || Arc::strong_count(&dropped) == 1);
     }
 }

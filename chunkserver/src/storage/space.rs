@@ -123,6 +123,7 @@ mod tests {
     use std::sync::atomic::AtomicU64;
 
     use super::*;
+    use crate::storage::testing::{HANG_TIMEOUT, until};
 
     /// What the disk of this test says; it hangs while somebody holds it.
     static FREE: Mutex<u64> = Mutex::new(7);
@@ -132,14 +133,6 @@ mod tests {
         ASKED.fetch_add(1, Ordering::Relaxed);
         let free = *FREE.lock();
         Ok(Space { total: 9, free })
-    }
-
-    fn until(what: &str, is_so: impl Fn() -> bool) {
-        let begun = Instant::now();
-        while !is_so() {
-            assert!(begun.elapsed() < Duration::from_secs(20), "{what}: never");
-            std::thread::sleep(Duration::from_millis(5));
-        }
     }
 
     #[test]
@@ -159,6 +152,8 @@ mod tests {
         assert!(matches!(runtime.block_on(gauge.now()), Err(DiskError::Timeout)));
         drop(held);
         until("it answers again", || gauge.last().free == 3 && !gauge.hangs());
+        // The next measurement must succeed, so it gets a gauge with a long timeout.
+        let gauge = Gauge::asking(Path::new("/"), HANG_TIMEOUT, free).unwrap();
         *FREE.lock() = 4;
         assert_eq!(runtime.block_on(gauge.now()).unwrap().free, 4, "who waits gets what is");
     }

@@ -1,6 +1,7 @@
 //! What the tests of this crate share: stores, and chunks to put there.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gabion_protocol::buffer::Pool;
@@ -8,6 +9,18 @@ use gabion_protocol::checksum::block_crcs;
 use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
 
 use super::{DISK_TIMEOUT, NewChunk, Packet, Store, StoreOptions};
+
+/// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
+pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Blocks until `holds` returns true. `what` describes the condition.
+pub(crate) fn until(what: &str, holds: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < HANG_TIMEOUT, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
 
 pub(crate) fn chunk(counter: u64) -> ChunkId {
     ChunkId {
@@ -35,13 +48,18 @@ pub(crate) fn packet(counter: u64, len: usize) -> Packet {
 }
 
 pub(crate) fn open(dirs: &[&Path]) -> Store {
+    open_with_timeout(dirs, DISK_TIMEOUT)
+}
+
+/// Opens a store that considers a disk hung after `timeout`.
+pub(crate) fn open_with_timeout(dirs: &[&Path], timeout: Duration) -> Store {
     let options = StoreOptions {
         dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         cluster: ClusterId([7; 16]),
         reserve: Some(0),
         direct_io: true,
         pool: Pool::new(4 << 20),
-        patience: DISK_TIMEOUT,
+        patience: timeout,
     };
     Store::open(&options).unwrap().0
 }

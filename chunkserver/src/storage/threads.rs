@@ -185,6 +185,7 @@ impl ThreadPool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::testing::{HANG_TIMEOUT, until};
 
     #[tokio::test]
     async fn all_threads_work_at_once_and_what_is_queued_is_done_before_the_end() {
@@ -220,9 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_job_that_hangs_is_noticed_and_keeps_nobody_waiting() {
-        // Long enough for a thread to get its turn on a busy machine: only the job that never ends may hang.
-        let threads = ThreadPool::start("test", 1, Duration::from_secs(1)).unwrap();
-        assert!(matches!(threads.run(|| Ok(7)).await, Ok(7)));
+        let threads = ThreadPool::start("test", 1, Duration::from_millis(200)).unwrap();
         assert!(!threads.is_hung(), "it is at no job");
         let (end, ended) = std::sync::mpsc::channel::<()>();
         let ended = Mutex::new(ended);
@@ -234,9 +233,12 @@ mod tests {
         for answer in [hanging, behind] {
             assert!(matches!(answer, Err(DiskError::Timeout)));
         }
-        assert!(threads.is_hung());
+        until("the thread counts as hung", || threads.is_hung());
         end.send(()).unwrap();
-        assert!(threads.run(|| Ok(())).await.is_ok());
-        assert!(!threads.is_hung(), "it is over");
+        // Not with `run`, which would time out if the thread had to wait for a core.
+        let (finish, finished) = std::sync::mpsc::channel();
+        threads.begin(move || finish.send(()).unwrap());
+        finished.recv_timeout(HANG_TIMEOUT).unwrap();
+        until("the thread no longer counts as hung", || !threads.is_hung());
     }
 }

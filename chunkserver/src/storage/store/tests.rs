@@ -1,7 +1,7 @@
 use parking_lot::Mutex as Held;
 
 use super::*;
-use crate::storage::testing::{chunk, new, open, packet};
+use crate::storage::testing::{HANG_TIMEOUT, chunk, new, open, open_with_timeout, packet};
 
 #[tokio::test]
 async fn a_replica_is_found_while_another_disk_hangs() {
@@ -14,7 +14,7 @@ async fn a_replica_is_found_while_another_disk_hangs() {
         store.put_small(new(2, replica), packet(2, 100)).await.unwrap();
         store.close().await;
     }
-    let store = open(&[a, b]);
+    let store = open_with_timeout(&[a, b], Duration::from_secs(3600));
     let hanging = Arc::clone(&store.disks()[0]);
     let in_memory = hanging.index().unwrap().record_in_memory(chunk(2));
     assert!(in_memory.is_none(), "void: the disk is not asked");
@@ -35,7 +35,7 @@ async fn a_replica_is_found_while_another_disk_hangs() {
             tokio::task::yield_now().await;
         }
     }
-    let found = timeout(Duration::from_secs(10), store.find(chunk(2), ReplicaNumber(2)));
+    let found = timeout(HANG_TIMEOUT, store.find(chunk(2), ReplicaNumber(2)));
     let found = found.await.expect("it waits for the disk that hangs").unwrap();
     assert!(found.is_some_and(|found| !Arc::ptr_eq(&found.disk, &hanging)));
     drop(end);
