@@ -2,8 +2,8 @@
 
 #[path = "node_tests/put_off_rows.rs"]
 mod put_off_rows;
-#[path = "node_tests/skipped_snapshot.rs"]
-mod skipped_snapshot;
+#[path = "node_tests/unsynced_entries.rs"]
+mod unsynced_entries;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
