@@ -36,6 +36,7 @@ impl Master {
     /// registered one, or that of a server that an operator has removed; as [`check_program`]; or a redirect to the leader.
     pub(super) async fn register(&self, peer: &PeerInfo, registration: Registration) -> Result<Response, WireError> {
         let identity = &peer.identity;
+        let level_stays = self.memory.levels.rising.read().await;
         check_program(peer, self.cluster_level().await?)?;
         self.check_name(identity, &registration).await?;
         let (address, incarnation) = (registration.address.clone(), registration.incarnation);
@@ -52,6 +53,7 @@ impl Master {
         };
         tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
         self.memory.programs.lock().heard(server, peer);
+        drop(level_stays);
         self.fleet.restarted(server, monotonic());
         self.fleet.announce();
         if boot_before != Some(boot) {

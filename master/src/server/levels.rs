@@ -1,6 +1,6 @@
 //! The cluster's feature level (see [`crate::state::level`]): refuses commands that need a higher one, and raises it.
 //!
-//! The level rises only if every master, voter or learner, answers at that moment and knows the new level. No master is added
+//! The level rises only if every master, voter or learner, answers at that moment and knows the new level. No server joins
 //! meanwhile, and a change of leaders ends the attempt. One case remains: a master can be replaced by an older program between
 //! its answer and the log entry. That program stops when it comes to the entry, and the newer one goes on from there.
 //!
@@ -128,14 +128,14 @@ impl Master {
     ///
     /// # Errors
     /// [`ErrorCode::Conflict`] names the servers that do not know the level or do not answer; [`ErrorCode::Busy`] while a
-    /// master is being added; or a redirect to the leader.
+    /// server is joining; or a redirect to the leader.
     pub(super) async fn raise_level(&self, level: u32) -> Result<(), WireError> {
         let command = Command::SetLevel { level };
         // Read before the masters are asked: their answers must not count for the leader of another term.
         let term = self.leading()?.term;
         let Ok(_alone) = self.memory.levels.rising.try_write() else {
             let message = format!(
-                "{} now: a master is being added, or the level is being raised",
+                "{} now: a server is joining, or the level is being raised",
                 command.cannot()
             );
             return Err(WireError::new(ErrorCode::Busy, message));
@@ -162,12 +162,15 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the chunkservers that keep the cluster from rising to `level`. A silent one does not while nothing was ever
-    /// stored, because it has no replicas.
+    /// Returns the chunkservers that keep the cluster from rising to `level`. While nothing was ever stored, a silent one
+    /// does not if its last program was new enough.
     async fn servers_in_the_way(&self, level: u32) -> Result<Vec<ServerProgram>, WireError> {
         let is_unused = read_view(self.view().await?, |view| Ok(read::is_unused(view)?)).await?;
         let mut servers = self.server_programs().await?;
-        servers.retain(|server| server.is_too_old(level) || !(is_unused || server.is_ready(level)));
+        servers.retain(|server| {
+            let was_new_enough = server.program.is_some() && !server.is_too_old(level);
+            !(server.is_ready(level) || is_unused && was_new_enough)
+        });
         Ok(servers)
     }
 

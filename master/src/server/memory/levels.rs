@@ -13,7 +13,8 @@ use crate::state::Command;
 pub(crate) struct Levels {
     /// The level as it was read last. It never goes down, so a command that it allows needs no further read.
     pub(crate) seen: AtomicU32,
-    /// Held shared while a master is added, and exclusively while the level rises: so no master joins that was not asked.
+    /// Held shared while a master is added or a chunkserver registers, and exclusively while the level rises. So no server
+    /// joins unchecked.
     pub(crate) rising: RwLock<()>,
     #[cfg(test)]
     pretended: AtomicU32,

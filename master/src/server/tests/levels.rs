@@ -410,9 +410,25 @@ fn a_new_cluster_rises_as_far_as_its_oldest_master_allows() {
         }
         let mut operator = cluster.peer(Role::Operator, "root");
         wait_level(&mut operator, LEVEL_KNOWN - 1).await;
-        // A chunkserver that has never sent a heartbeat has no replicas, so nothing waits for it.
-        FakeServer::register(&cluster, "silent").await;
         masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
+        wait_level(&mut operator, LEVEL_KNOWN).await;
+        stop(masters).await;
+    });
+}
+
+#[test]
+fn a_new_cluster_does_not_rise_past_a_chunkserver_that_it_has_not_heard_from() {
+    block_on(async {
+        let mut cluster = low(1);
+        let masters = cluster.start().await;
+        let mut server = FakeServer::register(&cluster, "c1").await;
+        stop(masters).await;
+        cluster.configs[0].cluster.level = None;
+        let masters = cluster.start().await;
+        let mut operator = cluster.peer(Role::Operator, "root");
+        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+        assert!(refused.message.ends_with(": c1"), "{}", refused.report());
+        server.beat().await.unwrap();
         wait_level(&mut operator, LEVEL_KNOWN).await;
         stop(masters).await;
     });
