@@ -1,15 +1,14 @@
 //! Records that many writers of one client append to one file, which go there together.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::Op;
 
 use super::fakes::{Cluster, Mood};
+use super::waiting::{cancel_when, unless_hung, until};
 use super::writes::content;
-use crate::{Client, Config, CreateOptions, Error, File};
+use crate::{Client, CreateOptions, Error, File};
 
 fn path() -> FsPath {
     FsPath::parse("/log").unwrap()
@@ -66,8 +65,7 @@ async fn many_files_are_appended_to_at_once() {
             cluster.kill_server(1);
         }
         let all = join_all(files.iter().zip(0..).map(|(file, number)| file.append(record(number))));
-        let told = tokio::time::timeout(Duration::from_secs(5), all).await;
-        let told = told.unwrap_or_else(|_| panic!("they wait in vain in round {round}"));
+        let told = unless_hung(all).await;
         for (told, number) in told.into_iter().zip(0..) {
             assert_eq!(told.unwrap(), (round * record(number).len()) as u64);
         }
@@ -78,12 +76,7 @@ async fn many_files_are_appended_to_at_once() {
 #[tokio::test]
 async fn a_writer_that_fails_says_how_much_is_there() {
     let cluster = Cluster::start(1, 3).await;
-    let wait = Duration::from_millis(600);
-    let client = Client::connect(Config {
-        wait,
-        ..cluster.config()
-    });
-    let client = client.await.unwrap();
+    let client = cluster.impatient_client().await;
     let file = log(&client).await;
     let mut refused = file.appender();
     let mut unheard = file.appender();
@@ -115,13 +108,13 @@ async fn a_writer_that_gives_up_hears_what_became_of_its_last_bytes() {
     appender.sync().await.unwrap();
     appender.write(b"more").await.unwrap();
     cluster.state.lock().masters[0] = Mood::Hung;
-    let given_up = tokio::time::timeout(Duration::from_millis(300), appender.sync()).await;
-    assert!(given_up.is_err(), "void: it was answered");
+    cancel_when(appender.sync(), "the master is asked", || {
+        !cluster.state.lock().ignored.is_empty()
+    })
+    .await;
     assert_eq!((appender.appended(), appender.has_in_doubt_bytes()), (4, true));
     cluster.state.lock().masters[0] = Mood::Well;
-    tokio::time::timeout(Duration::from_secs(20), appender.wait_pending())
-        .await
-        .expect("the master answers again");
+    unless_hung(appender.wait_pending()).await;
     assert_eq!((appender.appended(), appender.has_in_doubt_bytes()), (8, false));
     assert_eq!(client.stat(&path()).await.unwrap().length, 8);
     // What a call was given up with may be lost: nothing is promised after it.
@@ -134,13 +127,7 @@ async fn a_writer_that_gives_up_hears_what_became_of_its_last_bytes() {
 
 /// A group looks around for its writers before it is forgotten.
 async fn nothing_is_left(client: &Client) {
-    let forgotten = async {
-        while !client.inner.record_batches.is_empty() {
-            tokio::task::yield_now().await;
-        }
-    };
-    let forgotten = tokio::time::timeout(Duration::from_secs(10), forgotten).await;
-    forgotten.expect("nobody is taken to be on the way for ever");
+    until("no batch is in flight", || client.inner.record_batches.is_empty()).await;
 }
 
 #[tokio::test]
@@ -197,12 +184,7 @@ async fn lost_answers_refused_tokens_and_chunk_pools_that_end_put_no_record_in_t
 #[tokio::test]
 async fn no_writer_is_told_that_a_record_is_missing_which_may_be_there() {
     let cluster = Cluster::start(1, 3).await;
-    let wait = Duration::from_secs(1);
-    let client = Client::connect(Config {
-        wait,
-        ..cluster.config()
-    });
-    let client = client.await.unwrap();
+    let client = cluster.impatient_client().await;
     let file = log(&client).await;
     cluster.state.lock().strands_append = true;
     let error = file.append(record(0)).await.unwrap_err();

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::PACKET_BYTES;
 
 use super::fakes::{CHUNK, Cluster};
+use super::waiting::unless_hung;
 use super::writes::content;
 use crate::{Client, CreateOptions};
 
@@ -73,9 +75,9 @@ async fn a_transfer_that_is_given_up_costs_the_others_nothing() {
         .unwrap();
     let file = client.open(&path).await.unwrap();
     file.read_at(0, 1).await.unwrap();
-    let given_up = tokio::time::timeout(Duration::from_millis(50), file.read_at(0, CHUNK));
-    given_up.await.unwrap_err();
-    let began = Instant::now();
-    file.read_at(0, 1).await.unwrap();
-    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+    // If these reads kept their turns, the last read would wait for more than an hour.
+    let reads = join_all((0..256).map(|_| file.read_at(0, CHUNK)));
+    let given_up = tokio::time::timeout(Duration::from_millis(50), reads).await;
+    assert!(given_up.is_err());
+    unless_hung(file.read_at(0, 1)).await.unwrap();
 }

@@ -1,6 +1,7 @@
 //! Small files, whose chunks are granted ahead.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use gabion_protocol::checksum::crc;
@@ -8,9 +9,9 @@ use gabion_protocol::messages::master::{Entry, Op};
 use gabion_protocol::{ErrorCode, FsPath, ServerId};
 
 use super::fakes::{Cluster, Mood};
+use super::waiting::until;
 use super::writes::content;
-use crate::policy::latency::HEDGE_DELAY_MAX;
-use crate::servers::PROBE;
+use crate::policy::latency::HEDGE_DELAY_MIN;
 use crate::{Client, CreateOptions, Error};
 
 fn path(number: usize) -> FsPath {
@@ -108,22 +109,22 @@ async fn all_clients_use_the_same_servers_in_the_same_order() {
     assert_eq!(chains.collect::<BTreeSet<_>>().len(), 1);
 }
 
+/// Otherwise it would always wait for the longest hedge delay before it probes a chain.
 #[tokio::test]
-async fn a_client_that_never_reads_leaves_a_hung_server_as_soon_as_others() {
-    let mut stalls = Vec::new();
-    // A busy machine may spoil an attempt, but cannot make one quick.
-    while stalls.last().is_none_or(|stall| *stall >= HEDGE_DELAY_MAX + PROBE) {
-        assert!(stalls.len() < 5, "{stalls:?}");
-        let cluster = Cluster::start(1, 3).await;
-        let client = cluster.client().await;
-        for number in 0..64 {
-            put(&client, number).await.unwrap();
-        }
-        cluster.server(1, |server| server.mood = Mood::Hung);
-        let began = std::time::Instant::now();
-        put(&client, 64).await.unwrap();
-        stalls.push(began.elapsed());
+async fn a_client_that_never_reads_learns_from_its_writes_when_to_leave_a_hung_server() {
+    let cluster = Cluster::start(1, 3).await;
+    let client = cluster.client().await;
+    let servers = &client.inner.servers;
+    (0..8).for_each(|_| servers.chain_answered(Duration::ZERO));
+    assert_eq!(servers.chain_patience(), HEDGE_DELAY_MIN);
+    // Slow answers raise the delay. Unlike fast ones, they can be arranged on a busy machine.
+    (1..=3).for_each(|id| cluster.server(id, |server| server.write_delay = HEDGE_DELAY_MIN / 2));
+    for number in 0..8 {
+        put(&client, number).await.unwrap();
     }
+    assert!(servers.chain_patience() > HEDGE_DELAY_MIN);
+    cluster.server(1, |server| server.mood = Mood::Hung);
+    assert!(put(&client, 8).await.unwrap().degraded);
 }
 
 /// Answers that are lost, a leader that changes, and one of the first release, which knows no batches.
@@ -258,13 +259,7 @@ async fn what_is_not_used_is_given_back() {
     assert!(open(&cluster) > 0, "they were used since");
     client.inner.chunk_pools.release_idle();
     client.inner.chunk_pools.release_idle();
-    tokio::time::timeout(std::time::Duration::from_secs(5), async {
-        while open(&cluster) > 0 {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await
-    .expect("all are given back");
+    until("all chunks are given back", || open(&cluster) == 0).await;
     put(&client, 10).await.unwrap();
     assert_all(&cluster, &client, 0..11).await;
 }

@@ -19,6 +19,7 @@ use gabion_protocol::*;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
+use super::waiting::{HANG_TIMEOUT, SHORT_WAIT};
 use crate::{Client, Config};
 
 pub(super) const CHUNK: u64 = 1 << 20;
@@ -41,7 +42,10 @@ pub(super) struct Server {
     pub(super) chunks: BTreeMap<ChunkId, Vec<u8>>,
     /// Read answers have a flipped bit.
     pub(super) corrupt: bool,
-    pub(super) read_delay: Duration,
+    /// Answers to reads are held back for as long as this is set.
+    pub(super) holds_reads: bool,
+    /// How long it takes to answer a request that stores one small chunk.
+    pub(super) write_delay: Duration,
     /// Tokens refused from now on.
     pub(super) refuse_tokens: u32,
     /// Verifications refused from now on because it has just begun.
@@ -66,6 +70,8 @@ pub(super) struct State {
     pub(super) old_masters: Vec<usize>,
     /// Whether the leader turns commands away.
     pub(super) leader_is_busy: bool,
+    /// How long a busy leader tells clients to wait before they retry.
+    pub(super) busy_retry_ms: u32,
     /// Commands whose answer is lost after they ran.
     pub(super) lose_answers: u32,
     /// The next append that a chunkserver brings is carried out, nobody is told, and all disks are full from then on.
@@ -79,6 +85,10 @@ pub(super) struct State {
     pub(super) ran: Vec<Op>,
     /// Commands received, also again.
     pub(super) received: u32,
+    /// The master that each request went to, in the order of arrival. Includes requests to hung masters.
+    pub(super) asked: Vec<usize>,
+    /// Commands that a hung master received and ignored.
+    pub(super) ignored: Vec<Op>,
     /// How many commands, and how many small chunks, came with each message that may hold several.
     pub(super) batches: (Vec<usize>, Vec<usize>),
     replies: BTreeMap<(SessionId, u64), Result<Response, WireError>>,
@@ -116,6 +126,7 @@ impl Cluster {
             masters: vec![Mood::Well; masters],
             old_masters: Vec::new(),
             leader_is_busy: false,
+            busy_retry_ms: 20,
             lose_answers: 0,
             strands_append: false,
             swallow_answers: 0,
@@ -123,6 +134,8 @@ impl Cluster {
             garbled: Vec::new(),
             ran: Vec::new(),
             received: 0,
+            asked: Vec::new(),
+            ignored: Vec::new(),
             batches: (Vec::new(), Vec::new()),
             replies: BTreeMap::new(),
             uploads: BTreeMap::new(),
@@ -159,7 +172,8 @@ impl Cluster {
                 mood: Mood::Well,
                 chunks: BTreeMap::new(),
                 corrupt: false,
-                read_delay: Duration::ZERO,
+                holds_reads: false,
+                write_delay: Duration::ZERO,
                 refuse_tokens: 0,
                 busy_verdicts: 0,
                 busy_writes: 0,
@@ -178,13 +192,22 @@ impl Cluster {
     pub(super) fn config(&self) -> Config {
         let key = self.root.issue(identity(Role::Client, "tester"));
         Config {
-            wait: Duration::from_secs(8),
+            wait: HANG_TIMEOUT,
             ..Config::new(self.addresses.clone(), key)
         }
     }
 
     pub(super) async fn client(&self) -> Client {
         Client::connect(self.config()).await.unwrap()
+    }
+
+    /// Returns a client whose calls time out after [`SHORT_WAIT`].
+    pub(super) async fn impatient_client(&self) -> Client {
+        let config = Config {
+            wait: SHORT_WAIT,
+            ..self.config()
+        };
+        Client::connect(config).await.unwrap()
     }
 
     pub(super) fn server(&self, id: u32, change: impl FnOnce(&mut Server)) {
@@ -286,13 +309,15 @@ fn server_key(root: &KeyFile, server: ServerId) -> keys::Key {
 
 async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection: Connection, mut incoming: Incoming) {
     while let Some(frame) = incoming.recv().await {
-        if state.lock().masters[me] == Mood::Hung {
-            continue;
-        }
         let request: Request = decode(&frame.message).unwrap();
         let asker = connection.peer().introduction.identity.clone();
         let (answer, is_lost, is_swallowed) = {
             let mut state = state.lock();
+            state.asked.push(me);
+            if state.masters[me] == Mood::Hung {
+                state.ignored.extend(request.ops().cloned());
+                continue;
+            }
             let is_run = request.ops().next().is_some() && state.leader == me;
             let answer = state.answer(me, root, &asker, request);
             let is_lost = is_run && state.lose_answers > 0;
@@ -340,7 +365,10 @@ impl State {
             });
         }
         match request {
-            Request::Command { .. } if self.leader_is_busy => Err(WireError::new(ErrorCode::Busy, "too much to do")),
+            Request::Command { .. } if self.leader_is_busy => {
+                let after_ms = self.busy_retry_ms;
+                Err(WireError::new(ErrorCode::Busy, "too much to do").action(Action::Retry { after_ms }))
+            }
             Request::Command { request, op, .. } => {
                 self.received += 1;
                 let id = (request.session, request.sequence);
@@ -832,17 +860,21 @@ async fn run_chunkserver(me: ServerId, state: &Arc<Mutex<State>>, connection: Co
             continue;
         }
         let request: data::Request = decode(&frame.message).unwrap();
+        let is_read = matches!(request, data::Request::Read { .. });
         let delay = match &request {
-            data::Request::Read { .. } => state.lock().servers[&me].read_delay,
+            data::Request::PutSmall { .. } => state.lock().servers[&me].write_delay,
             _ => Duration::ZERO,
         };
         let Some((answer, payload)) = data_answer(me, state, &mut writing, frame.stream, request, &frame.payload)
         else {
             continue;
         };
-        let connection = connection.clone();
+        let (connection, state) = (connection.clone(), Arc::clone(state));
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
+            while is_read && state.lock().servers[&me].holds_reads {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
             let _ = connection
                 .answer(Kind::DataResponse, frame.stream, &answer, payload)
                 .await;

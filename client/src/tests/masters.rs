@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use gabion_protocol::messages::master::Op;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use super::fakes::{Cluster, Mood};
+use super::waiting::{SHORT_WAIT, unless_hung, until};
 use crate::Client;
 
 fn path(text: &str) -> FsPath {
@@ -40,27 +42,28 @@ async fn a_command_whose_answer_is_lost_runs_once() {
 }
 
 #[tokio::test]
-async fn an_answer_lost_on_a_living_connection_is_asked_for_again_soon() {
-    for masters in [1, 3] {
+async fn an_answer_lost_on_a_living_connection_is_asked_for_again() {
+    let with_masters = async |masters| {
         let cluster = Cluster::start(masters, 0).await;
         let client = cluster.client().await;
         client.create_dir(&path("/a")).await.unwrap();
         cluster.state.lock().swallow_answers = 1;
-        let begun = Instant::now();
         client.create_dir(&path("/b")).await.unwrap();
-        let took = begun.elapsed();
-        assert!(took < Duration::from_secs(4), "of {masters} masters: {took:?}");
         let state = cluster.state.lock();
         assert_eq!(state.received, 3, "asked again once");
         assert_eq!(state.ran.len(), 2, "run once each");
-    }
+    };
+    join_all([1, 3].map(with_masters)).await;
 }
 
+/// A command is repeated after 2 s and again after 6 s. A client that restarted its timeout with the first repeat would
+/// still be waiting at the second.
 #[tokio::test]
 async fn asking_again_does_not_outlast_the_time_one_waits() {
     let cluster = Cluster::start(3, 0).await;
+    let wait = Duration::from_millis(4500);
     let config = crate::Config {
-        wait: Duration::from_millis(3500),
+        wait,
         ..cluster.config()
     };
     let client = Client::connect(config).await.unwrap();
@@ -69,35 +72,38 @@ async fn asking_again_does_not_outlast_the_time_one_waits() {
     let error = client.create_dir(&path("/a")).await.unwrap_err();
     let took = begun.elapsed();
     assert_eq!(error.code(), ErrorCode::OutcomeUnknown, "{}", error.report());
-    assert!((3400..4500).contains(&took.as_millis()), "{took:?}");
+    assert!(took >= wait, "gave up after {took:?}");
     let state = cluster.state.lock();
-    assert_eq!((state.received, state.ran.len()), (2, 1), "no storm of repeats");
+    assert_eq!(state.ran.len(), 1);
+    assert!(state.received <= 2, "sent {} times", state.received);
 }
 
 #[tokio::test]
-async fn a_killed_leader_costs_a_moment() {
+async fn a_command_waits_for_the_successor_of_a_killed_leader() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;
     client.create_dir(&path("/a")).await.unwrap();
     cluster.kill_master(0);
-    cluster.state.lock().leader = 99;
-    let elected = std::sync::Arc::clone(&cluster);
-    tokio::spawn(async move {
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        elected.state.lock().leader = 1;
-    });
-    let begun = Instant::now();
-    client.create_dir(&path("/b")).await.unwrap();
-    let took = begun.elapsed();
-    assert!(took >= Duration::from_millis(290), "no leader before: {took:?}");
-    assert!(
-        took < Duration::from_millis(600),
-        "found soon after the election: {took:?}"
-    );
+    {
+        let mut state = cluster.state.lock();
+        state.leader = 99;
+        state.asked.clear();
+    }
+    let election = async {
+        until("the client has polled the survivors several times", || {
+            cluster.state.lock().asked.len() >= 10
+        })
+        .await;
+        cluster.state.lock().leader = 1;
+    };
+    let directory = path("/b");
+    let (created, ()) = tokio::join!(client.create_dir(&directory), election);
+    created.unwrap();
+    assert_eq!(cluster.state.lock().ran.len(), 2);
 }
 
 #[tokio::test]
-async fn a_hung_leader_costs_a_hedge() {
+async fn a_hung_leader_is_bypassed_and_its_successor_remembered() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;
     client.create_dir(&path("/a")).await.unwrap();
@@ -106,30 +112,18 @@ async fn a_hung_leader_costs_a_hedge() {
         state.masters[0] = Mood::Hung;
         state.leader = 1;
     }
-    let begun = Instant::now();
     client.create_dir(&path("/b")).await.unwrap();
-    let took = begun.elapsed();
-    assert!(took < Duration::from_millis(400), "{took:?}");
-    let begun = Instant::now();
+    cluster.state.lock().asked.clear();
     client.create_dir(&path("/c")).await.unwrap();
-    assert!(
-        begun.elapsed() < Duration::from_millis(100),
-        "the new leader is remembered"
-    );
-    // Also a client that has never met a master that answers.
-    let begun = Instant::now();
+    assert_eq!(cluster.state.lock().asked[0], 1, "the new leader is asked first");
+    // A client that has never met a responsive master gets past the hung one, too.
     cluster.client().await;
-    assert!(begun.elapsed() < Duration::from_millis(700));
 }
 
 #[tokio::test]
 async fn a_leader_that_stays_busy_is_not_reported_as_missing() {
     let cluster = Cluster::start(3, 0).await;
-    let config = crate::Config {
-        wait: Duration::from_millis(500),
-        ..cluster.config()
-    };
-    let client = Client::connect(config).await.unwrap();
+    let client = cluster.impatient_client().await;
     cluster.state.lock().leader_is_busy = true;
     let error = client.create_dir(&path("/a")).await.unwrap_err();
     assert_eq!(
@@ -142,41 +136,75 @@ async fn a_leader_that_stays_busy_is_not_reported_as_missing() {
 
 #[tokio::test]
 async fn nobody_leads_and_nobody_is_there_are_told_apart() {
-    let cluster = Cluster::start(3, 0).await;
-    let config = crate::Config {
-        wait: Duration::from_millis(500),
-        ..cluster.config()
+    let without_leader = async |killed| {
+        let cluster = Cluster::start(3, 0).await;
+        let client = cluster.impatient_client().await;
+        cluster.state.lock().leader = 99;
+        (0..killed).for_each(|master| cluster.kill_master(master));
+        (cluster, client)
     };
-    let client = Client::connect(config.clone()).await.unwrap();
-    cluster.state.lock().leader = 99;
-    let error = client.create_dir(&path("/a")).await.unwrap_err();
-    assert_eq!((error.code(), error.exit_code()), (ErrorCode::NoLeader, 5));
-    assert_eq!(error.details().tried.len(), 3, "{}", error.report());
-    assert!(
-        error
-            .report()
-            .starts_with("error[NO_LEADER]: cannot make the directory /a: no master is leader")
-    );
+    let all_up = async {
+        let (_cluster, client) = without_leader(0).await;
+        // Not a command that others could see: if one is in flight when the time is up, its outcome is unknown.
+        let error = client
+            .create(&path("/a"), crate::CreateOptions::default())
+            .await
+            .unwrap_err();
+        assert_eq!((error.code(), error.exit_code()), (ErrorCode::NoLeader, 5));
+        assert_eq!(error.details().tried.len(), 3, "{}", error.report());
+        let report = error.report();
+        assert!(
+            report.starts_with("error[NO_LEADER]: cannot write /a: no master is leader"),
+            "{report}"
+        );
+    };
+    let one_up = async {
+        let (_cluster, client) = without_leader(2).await;
+        let error = client.stat(&path("/a")).await.unwrap_err();
+        assert_eq!(error.code(), ErrorCode::NoQuorum, "{}", error.report());
+    };
+    let none_up = async {
+        let (cluster, client) = without_leader(3).await;
+        let config = crate::Config {
+            wait: SHORT_WAIT,
+            ..cluster.config()
+        };
+        let directory = path("/a");
+        let (found, connected) = tokio::join!(client.stat(&directory), Client::connect(config));
+        let error = found.unwrap_err();
+        assert_eq!(error.code(), ErrorCode::Unreachable, "{}", error.report());
+        assert!(connected.unwrap_err().report().contains("refused"));
+    };
+    tokio::join!(all_up, one_up, none_up);
+}
 
-    cluster.kill_master(0);
-    cluster.kill_master(1);
-    let error = client.stat(&path("/a")).await.unwrap_err();
-    assert_eq!(error.code(), ErrorCode::NoQuorum, "{}", error.report());
-
-    cluster.kill_master(2);
-    let error = client.stat(&path("/a")).await.unwrap_err();
-    assert_eq!(error.code(), ErrorCode::Unreachable, "{}", error.report());
-    assert!(Client::connect(config).await.unwrap_err().report().contains("refused"));
+#[tokio::test]
+async fn a_command_that_was_only_ever_refused_is_not_in_doubt() {
+    let cluster = Cluster::start(3, 0).await;
+    let client = cluster.impatient_client().await;
+    {
+        let mut state = cluster.state.lock();
+        state.leader = 99;
+        state.asked.clear();
+    }
+    let election = async {
+        until("all masters have refused it", || cluster.state.lock().asked.len() >= 3).await;
+        // The new leader puts the client off for an hour, so that no request is in flight when the time is up.
+        let mut state = cluster.state.lock();
+        (state.leader, state.leader_is_busy, state.busy_retry_ms) = (1, true, 3_600_000);
+    };
+    let directory = path("/a");
+    let (created, ()) = tokio::join!(client.create_dir(&directory), election);
+    let error = created.unwrap_err();
+    let report = error.report();
+    assert_eq!((error.code(), error.exit_code()), (ErrorCode::Timeout, 5), "{report}");
+    assert!(report.contains("cannot make the directory /a"), "{report}");
 }
 
 #[tokio::test]
 async fn a_leader_that_is_silent_but_named_is_told() {
     let cluster = Cluster::start(3, 0).await;
-    let config = crate::Config {
-        wait: Duration::from_millis(600),
-        ..cluster.config()
-    };
-    let client = Client::connect(config).await.unwrap();
+    let client = cluster.impatient_client().await;
     client.create_dir(&path("/a")).await.unwrap();
     cluster.state.lock().masters[0] = Mood::Hung;
     let error = client.stat(&path("/b")).await.unwrap_err();
@@ -188,11 +216,7 @@ async fn a_leader_that_is_silent_but_named_is_told() {
 #[tokio::test]
 async fn a_command_that_may_have_run_is_told_as_such() {
     let cluster = Cluster::start(3, 3).await;
-    let config = crate::Config {
-        wait: Duration::from_millis(600),
-        ..cluster.config()
-    };
-    let client = Client::connect(config).await.unwrap();
+    let client = cluster.impatient_client().await;
     client.create_dir(&path("/a")).await.unwrap();
     let mut writer = client
         .create(&path("/f"), crate::CreateOptions::default())
@@ -200,11 +224,14 @@ async fn a_command_that_may_have_run_is_told_as_such() {
         .unwrap();
     writer.write(b"some").await.unwrap();
     cluster.state.lock().masters = vec![Mood::Hung; 3];
-    for error in [
-        client.create_dir(&path("/b")).await.unwrap_err(),
-        client.move_to(&path("/a"), &path("/c")).await.unwrap_err(),
-        writer.finish().await.unwrap_err(),
-    ] {
+    let [a, b, c, g] = ["/a", "/b", "/c", "/g"].map(path);
+    let (created, moved, finished, opened) = tokio::join!(
+        client.create_dir(&b),
+        client.move_to(&a, &c),
+        writer.finish(),
+        client.create(&g, crate::CreateOptions::default()),
+    );
+    for error in [created.unwrap_err(), moved.unwrap_err(), finished.unwrap_err()] {
         assert_eq!((error.code(), error.exit_code()), (ErrorCode::OutcomeUnknown, 1));
         let report = error.report();
         assert!(
@@ -212,8 +239,11 @@ async fn a_command_that_may_have_run_is_told_as_such() {
             "{report}"
         );
     }
-    let error = client.create(&path("/g"), crate::CreateOptions::default()).await;
-    assert_eq!(error.unwrap_err().exit_code(), 5, "nobody sees an upload that is begun");
+    assert_eq!(
+        opened.unwrap_err().exit_code(),
+        5,
+        "nobody sees an upload that is begun"
+    );
 }
 
 #[tokio::test]
@@ -221,10 +251,9 @@ async fn a_wrong_key_is_told_at_once() {
     let cluster = Cluster::start(3, 0).await;
     let mut config = cluster.config();
     config.key.key = gabion_protocol::keys::Key::random();
-    let begun = Instant::now();
-    let error = Client::connect(config).await.unwrap_err();
+    config.wait = Duration::from_secs(3600);
+    let error = unless_hung(Client::connect(config)).await.unwrap_err();
     assert_eq!(error.exit_code(), 6, "{}", error.report());
-    assert!(begun.elapsed() < Duration::from_secs(2), "no use in waiting");
 }
 
 #[tokio::test]

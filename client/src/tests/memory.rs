@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -12,6 +11,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Barrier;
 
 use super::fakes::Cluster;
+use super::waiting::HANG_TIMEOUT;
 use super::writes::content;
 use crate::{Client, Config, CreateOptions, Entry, FileWriter};
 
@@ -44,9 +44,9 @@ async fn create_all(client: &Client, count: usize) -> Vec<FileWriter> {
     join_all((0..count).map(|number| create(client, number))).await
 }
 
-/// Nothing here may wait for ever.
+/// Returns the result of `work`, and panics if it hangs. These tests move hundreds of megabytes, so they get extra time.
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(Duration::from_secs(100), work).await;
+    let done = tokio::time::timeout(5 * HANG_TIMEOUT, work).await;
     done.expect("the files hold each other up")
 }
 

@@ -9,4 +9,5 @@ mod masters;
 mod memory;
 mod reads;
 mod renames;
+mod waiting;
 mod writes;

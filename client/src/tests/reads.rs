@@ -1,6 +1,6 @@
 //! Downloads, and replicas that are slow, gone or wrong.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_protocol::messages::master::Op;
@@ -8,6 +8,7 @@ use gabion_protocol::{ErrorCode, FsPath, ServerId};
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, SeekFrom};
 
 use super::fakes::{CHUNK, Cluster, Mood};
+use super::waiting::{SHORT_WAIT, cancel_when, unless_hung, until};
 use super::writes::content;
 use crate::{Client, CreateOptions, DownloadOptions, Error};
 
@@ -32,6 +33,17 @@ fn reports(cluster: &Cluster) -> Vec<ServerId> {
         _ => None,
     });
     reported.collect()
+}
+
+/// Returns the numbers of the servers that have received a read.
+fn read_from(cluster: &Cluster) -> Vec<u32> {
+    let state = cluster.state.lock();
+    let asked = state.servers.iter().filter(|(_, server)| server.reads > 0);
+    asked.map(|(id, _)| id.0).collect()
+}
+
+fn hold_reads(cluster: &Cluster, holds: bool) {
+    (1..=3).for_each(|id| cluster.server(id, |server| server.holds_reads = holds));
 }
 
 #[tokio::test]
@@ -104,11 +116,12 @@ async fn a_stream_reads_from_wherever_it_is_set() {
 async fn a_read_that_is_given_up_does_not_hinder_a_seek() {
     let (cluster, client, bytes) = stored(2 * CHUNK as usize).await;
     let mut stream = client.open(&path()).await.unwrap().stream();
-    for id in 1..=3 {
-        cluster.server(id, |server| server.read_delay = Duration::from_millis(100));
-    }
-    let given_up = tokio::time::timeout(Duration::from_millis(20), stream.read_u8());
-    given_up.await.unwrap_err();
+    hold_reads(&cluster, true);
+    cancel_when(stream.read_u8(), "a server has the read", || {
+        !read_from(&cluster).is_empty()
+    })
+    .await;
+    hold_reads(&cluster, false);
     assert_eq!(stream.seek(SeekFrom::Start(CHUNK)).await.unwrap(), CHUNK);
     assert_eq!(stream.read_u8().await.unwrap(), bytes[CHUNK as usize]);
 }
@@ -202,14 +215,34 @@ async fn a_refused_token_is_renewed() {
 }
 
 #[tokio::test]
-async fn a_slow_copy_is_hedged() {
+async fn slow_copies_are_bypassed() {
     let (cluster, client, bytes) = stored(2 * CHUNK as usize).await;
     for slow in [1, 2] {
-        cluster.server(slow, |server| server.read_delay = Duration::from_secs(20));
+        cluster.server(slow, |server| server.holds_reads = true);
     }
-    let begun = Instant::now();
     assert!(client.read(&path()).await.unwrap() == bytes);
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+}
+
+/// The other replicas are asked while the first request is still open, and not only after it has timed out.
+#[tokio::test]
+async fn a_slow_copy_is_hedged() {
+    let (cluster, client, bytes) = stored(100_000).await;
+    hold_reads(&cluster, true);
+    let answering = async {
+        until("a server has the read", || !read_from(&cluster).is_empty()).await;
+        let first = read_from(&cluster)[0];
+        until("another server has the read", || read_from(&cluster).len() > 1).await;
+        cluster.server(first, |server| server.holds_reads = false);
+        ServerId(first)
+    };
+    let path = path();
+    let (read, first) = tokio::join!(client.read(&path), answering);
+    assert!(read.unwrap() == bytes);
+    assert_eq!(
+        cluster.state.lock().servers[&first].reads,
+        1,
+        "its first answer was used"
+    );
 }
 
 #[tokio::test]
@@ -242,22 +275,25 @@ async fn verifying_waits_for_a_busy_server_and_gives_a_hung_one_up() {
     let (extent, replica) = copy_on(1);
     client.operator().verify_replica(&extent, &replica).await.unwrap();
     let (extent, replica) = copy_on(2);
-    for longest in [Duration::from_secs(5), Duration::from_millis(100)] {
-        let begun = Instant::now();
-        let error = client.operator().verify_replica(&extent, &replica).await.unwrap_err();
-        assert_eq!(error.exit_code(), 5, "{}", error.report());
-        assert!(begun.elapsed() < longest, "{:?}", begun.elapsed());
+    // Only the first call waits for the server. The second fails without contacting it.
+    for is_given_up in [false, true] {
+        let error = unless_hung(client.operator().verify_replica(&extent, &replica))
+            .await
+            .unwrap_err();
+        let report = error.report();
+        assert_eq!(error.exit_code(), 5, "{report}");
+        assert_eq!(
+            report.contains("did not answer a short while ago"),
+            is_given_up,
+            "{report}"
+        );
     }
 }
 
 #[tokio::test]
 async fn waiting_in_vain_for_a_server_is_not_repeated_for_every_file() {
     let cluster = Cluster::start(1, 3).await;
-    let config = crate::Config {
-        wait: Duration::from_secs(3),
-        ..cluster.config()
-    };
-    let client = Client::connect(config).await.unwrap();
+    let client = cluster.impatient_client().await;
     let file = |name: &str| FsPath::parse(&format!("/{name}")).unwrap();
     // One replica is on the first server, two are on the first two.
     for (name, replicas) in [("a", 1), ("b", 1), ("c", 1), ("two", 2)] {
@@ -270,13 +306,18 @@ async fn waiting_in_vain_for_a_server_is_not_repeated_for_every_file() {
         writer.finish().await.unwrap();
     }
     cluster.server(1, |server| server.mood = Mood::Hung);
-    for (name, at_least, at_most) in [("a", 3.0, 14.0), ("b", 0.0, 2.0), ("c", 0.0, 2.0)] {
+    // Only the first read waits for the server. The others fail as soon as a probe gets no answer.
+    for (name, is_given_up) in [("a", false), ("b", true), ("c", true)] {
         let begun = Instant::now();
         let error = client.read(&file(name)).await.unwrap_err();
-        let took = begun.elapsed().as_secs_f64();
-        assert!((at_least..at_most).contains(&took), "{name}: {took} s");
+        assert!(is_given_up || begun.elapsed() >= SHORT_WAIT);
         assert_eq!(error.exit_code(), 5, "{}", error.report());
         let report = error.report();
+        assert_eq!(
+            report.contains("gave no answer a short while ago"),
+            is_given_up,
+            "{report}"
+        );
         assert!(
             report.contains(&format!("/{name}")) && report.contains("c1 "),
             "{report}"

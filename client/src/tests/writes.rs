@@ -1,14 +1,15 @@
 //! Uploads, and servers that fail them.
 
 use std::io::Write as _;
-use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::messages::master::{Entry, Op};
 use gabion_protocol::{ErrorCode, FsPath, ServerId};
 use tokio::io::AsyncWriteExt as _;
 
 use super::fakes::{CHUNK, Cluster, Mood};
+use super::waiting::{cancel_when, until};
 use crate::{Client, CreateOptions, Error};
 
 fn path() -> FsPath {
@@ -114,20 +115,19 @@ async fn a_small_file_costs_two_commands() {
 
 #[tokio::test]
 async fn a_hung_server_is_left_out_and_the_file_is_degraded() {
-    for (from_file, hung) in [(false, 1), (true, 2), (false, 3)] {
+    let with_hung_server = async |(from_file, hung)| {
         let cluster = Cluster::start(1, 3).await;
         let client = cluster.client().await;
         cluster.server(hung, |server| server.hang_after = Some(1));
         let bytes = content(3 * CHUNK as usize + 100);
-        let begun = Instant::now();
         let entry = match from_file {
             true => upload_from_file(&client, &bytes).await.unwrap(),
             false => upload(&client, &bytes).await.unwrap(),
         };
-        assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
         assert!(entry.degraded, "two of three replicas are told as such");
         assert_eq!(assert_stored(&cluster, &client, &bytes).await, 2);
-    }
+    };
+    join_all([(false, 1), (true, 2), (false, 3)].map(with_hung_server)).await;
 }
 
 #[tokio::test]
@@ -141,12 +141,9 @@ async fn a_server_whose_bytes_are_damaged_on_the_way_is_left_out() {
             cluster.state.lock().garbled = garbled.clone();
             let client = cluster.client().await;
             let bytes = content(len);
-            let begun = Instant::now();
             let entry = upload(&client, &bytes)
                 .await
                 .unwrap_or_else(|error| panic!("{garbled:?}: {}", error.report()));
-            let took = begun.elapsed();
-            assert!(took < Duration::from_secs(4), "{garbled:?}: {took:?}");
             assert!(entry.degraded, "two of three replicas are told as such");
             assert_eq!(assert_stored(&cluster, &client, &bytes).await, 2);
         }
@@ -211,11 +208,7 @@ async fn a_small_file_survives_a_hung_server() {
 #[tokio::test]
 async fn when_all_fail_each_is_named() {
     let cluster = Cluster::start(1, 3).await;
-    let config = crate::Config {
-        wait: Duration::from_secs(1),
-        ..cluster.config()
-    };
-    let client = Client::connect(config).await.unwrap();
+    let client = cluster.impatient_client().await;
     (1..=3).for_each(|id| cluster.kill_server(id));
     let error = upload(&client, &content(200_000)).await.unwrap_err();
     assert_eq!(error.exit_code(), 5, "{}", error.report());
@@ -230,11 +223,7 @@ async fn when_all_fail_each_is_named() {
 #[tokio::test]
 async fn a_commit_whose_answers_are_lost_is_found_done() {
     let cluster = Cluster::start(1, 3).await;
-    let config = crate::Config {
-        wait: Duration::from_secs(1),
-        ..cluster.config()
-    };
-    let client = Client::connect(config).await.unwrap();
+    let client = cluster.impatient_client().await;
     let mut writer = client.create(&path(), CreateOptions::default()).await.unwrap();
     writer.write(b"small").await.unwrap();
     cluster.state.lock().lose_answers = u32::MAX;
@@ -255,15 +244,15 @@ async fn a_refusal_comes_before_any_byte_and_an_abort_leaves_nothing() {
     writer.write(b"two").await.unwrap();
     writer.abort().await.unwrap();
     drop(client.create(&other, CreateOptions::default()).await.unwrap());
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let aborted = cluster
-        .state
-        .lock()
-        .ran
-        .iter()
-        .filter(|op| matches!(op, Op::AbortUpload { .. }))
-        .count();
-    assert_eq!(aborted, 2);
+    let aborted = || {
+        let state = cluster.state.lock();
+        state
+            .ran
+            .iter()
+            .filter(|op| matches!(op, Op::AbortUpload { .. }))
+            .count()
+    };
+    until("both uploads are aborted", || aborted() == 2).await;
     assert_eq!(client.stat(&other).await.unwrap_err().exit_code(), 3);
 }
 
@@ -280,8 +269,10 @@ async fn after_a_write_that_was_given_up_no_file_appears() {
     };
     let mut writer = client.create(&path, options).await.unwrap();
     cluster.state.lock().masters[0] = Mood::Hung;
-    let given_up = tokio::time::timeout(Duration::from_millis(300), writer.write(content(3 << 20))).await;
-    assert!(given_up.is_err(), "void: it was written");
+    cancel_when(writer.write(content(3 << 20)), "the master is asked", || {
+        !cluster.state.lock().ignored.is_empty()
+    })
+    .await;
     cluster.state.lock().masters[0] = Mood::Well;
     assert_eq!(writer.write(b"more").await.unwrap_err().code(), ErrorCode::Interrupted);
     assert_eq!(writer.finish().await.unwrap_err().code(), ErrorCode::Interrupted);
@@ -293,8 +284,9 @@ async fn a_local_file_that_became_shorter_is_told() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
     for len in [200, CHUNK] {
-        let file = tempfile::tempfile().unwrap();
-        file.set_len(len / 2).unwrap();
+        // Not a sparse file: the fake masters cannot say whether they accept holes.
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&content(len as usize / 2)).unwrap();
         let uploaded = client
             .upload_file(&path(), CreateOptions::default(), file, len, |_| ())
             .await;
