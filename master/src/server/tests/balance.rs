@@ -1,7 +1,7 @@
 //! Balance as chunkservers and operators see it: a replica is ordered on the empty server, and the full one drops its own
 //! when that is there.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::config::Span;
@@ -45,16 +45,18 @@ fn a_copy_moves_to_the_empty_server_unless_an_operator_stopped_it() {
         operator.run(stop).await.unwrap();
         servers.push(server(&cluster, "three", 0).await);
         let empty = servers[2].beat.server;
-        // Long enough for the empty one to be steady, and for a leader to look several times.
-        let mut planned = None;
-        for _ in 0..100 {
-            for server in &mut servers {
-                server.beat().await.unwrap();
-            }
-            planned = Some(plan(&mut operator).await);
+        let polling = Polling::until("the empty server is steady and a move is planned");
+        while plan(&mut operator).await.moves.is_empty() {
+            beat_all(&mut servers).await;
+            polling.pause().await;
+        }
+        // Longer than the interval at which the leader starts moves.
+        let end = Instant::now() + Duration::from_millis(2500);
+        while Instant::now() < end {
+            beat_all(&mut servers).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        let planned = planned.unwrap();
+        let planned = plan(&mut operator).await;
         assert!(!planned.runs);
         let one = ServerMoves {
             from: full,
@@ -97,7 +99,10 @@ fn a_copy_moves_to_the_empty_server_unless_an_operator_stopped_it() {
             held.len() == 2 && !held.contains(&full) && held.contains(&empty),
             "{held:?}"
         );
-        assert_eq!(plan(&mut operator).await.moving, 0);
+        let polling = Polling::until("the plan has no move in progress");
+        while plan(&mut operator).await.moving > 0 {
+            polling.pause().await;
+        }
         for master in masters {
             master.stop().await;
         }

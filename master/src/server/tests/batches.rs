@@ -1,6 +1,6 @@
 //! Commands that a client sends together.
 
-use gabion_protocol::error::{Action, ErrorCode};
+use gabion_protocol::error::ErrorCode;
 use gabion_protocol::messages::master::*;
 
 use super::fake::*;
@@ -26,7 +26,7 @@ fn together(client: &mut Client, ops: Vec<Op>) -> Request {
 #[test]
 fn each_command_of_a_request_is_carried_out_or_refused_by_itself_and_once() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let _masters = cluster.start().await;
         let mut client = cluster.client().await;
         client.run(mkdir("/taken")).await.unwrap();
@@ -35,8 +35,7 @@ fn each_command_of_a_request_is_carried_out_or_refused_by_itself_and_once() {
         // Whoever does not lead tries nothing and says who does.
         let mut elsewhere = cluster.client().await;
         elsewhere.peer.at = (client.peer.at + 1) % 3;
-        let redirected = elsewhere.peer.once(&request).await.unwrap_err();
-        assert_eq!(redirected.action, Action::Redirect, "{redirected}");
+        elsewhere.peer.redirect(&request).await;
         let mut first = None;
         for _ in 0..2 {
             let Response::Answers(answers) = client.peer.ask(&request).await.unwrap() else {

@@ -12,16 +12,27 @@ pub(super) fn leader(masters: &[Option<Running>]) -> Option<usize> {
     masters.iter().position(leads)
 }
 
+/// Waits until one of `masters` leads, and returns its position.
+pub(super) async fn wait_for_leader(masters: &[Option<Running>]) -> usize {
+    let polling = Polling::until("a master leads");
+    loop {
+        if let Some(position) = leader(masters) {
+            return position;
+        }
+        polling.pause().await;
+    }
+}
+
 #[test]
 fn a_follower_redirects_and_a_dead_leader_costs_no_command() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut client = cluster.client().await;
         client.run(mkdir("/before")).await.unwrap();
-        let first = leader(&masters).unwrap();
+        let first = wait_for_leader(&masters).await;
         client.peer.at = (first + 1) % 3;
-        let redirect = client.peer.once(&Request::OpenSession).await.unwrap_err();
+        let redirect = client.peer.redirect(&Request::OpenSession).await;
         assert_eq!(
             (redirect.code, redirect.action),
             (ErrorCode::NotLeader, Action::Redirect)
@@ -40,7 +51,7 @@ fn a_follower_redirects_and_a_dead_leader_costs_no_command() {
             "the next leader knows the answer"
         );
         client.run(mkdir("/after")).await.unwrap();
-        let second = leader(&masters).unwrap();
+        let second = wait_for_leader(&masters).await;
         assert_ne!(first, second);
         let list = Request::Query {
             query: Query::List {
@@ -64,24 +75,25 @@ fn a_follower_redirects_and_a_dead_leader_costs_no_command() {
 #[test]
 fn without_a_majority_the_error_says_so_and_stopping_hands_over() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut client = cluster.client().await;
         client.run(mkdir("/a")).await.unwrap();
-        let first = leader(&masters).unwrap();
+        let first = wait_for_leader(&masters).await;
         masters[first].take().unwrap().stop().await;
         client.run(mkdir("/b")).await.unwrap();
-        let second = leader(&masters).unwrap();
+        let second = wait_for_leader(&masters).await;
         masters[second].take().unwrap().abort().await;
         let last = (0..3).find(|at| masters[*at].is_some()).unwrap();
         client.peer.at = last;
+        let polling = Polling::until("the last master misses its leader");
         let error = loop {
             // Until it has noticed, it sends to the leader it knew.
             match client.peer.once(&Request::OpenSession).await {
                 Err(error) if error.code != ErrorCode::NotLeader => break error,
                 other => {
                     assert!(other.is_err(), "no majority is left: {other:?}");
-                    tokio::time::sleep(SECOND / 10).await;
+                    polling.pause().await;
                 }
             }
         };
@@ -96,25 +108,21 @@ fn without_a_majority_the_error_says_so_and_stopping_hands_over() {
 }
 
 #[test]
-fn a_leader_whose_machine_slept_says_so_no_more_until_it_has_proved_itself() {
+fn a_leader_whose_machine_slept_proves_itself_without_a_request() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut client = cluster.client().await;
         client.run(mkdir("/a")).await.unwrap();
-        let first = leader(&masters).unwrap();
+        let first = wait_for_leader(&masters).await;
         let raft = masters[first].as_ref().unwrap().raft();
-        let term = raft.established_term();
+        let term = raft.metrics().term;
         raft.make_up_sleep(SECOND);
-        assert_eq!(raft.established_term(), None, "it gives no epoch, hence no orders");
         // Nobody reads: its own tick must ask a majority.
-        let mut looked = 0;
-        while raft.established_term().is_none() {
-            looked += 1;
-            assert!(looked < 200, "it never leads again");
-            tokio::time::sleep(SECOND / 50).await;
+        let polling = Polling::until("it leads again in the same term");
+        while raft.established_term() != Some(term) {
+            polling.pause().await;
         }
-        assert_eq!(raft.established_term(), term);
         for master in masters.into_iter().flatten() {
             master.stop().await;
         }

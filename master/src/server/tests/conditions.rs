@@ -1,6 +1,6 @@
 //! Conditions of chunkservers as operators and the servers themselves see them: drained, away for a while, removed.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::config::Span;
@@ -28,11 +28,12 @@ async fn plan(operator: &mut Client, server: ServerId) -> ServerPlan {
     }
 }
 
-async fn condition(operator: &mut Client, server: ServerId) -> Option<AdminState> {
+/// Returns the health and admin state of `server`, or `None` if the masters do not know it.
+async fn server_status(operator: &mut Client, server: ServerId) -> Option<(Health, AdminState)> {
     match query(operator, Query::Servers).await {
         Response::Servers { servers, .. } => {
             let found = servers.into_iter().find(|one| one.info.server == server);
-            found.map(|one| one.condition)
+            found.map(|one| (one.info.health, one.condition))
         }
         other => panic!("{other:?}"),
     }
@@ -44,12 +45,7 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
         let mut cluster = Cluster::of(1);
         cluster.configs[0].repair.urgent = Span::from_millis(500);
         let masters = cluster.start().await;
-        let mut servers = Vec::new();
-        for name in ["one", "two", "three"] {
-            let mut server = FakeServer::register(&cluster, name).await;
-            server.beat().await.unwrap();
-            servers.push(server);
-        }
+        let mut servers = register_all(&cluster, &["one", "two", "three"]).await;
         let (mut client, mut operator) = (cluster.client().await, cluster.operator().await);
         let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
         let (leaving, stays) = (holders[0], holders[1]);
@@ -127,8 +123,9 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
         let refused = servers[leaving_at].beat().await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::StaleDirectory);
         assert!(refused.report().contains("empty directory"), "{}", refused.report());
-        while condition(&mut operator, leaving).await.is_some() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        let polling = Polling::until("the server is removed");
+        while server_status(&mut operator, leaving).await.is_some() {
+            polling.pause().await;
         }
         assert_eq!(
             operator.peer.ask(&remove).await,
@@ -151,36 +148,27 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
 #[test]
 fn nothing_is_copied_while_a_server_is_in_maintenance_and_all_is_when_it_ends() {
     block_on(async {
-        let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.suspect = Span::from_millis(1100);
-        cluster.configs[0].timing.lost = Span::from_millis(1500);
-        cluster.configs[0].repair.urgent = Span::from_millis(500);
+        let cluster = Cluster::with_failure_detection();
         let masters = cluster.start().await;
-        let mut servers = Vec::new();
-        for name in ["one", "two", "three"] {
-            let mut server = FakeServer::register(&cluster, name).await;
-            server.beat().await.unwrap();
-            servers.push(server);
-        }
+        let mut servers = register_all(&cluster, &["one", "two", "three"]).await;
         let (mut client, mut operator) = (cluster.client().await, cluster.operator().await);
         let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
         let away = holders[0];
         operator.run(set(away, HOUR, false)).await.unwrap();
         servers.retain(|server| server.beat.server != away);
-        // Much longer than a lost server's replicas wait.
-        for _ in 0..60 {
-            for server in &mut servers {
-                server.beat().await.unwrap();
-            }
+        let polling = Polling::until("the server is lost");
+        while server_status(&mut operator, away).await.unwrap().0 != Health::Lost {
+            beat_all(&mut servers).await;
+            polling.pause().await;
+        }
+        // Three times the interval at which the leader starts repairs.
+        let end = Instant::now() + Duration::from_millis(1500);
+        while Instant::now() < end {
+            beat_all(&mut servers).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        let states = match query(&mut operator, Query::Servers).await {
-            Response::Servers { servers, .. } => servers,
-            other => panic!("{other:?}"),
-        };
-        let seen = states.iter().find(|one| one.info.server == away).unwrap();
-        assert_eq!(seen.info.health, Health::Lost, "or the test shows nothing");
-        assert!(matches!(seen.condition, AdminState::Maintenance { .. }));
+        let (_, state) = server_status(&mut operator, away).await.unwrap();
+        assert!(matches!(state, AdminState::Maintenance { .. }));
         assert_eq!(
             row(&mut client, chunk).await.replicas.len(),
             2,

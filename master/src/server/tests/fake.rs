@@ -3,11 +3,11 @@
 #[path = "../../../../tests/src/loopback.rs"]
 mod loopback;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gabion_protocol::config::{Size, Span};
-use gabion_protocol::error::{Action, WireError};
+use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::hello::Target;
 use gabion_protocol::ids::*;
@@ -21,9 +21,33 @@ use gabion_protocol::path::FsPath;
 use tokio::task::JoinHandle;
 
 use crate::config::{ClusterSettings, Config, Member};
+use crate::raft::Timings;
 use crate::server::{Running, start};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
+
+/// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
+pub(super) const HANG_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Paces a loop that polls for a condition, and ends it if the test hangs.
+pub(super) struct Polling {
+    what: &'static str,
+    deadline: Instant,
+}
+
+impl Polling {
+    /// Starts the deadline. `what` describes the condition.
+    pub(super) fn until(what: &'static str) -> Self {
+        let deadline = Instant::now() + HANG_TIMEOUT;
+        Self { what, deadline }
+    }
+
+    /// Sleeps until the next poll. Panics after the deadline.
+    pub(super) async fn pause(&self) {
+        assert!(Instant::now() < self.deadline, "timed out waiting until {}", self.what);
+        tokio::time::sleep(Duration::from_millis(25)).await;
+    }
+}
 
 pub(super) fn path(text: &str) -> FsPath {
     FsPath::parse(text).unwrap()
@@ -46,6 +70,7 @@ fn client_address(host: &str, id: u64) -> String {
 }
 
 impl Cluster {
+    /// Returns the settings for `masters` masters. They never consider a chunkserver suspect or lost.
     pub(super) fn of(masters: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let root = KeyFile::new_root();
@@ -83,9 +108,10 @@ impl Cluster {
                 memory: Default::default(),
                 members: members.clone(),
             };
-            config.timing.placement_wait = Span::from_millis(300);
+            config.timing.suspect = Span(SECOND * 3600);
+            config.timing.lost = Span(SECOND * 3600);
+            config.timing.placement_wait = Span(SECOND * 20);
             config.timing.tick = Span::from_millis(100);
-            config.timing.token = Span::from_millis(1000);
             config
         };
         Self {
@@ -94,6 +120,26 @@ impl Cluster {
             dir,
             host,
         }
+    }
+
+    /// Returns the settings for three masters with the longest election timeout, so that a busy machine does not change the
+    /// leader. A failover or a restart takes them several seconds.
+    pub(super) fn with_stable_leader() -> Self {
+        let mut cluster = Self::of(3);
+        for config in &mut cluster.configs {
+            config.raft.heartbeat = Span(Timings::LONGEST);
+        }
+        cluster
+    }
+
+    /// Returns the settings for one master that considers a silent chunkserver lost after a few seconds, and repairs it.
+    pub(super) fn with_failure_detection() -> Self {
+        let mut cluster = Self::of(1);
+        let config = &mut cluster.configs[0];
+        config.timing.suspect = Span(SECOND * 3);
+        config.timing.lost = Span(SECOND * 3);
+        config.repair.urgent = Span::from_millis(500);
+        cluster
     }
 
     /// Settings of a master that waits to be added.
@@ -170,16 +216,30 @@ impl Peer {
         let reusable = |(open, connection): &&(String, Connection)| *open == address && !connection.is_closed();
         let connection = match self.open.as_ref().filter(reusable) {
             Some((_, connection)) => connection.clone(),
-            None => net::dial(&address, &self.dialer, SECOND).await?,
+            None => net::dial(&address, &self.dialer, HANG_TIMEOUT).await?,
         };
         self.open = Some((address, connection.clone()));
-        let asked = connection.call(Kind::MasterRequest, request, Bytes::new(), SECOND * 5);
+        let asked = connection.call(Kind::MasterRequest, request, Bytes::new(), HANG_TIMEOUT);
         asked.await.map(|(response, _)| response)
+    }
+
+    /// Sends `request` to a follower until that knows a leader, and returns its redirect.
+    pub(super) async fn redirect(&mut self, request: &Request) -> WireError {
+        let polling = Polling::until("the follower knows a leader");
+        loop {
+            let error = self.once(request).await.unwrap_err();
+            if !matches!(error.code, ErrorCode::NoLeader | ErrorCode::NoQuorum) {
+                assert_eq!(error.action, Action::Redirect, "{error}");
+                return error;
+            }
+            polling.pause().await;
+        }
     }
 
     /// Until it is answered, or an error that another attempt will not change.
     pub(super) async fn ask(&mut self, request: &Request) -> Result<Response, WireError> {
-        for _ in 0..400 {
+        let deadline = Instant::now() + HANG_TIMEOUT;
+        while Instant::now() < deadline {
             let error = match self.once(request).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
@@ -189,7 +249,7 @@ impl Peer {
                     let leader = error.leader.unwrap();
                     self.at = self.addresses.iter().position(|a| *a == leader).unwrap();
                 }
-                Action::Retry { after_ms } if error.code != gabion_protocol::ErrorCode::TooFewServers => {
+                Action::Retry { after_ms } if error.code != ErrorCode::TooFewServers => {
                     tokio::time::sleep(Duration::from_millis(after_ms.into())).await;
                     self.at = (self.at + 1) % self.addresses.len();
                 }
@@ -330,6 +390,23 @@ impl FakeServer {
                 server.peer.at = (server.peer.at + 1) % server.peer.addresses.len();
             }
         })
+    }
+}
+
+/// Registers chunkservers with these names, and has each send a heartbeat.
+pub(super) async fn register_all(cluster: &Cluster, names: &[&str]) -> Vec<FakeServer> {
+    let mut servers = Vec::new();
+    for name in names {
+        servers.push(FakeServer::register(cluster, name).await);
+    }
+    beat_all(&mut servers).await;
+    servers
+}
+
+/// Has each of `servers` send a heartbeat.
+pub(super) async fn beat_all(servers: &mut [FakeServer]) {
+    for server in servers {
+        server.beat().await.unwrap();
     }
 }
 

@@ -68,6 +68,7 @@ fn roles_and_keys_are_held_apart() {
             query: Query::StateHash { index },
             freshness: Freshness::Stale,
         };
+        let polling = Polling::until("the state is hashed");
         loop {
             let Response::StateHash { hash, applied } = operator.ask(&hash).await.unwrap() else {
                 panic!("no hash");
@@ -76,7 +77,7 @@ fn roles_and_keys_are_held_apart() {
             if hash.is_some() {
                 break;
             }
-            tokio::task::yield_now().await;
+            polling.pause().await;
         }
         for master in masters {
             master.stop().await;
@@ -90,12 +91,12 @@ fn a_frame_that_is_no_request_is_refused_and_the_next_one_served() {
         let cluster = Cluster::of(1);
         let masters = cluster.start().await;
         let client = cluster.client().await;
-        let dialed = gabion_protocol::net::dial(&client.peer.addresses[0], &client.peer.dialer, SECOND);
+        let dialed = gabion_protocol::net::dial(&client.peer.addresses[0], &client.peer.dialer, HANG_TIMEOUT);
         let connection = dialed.await.unwrap();
         let kind = gabion_protocol::frame::Kind::MasterRequest;
-        let garbage = connection.call::<_, Response>(kind, &(250u8, 1u64), bytes::Bytes::new(), SECOND);
+        let garbage = connection.call::<_, Response>(kind, &(250u8, 1u64), bytes::Bytes::new(), HANG_TIMEOUT);
         assert_eq!(garbage.await.unwrap_err().code, ErrorCode::Protocol);
-        let opened = connection.call::<_, Response>(kind, &Request::OpenSession, bytes::Bytes::new(), SECOND);
+        let opened = connection.call::<_, Response>(kind, &Request::OpenSession, bytes::Bytes::new(), HANG_TIMEOUT);
         assert!(opened.await.is_ok());
         for master in masters {
             master.stop().await;

@@ -79,12 +79,7 @@ fn a_large_chunk_comes_into_its_file_when_all_its_copies_are_made() {
     block_on(async {
         let cluster = Cluster::of(1);
         let masters = cluster.start().await;
-        let mut living = Vec::new();
-        for name in ["one", "two"] {
-            let mut server = FakeServer::register(&cluster, name).await;
-            server.beat().await.unwrap();
-            living.push(server);
-        }
+        let mut living = register_all(&cluster, &["one", "two"]).await;
         let mut client = cluster.client().await;
         let (first, _) = store(&mut client, "/f", b"some bytes").await;
         let before = stat(&mut client, "/f").await;
@@ -131,7 +126,7 @@ fn a_large_chunk_comes_into_its_file_when_all_its_copies_are_made() {
                 beat_until(&mut living, target, |_| Some(())).await;
             }
         }
-        let until = Instant::now() + 10 * SECOND;
+        let until = Instant::now() + HANG_TIMEOUT;
         let after = loop {
             let now = stat(&mut client, "/f").await;
             if now.children == 1 || Instant::now() > until {

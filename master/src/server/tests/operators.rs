@@ -6,7 +6,7 @@ use gabion_protocol::ids::MasterId;
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::*;
 
-use super::cluster::leader;
+use super::cluster::wait_for_leader;
 use super::fake::*;
 use crate::server::start;
 
@@ -28,16 +28,17 @@ async fn status(peer: &mut Peer) -> Status {
 #[test]
 fn only_operators_run_the_cluster_and_only_the_leader_obeys() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut operator = cluster.peer(Role::Operator, "root");
         status(&mut operator).await;
-        let leads = leader(&masters).unwrap();
+        let leads = wait_for_leader(&masters).await;
+        let absent = cluster.joining(9);
         let requests = [
             Admin::AddMaster {
                 id: MasterId(9),
-                raft_address: "127.0.0.1:9".into(),
-                client_address: "127.0.0.1:99".into(),
+                raft_address: absent.raft_listen,
+                client_address: absent.client_listen,
                 replaces: None,
             },
             Admin::RemoveMaster { id: MasterId(1) },
@@ -55,8 +56,7 @@ fn only_operators_run_the_cluster_and_only_the_leader_obeys() {
             }
             let mut elsewhere = cluster.peer(Role::Operator, "root");
             elsewhere.at = (leads + 1) % 3;
-            let redirected = elsewhere.once(&request).await.unwrap_err();
-            assert_eq!(redirected.action, Action::Redirect, "{request:?}");
+            elsewhere.redirect(&request).await;
         }
         let after = status(&mut operator).await;
         assert_eq!(after.masters.len(), 3, "nothing was done");
@@ -70,7 +70,7 @@ fn only_operators_run_the_cluster_and_only_the_leader_obeys() {
 #[test]
 fn leadership_moves_where_it_is_told_and_a_repeated_request_changes_nothing() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut operator = cluster.peer(Role::Operator, "root");
         let first = status(&mut operator).await.leader.unwrap();
@@ -98,7 +98,7 @@ fn leadership_moves_where_it_is_told_and_a_repeated_request_changes_nothing() {
 #[test]
 fn a_master_is_added_and_removed_once_and_its_id_is_burnt() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let config = cluster.joining(4);
         let fourth = start(&config).await.unwrap();
@@ -150,11 +150,9 @@ fn a_snapshot_is_made_when_asked_for_and_asking_twice_does_no_harm() {
         for _ in 0..2 {
             let at_least = status(&mut operator).await.applied;
             assert_eq!(operator.ask(&snapshot).await.unwrap(), Response::Done);
-            let mut asked = 0;
+            let polling = Polling::until("the snapshot appears");
             while status(&mut operator).await.snapshot < Some(at_least) {
-                asked += 1;
-                assert!(asked < 400, "no snapshot appeared");
-                tokio::time::sleep(SECOND / 50).await;
+                polling.pause().await;
             }
         }
         for master in masters {

@@ -3,12 +3,14 @@
 use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::limits::{READ_GRACE_MS, READ_TOKEN_MS};
 use gabion_protocol::messages::master::*;
 use gabion_protocol::token::Mode;
 use tokio::task::JoinHandle;
 
 use super::fake::*;
 use crate::server::Running;
+use crate::state::Command;
 
 const CRC: u32 = 0x1234_5678;
 const LENGTH: u64 = 5;
@@ -23,16 +25,10 @@ struct Stored {
 }
 
 impl Stored {
-    async fn new(masters: u64) -> Self {
-        let cluster = Cluster::of(masters);
+    async fn new(cluster: Cluster) -> Self {
         let masters = cluster.start().await;
         let mut client = cluster.client().await;
-        let mut servers = Vec::new();
-        for name in ["one", "two"] {
-            let mut server = FakeServer::register(&cluster, name).await;
-            server.beat().await.unwrap();
-            servers.push(server);
-        }
+        let servers = register_all(&cluster, &["one", "two"]).await;
         let beating = servers.into_iter().map(FakeServer::live).collect();
         let opened = client.run(open("/f"));
         let Response::Upload {
@@ -92,6 +88,12 @@ impl Stored {
         }
     }
 
+    /// Advances the state time of a single master.
+    async fn advance_clock(&self, advance_ms: u64) {
+        let tick = Command::Tick { advance_ms };
+        self.masters[0].master.propose(&tick).await.unwrap();
+    }
+
     async fn stop(self) {
         self.beating.iter().for_each(JoinHandle::abort);
         for master in self.masters {
@@ -103,7 +105,7 @@ impl Stored {
 #[test]
 fn a_file_is_located_with_tokens_that_are_good_for_reading_it_only() {
     block_on(async {
-        let mut stored = Stored::new(1).await;
+        let mut stored = Stored::new(Cluster::of(1)).await;
         let located = stored.locate("/f", None, 0).await.unwrap();
         assert_eq!((located.entry.length, located.entry.crc), (LENGTH, CRC));
         let [extent] = located.extents.as_slice() else {
@@ -165,7 +167,7 @@ fn with_options(query: Query, base: Option<Ino>) -> Request {
 #[test]
 fn a_query_begins_at_an_inode_whatever_its_name_is() {
     block_on(async {
-        let mut stored = Stored::new(1).await;
+        let mut stored = Stored::new(Cluster::of(1)).await;
         let session = stored.client.session;
         let locate = |text: &str, ino| Query::Locate {
             path: path(text),
@@ -242,7 +244,7 @@ fn a_query_begins_at_an_inode_whatever_its_name_is() {
 #[test]
 fn a_removed_file_is_located_for_as_long_as_its_reader_comes_back() {
     block_on(async {
-        let mut stored = Stored::new(1).await;
+        let mut stored = Stored::new(Cluster::of(1)).await;
         let found = stored.locate("/f", None, 0).await.unwrap();
         let remove = Op::Remove {
             path: path("/f"),
@@ -250,9 +252,9 @@ fn a_removed_file_is_located_for_as_long_as_its_reader_comes_back() {
         };
         stored.client.run(remove).await.unwrap();
         let ino = Some(found.entry.ino);
-        // A token lasts for a second, a file that nobody asks for twice as long.
+        // The reader comes back whenever half of its token's lifetime has passed, for much longer than an unread file stays.
         for _ in 0..8 {
-            tokio::time::sleep(SECOND / 2).await;
+            stored.advance_clock(READ_TOKEN_MS / 2).await;
             let again = stored.locate("/f", ino, 0).await.unwrap();
             assert_eq!((&again.entry, again.extents.len()), (&found.entry, 1));
             let expires = |located: &Located| located.extents[0].replicas[0].token.grant.expires;
@@ -265,7 +267,9 @@ fn a_removed_file_is_located_for_as_long_as_its_reader_comes_back() {
         );
         let snapshot = stored.locate("/.snapshot/s/f", ino, 0).await;
         assert_eq!(snapshot.unwrap_err().code, ErrorCode::NotFound);
-        tokio::time::sleep(SECOND * 3).await;
+        for _ in 0..3 {
+            stored.advance_clock((READ_TOKEN_MS + READ_GRACE_MS) / 2).await;
+        }
         assert_eq!(stored.locate("/f", ino, 0).await.unwrap_err().code, ErrorCode::NotFound);
         stored.stop().await;
     });
@@ -276,7 +280,7 @@ fn a_removed_file_is_located_for_as_long_as_its_reader_comes_back() {
 #[test]
 fn a_reader_of_a_snapshot_never_gets_the_live_file_when_the_link_to_it_goes() {
     block_on(async {
-        let mut stored = Stored::new(1).await;
+        let mut stored = Stored::new(Cluster::of(1)).await;
         let file = stored.locate("/f", None, 0).await.unwrap().entry.ino;
         let snapshot = Op::CreateSnapshot {
             path: path("/"),
@@ -327,7 +331,7 @@ async fn status(peer: &mut Peer) -> Status {
 #[test]
 fn the_status_counts_what_is_there_and_followers_tell_what_they_know() {
     block_on(async {
-        let mut stored = Stored::new(3).await;
+        let mut stored = Stored::new(Cluster::with_stable_leader()).await;
         let seen = status(&mut stored.client.peer).await;
         assert_eq!(seen.cluster, stored.cluster.root.cluster);
         assert_eq!(seen.leader, Some(seen.answered_by));
@@ -344,7 +348,7 @@ fn the_status_counts_what_is_there_and_followers_tell_what_they_know() {
         for at in 0..3 {
             let mut peer = stored.cluster.peer(Role::Operator, "root");
             peer.at = at;
-            let mut asked = 0;
+            let polling = Polling::until("the follower knows the file");
             let told = loop {
                 let Response::Status(told) = peer.once(&status_of(Freshness::Stale)).await.unwrap() else {
                     panic!("no status");
@@ -352,9 +356,7 @@ fn the_status_counts_what_is_there_and_followers_tell_what_they_know() {
                 if told.files == 1 {
                     break told;
                 }
-                asked += 1;
-                assert!(asked < 400, "the follower never heard of the file: {told:?}");
-                tokio::time::sleep(SECOND / 50).await;
+                polling.pause().await;
             };
             assert_eq!(told.answered_by, MasterId(at as u64 + 1));
             assert_eq!(told.leader, seen.leader);
@@ -369,7 +371,7 @@ fn the_status_counts_what_is_there_and_followers_tell_what_they_know() {
 #[test]
 fn a_reported_copy_is_passed_over_and_counted_once() {
     block_on(async {
-        let mut stored = Stored::new(1).await;
+        let mut stored = Stored::new(Cluster::of(1)).await;
         let bad = stored.chunk.replicas[0].clone();
         let report = |replica| Op::ReportDamage {
             chunk: stored.chunk.chunk,
@@ -395,12 +397,10 @@ fn a_reported_copy_is_passed_over_and_counted_once() {
         for replica in &located.extents[0].replicas {
             assert_eq!(replica.healthy, replica.server != bad.server, "{replica:?}");
         }
-        let mut asked = 0;
+        let polling = Polling::until("the report is counted");
         // The count is made now and then.
         while status(&mut stored.client.peer).await.damaged != 1 {
-            asked += 1;
-            assert!(asked < 400, "the report was never counted");
-            tokio::time::sleep(SECOND / 20).await;
+            polling.pause().await;
         }
         let mut server = stored.cluster.peer(Role::Chunkserver, "one");
         let request = Request::Command {

@@ -1,7 +1,7 @@
 //! Records that chunkservers bring for their writers.
 
 use gabion_protocol::checksum::RunningCrc;
-use gabion_protocol::error::{Action, ErrorCode};
+use gabion_protocol::error::ErrorCode;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::*;
@@ -69,7 +69,7 @@ fn order(client: &mut Client, file: Ino) -> AppendCommand {
 #[test]
 fn what_a_chunkserver_brings_is_done_once_and_only_if_its_writers_signed_it() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let _masters = cluster.start().await;
         for name in ["one", "two"] {
             FakeServer::register(&cluster, name).await.live();
@@ -99,8 +99,7 @@ fn what_a_chunkserver_brings_is_done_once_and_only_if_its_writers_signed_it() {
         // Whoever does not lead tries nothing and says who does.
         let mut elsewhere = cluster.peer(Role::Chunkserver, "one");
         elsewhere.at = (writers[0].peer.at + 1) % 3;
-        let redirected = elsewhere.once(&append([sign(0, 0), sign(1, 1)])).await.unwrap_err();
-        assert_eq!(redirected.action, Action::Redirect, "{redirected}");
+        elsewhere.redirect(&append([sign(0, 0), sign(1, 1)])).await;
         for _ in 0..2 {
             let told = carrier.ask(&append([sign(0, 0), sign(1, 1)])).await.unwrap();
             assert_eq!(told, Response::Records(places.to_vec()));

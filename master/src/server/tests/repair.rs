@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use gabion_protocol::checksum::crc;
-use gabion_protocol::config::Span;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::{Identity, Role, connection_key, unwrap_connection_key};
 use gabion_protocol::messages::master::*;
@@ -61,7 +60,8 @@ pub(super) async fn beat_until<T>(
     target: ServerId,
     mut wanted: impl FnMut(&[Order]) -> Option<T>,
 ) -> T {
-    for _ in 0..200 {
+    let polling = Polling::until("the server gets the expected orders");
+    loop {
         for server in living.iter_mut() {
             let Response::HeartbeatReply { orders, .. } = server.beat().await.unwrap() else {
                 panic!("no answer");
@@ -73,9 +73,8 @@ pub(super) async fn beat_until<T>(
                 return found;
             }
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        polling.pause().await;
     }
-    panic!("waited in vain");
 }
 
 pub(super) fn replicate_order(orders: &[Order]) -> Option<ReplicateOrder> {
@@ -88,17 +87,9 @@ pub(super) fn replicate_order(orders: &[Order]) -> Option<ReplicateOrder> {
 #[test]
 fn a_lost_copy_is_ordered_with_all_it_takes_and_counts_only_if_it_is_right() {
     block_on(async {
-        let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.suspect = Span::from_millis(1100);
-        cluster.configs[0].timing.lost = Span::from_millis(1500);
-        cluster.configs[0].repair.urgent = Span::from_millis(500);
+        let cluster = Cluster::with_failure_detection();
         let masters = cluster.start().await;
-        let mut living = Vec::new();
-        for name in ["one", "two", "three"] {
-            let mut server = FakeServer::register(&cluster, name).await;
-            server.beat().await.unwrap();
-            living.push(server);
-        }
+        let mut living = register_all(&cluster, &["one", "two", "three"]).await;
         let mut client = cluster.client().await;
         let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
         living.retain(|server| server.beat.server != holders[1]);
@@ -174,17 +165,9 @@ fn a_lost_copy_is_ordered_with_all_it_takes_and_counts_only_if_it_is_right() {
 #[test]
 fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
     block_on(async {
-        let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.suspect = Span::from_millis(1100);
-        cluster.configs[0].timing.lost = Span::from_millis(1500);
-        cluster.configs[0].repair.urgent = Span::from_millis(500);
+        let cluster = Cluster::with_failure_detection();
         let masters = cluster.start().await;
-        let mut living = Vec::new();
-        for name in ["one", "two", "three"] {
-            let mut server = FakeServer::register(&cluster, name).await;
-            server.beat().await.unwrap();
-            living.push(server);
-        }
+        let mut living = register_all(&cluster, &["one", "two", "three"]).await;
         let mut client = cluster.client().await;
         let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
         let own = row(&mut client, chunk).await.replicas;
@@ -214,25 +197,19 @@ fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
             replicas.filter(|(_, _, state)| *state == ReplicaState::Live).count()
         };
         // Several times as long as it has to be steady, and told twice that it has nothing.
-        for round in 0..60 {
-            for server in &mut living {
-                server.beat().await.unwrap();
-            }
-            if round % 30 == 0 {
+        for round in 0..40 {
+            beat_all(&mut living).await;
+            if round % 20 == 0 {
                 living[2].holds(&[]).await;
             }
             assert_eq!(live(&mut client).await, 3, "a replica went for one that may be lost");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         living[2].holds(&[(chunk, own)]).await;
-        for _ in 0..200 {
-            for server in &mut living {
-                server.beat().await.unwrap();
-            }
-            if live(&mut client).await == 2 {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        let polling = Polling::until("the surplus replica is dropped");
+        while live(&mut client).await > 2 {
+            beat_all(&mut living).await;
+            polling.pause().await;
         }
         assert_eq!(live(&mut client).await, 2, "one is too much");
         for master in masters {

@@ -3,14 +3,17 @@
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::*;
 
-use super::cluster::leader;
+use super::cluster::{leader, wait_for_leader};
 use super::fake::*;
 use crate::server::Running;
 use crate::space::Level;
 
 /// Tries to make a directory until the answer is of the wanted kind; gives its error, if it is one.
 async fn until_mkdir(client: &mut Client, taken: bool) -> Option<gabion_protocol::WireError> {
-    for number in 0..200 {
+    let polling = Polling::until("the masters change their answer to mkdir");
+    let mut number = 0;
+    loop {
+        number += 1;
         let done = client.run(mkdir(&format!("/try-{taken}-{number}"))).await;
         match done {
             Ok(_) if taken => return None,
@@ -18,9 +21,8 @@ async fn until_mkdir(client: &mut Client, taken: bool) -> Option<gabion_protocol
             Err(error) => assert_eq!(error.code, ErrorCode::NoSpace, "{}", error.report()),
             Ok(_) => {}
         }
-        tokio::time::sleep(SECOND / 20).await;
+        polling.pause().await;
     }
-    panic!("a directory was never taken = {taken}");
 }
 
 fn pretend(masters: &[Option<Running>], at: usize, level: Option<Level>) {
@@ -31,13 +33,13 @@ fn pretend(masters: &[Option<Running>], at: usize, level: Option<Level>) {
 #[test]
 fn without_room_on_a_majority_only_what_frees_room_is_taken() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut client = cluster.client().await;
         let made = client.command(mkdir("/made"));
         let answer = client.peer.ask(&made).await.unwrap();
         client.run(mkdir("/other")).await.unwrap();
-        let first = leader(&masters).unwrap();
+        let first = wait_for_leader(&masters).await;
         // Two of three, the leader not among them.
         pretend(&masters, (first + 1) % 3, Some(Level::Low));
         pretend(&masters, (first + 2) % 3, Some(Level::Spent));
@@ -79,23 +81,21 @@ fn without_room_on_a_majority_only_what_frees_room_is_taken() {
 #[test]
 fn a_leader_without_room_lets_another_one_lead_and_nobody_notices() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut client = cluster.client().await;
         client.run(mkdir("/a")).await.unwrap();
-        let first = leader(&masters).unwrap();
+        let first = wait_for_leader(&masters).await;
         pretend(&masters, first, Some(Level::Spent));
-        let mut moved = false;
-        for number in 0..200 {
+        let polling = Polling::until("another master leads");
+        for number in 0.. {
             // `run` goes where it is sent; an error would be seen here.
             client.run(mkdir(&format!("/during-{number}"))).await.unwrap();
-            moved = leader(&masters).is_some_and(|now| now != first);
-            if moved {
+            if leader(&masters).is_some_and(|now| now != first) {
                 break;
             }
-            tokio::time::sleep(SECOND / 20).await;
+            polling.pause().await;
         }
-        assert!(moved, "the full master still leads");
         for master in masters.into_iter().flatten() {
             master.stop().await;
         }

@@ -1,7 +1,5 @@
 //! Damage that readers report is looked at by its server; operators begin scrubs.
 
-use std::time::Duration;
-
 use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::Role;
@@ -12,12 +10,7 @@ use super::fake::*;
 /// A cluster with a chunk of a file on two servers, which send heartbeats when the test says so.
 async fn stored(cluster: &Cluster) -> (Client, Vec<FakeServer>, ChunkGrant) {
     let mut client = cluster.client().await;
-    let mut servers = Vec::new();
-    for name in ["one", "two"] {
-        let mut server = FakeServer::register(cluster, name).await;
-        server.beat().await.unwrap();
-        servers.push(server);
-    }
+    let servers = register_all(cluster, &["one", "two"]).await;
     let Response::Upload {
         upload,
         generation,
@@ -59,13 +52,10 @@ async fn orders(server: &mut FakeServer) -> Vec<Order> {
 
 /// Heartbeats until the orders are as wanted.
 async fn until_ordered(server: &mut FakeServer, wanted: &[Order]) {
-    for _ in 0..400 {
-        if orders(server).await == wanted {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
+    let polling = Polling::until("the server gets the expected orders");
+    while orders(server).await != wanted {
+        polling.pause().await;
     }
-    panic!("never ordered: {wanted:?}");
 }
 
 async fn reports(client: &mut Client, chunk: ChunkId) -> bool {
@@ -162,8 +152,9 @@ fn a_scrub_is_asked_for_until_every_server_has_begun() {
         let start = |servers| Request::Admin(Admin::StartScrub { request: 7, servers });
         let asking = async { operator.ask(&start(vec![])).await.unwrap() };
         let obeying = async {
+            let polling = Polling::until("the scrub is requested");
             while tell(&mut one, 0, 0).await != Some(7) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
+                polling.pause().await;
             }
             assert_eq!(tell(&mut one, 7, 1).await, None);
             assert_eq!(tell(&mut two, 0, 0).await, Some(7));

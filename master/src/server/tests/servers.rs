@@ -1,7 +1,5 @@
 //! Chunkservers: who may be one, what is placed on them, what they are told.
 
-use std::time::Duration;
-
 use gabion_protocol::ErrorCode;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::*;
@@ -14,7 +12,8 @@ use super::fake::*;
 #[test]
 fn an_upload_without_servers_says_who_was_passed_over() {
     block_on(async {
-        let cluster = Cluster::of(1);
+        let mut cluster = Cluster::of(1);
+        cluster.configs[0].timing.placement_wait = Span::from_millis(300);
         let masters = cluster.start().await;
         let mut client = cluster.client().await;
         let missing = client.run(open("/nowhere/f")).await.unwrap_err();
@@ -47,8 +46,7 @@ fn an_upload_without_servers_says_who_was_passed_over() {
 #[test]
 fn a_waiting_upload_goes_on_when_servers_come_and_its_tokens_are_good() {
     block_on(async {
-        let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.placement_wait = Span::from_millis(20_000);
+        let cluster = Cluster::of(1);
         let masters = cluster.start().await;
         let mut client = cluster.client().await;
         let command = client.command(open("/f"));
@@ -147,8 +145,7 @@ fn only_a_registered_directory_beats_and_only_for_itself() {
 #[test]
 fn a_repeated_command_gets_no_fresh_tokens_for_a_chunk_that_was_given_up() {
     block_on(async {
-        let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.token = Span::from_millis(600_000);
+        let cluster = Cluster::of(1);
         let masters = cluster.start().await;
         let mut client = cluster.client().await;
         let one = FakeServer::register(&cluster, "one").await.live();
@@ -170,10 +167,9 @@ fn a_repeated_command_gets_no_fresh_tokens_for_a_chunk_that_was_given_up() {
         client.run(abort).await.unwrap();
         let fresh_expiry = async || granted(cluster.client().await.run(open("/g")).await).1;
         let kept_until = fresh_expiry().await;
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
+        let polling = Polling::until("state time advances");
         while fresh_expiry().await == kept_until {
-            assert!(tokio::time::Instant::now() < deadline, "state time stands still");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            polling.pause().await;
         }
         let (_, expires) = granted(client.peer.ask(&first).await);
         assert!(expires <= kept_until, "a token outlives its replica");
@@ -185,7 +181,8 @@ fn a_repeated_command_gets_no_fresh_tokens_for_a_chunk_that_was_given_up() {
 #[test]
 fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired() {
     block_on(async {
-        let cluster = Cluster::of(1);
+        let mut cluster = Cluster::of(1);
+        cluster.configs[0].timing.token = Span(SECOND);
         let masters = cluster.start().await;
         let mut client = cluster.client().await;
         let mut one = FakeServer::register(&cluster, "one").await;
@@ -204,18 +201,21 @@ fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired() {
         let chunk = chunks[0].chunk;
         let expires = chunks[0].replicas[0].token.grant.expires;
         client.run(Op::AbortUpload { upload, generation }).await.unwrap();
+        let polling = Polling::until("the replica is dropped");
         let order = loop {
-            let Response::HeartbeatReply { orders, now, .. } = one.beat().await.unwrap() else {
+            let Response::HeartbeatReply { orders, .. } = one.beat().await.unwrap() else {
                 panic!("no answer");
             };
             match orders.first() {
-                Some(order) => {
-                    assert!(now >= expires, "an order under a valid token");
-                    break order.clone();
-                }
-                None => tokio::time::sleep(Duration::from_millis(50)).await,
+                Some(order) => break order.clone(),
+                None => polling.pause().await,
             }
         };
+        // The time in a reply is read before its orders, so only the next reply is known to be as recent as they are.
+        let Response::HeartbeatReply { now, .. } = one.beat().await.unwrap() else {
+            panic!("no answer");
+        };
+        assert!(now >= expires, "an order under a valid token");
         let Order::Drop {
             chunk: dropped,
             replica,
@@ -249,7 +249,6 @@ fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired() {
 fn a_name_goes_to_another_directory_only_while_its_server_is_silent() {
     block_on(async {
         let mut cluster = Cluster::of(1);
-        cluster.configs[0].timing.suspect = Span::from_millis(1100);
         let masters = cluster.start().await;
         let mut one = FakeServer::register(&cluster, "one").await;
         let register = |server, incarnation| {
@@ -266,6 +265,10 @@ fn a_name_goes_to_another_directory_only_while_its_server_is_silent() {
         let empty = register(None, Incarnation([9; 16]));
         let refused = other.once(&empty).await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::Conflict, "{}", refused.report());
+        // So far the server could not become suspect. From here on it can.
+        stop(masters).await;
+        cluster.configs[0].timing.suspect = Span::from_millis(1100);
+        let masters = cluster.start().await;
         one.beat().await.unwrap();
         let Response::Registered { server } = other.ask(&empty).await.unwrap() else {
             panic!("not registered");
