@@ -1,4 +1,5 @@
-//! A program written against the first release of `gabion-client`, using all that it exports. It must go on compiling.
+//! A program that uses everything that the releases of `gabion-client` and `gabion-object-store` exported. It must keep
+//! compiling. Each module covers a part of the first release, e3b02ca, or the additions of a later one.
 //!
 //! It is compiled and, but for its few tests, never run. What programs relied on is in the types: arguments have the types
 //! they had, and results are bound to typed variables. Of types that `gabion_client` gives out without exporting their
@@ -10,6 +11,7 @@
 //! | [`files`] | open files, streams, copies under way |
 //! | [`values`] | structs and enums, built and taken apart |
 //! | [`terminal`] | what command-line tools share |
+//! | [`fba1805`] | everything that the second release added |
 //!
 //! **If this does not compile, programs do not either.** The library is what to mend then: it gets the better name beside the
 //! old one, the new argument in a new function. Nothing here is changed or removed; a later release adds what it exports.
@@ -18,8 +20,8 @@
 //! without a wildcard, stay as they are unless they are marked `non_exhaustive`. Only enums of what is asked of the cluster
 //! (`Admin`, `AttributeChange`, `QuotaChange`, `TrashRef`) get variants, because no program takes them apart.
 //!
-//! **That it is all** was checked with the list that the compiler makes of `gabion-client`, and of `gabion-protocol` for what
-//! is exported from there:
+//! **Completeness.** For e3b02ca it was checked against the compiler's list of the items of `gabion-client`, and of
+//! `gabion-protocol` for the re-exported ones:
 //!
 //! ```text
 //! RUSTC_BOOTSTRAP=1 cargo rustdoc -p gabion-client --lib -- -Z unstable-options --output-format json --cap-lints warn
@@ -30,7 +32,11 @@
 
 #![allow(deprecated, reason = "old names are what this is about")]
 
+#[macro_use]
+mod macros;
+
 pub mod client;
+pub mod fba1805;
 pub mod files;
 pub mod terminal;
 pub mod values;

@@ -1,11 +1,12 @@
 //! What programs rely on beyond types: words and numbers that they compare, and what is done when nothing is said.
 
-use gabion_client::{CreateOptions, ErrorCode};
+use gabion_client::{CreateOptions, DirOptions, ErrorCode};
 
+use crate::fba1805::{health, objects};
 use crate::terminal::NUMBERS;
 
 /// Each code, the word that scripts find in `error[WORD]`, and what a command that fails with it exits with.
-const CODES: [(ErrorCode, &str, u8); 35] = [
+const CODES: [(ErrorCode, &str, u8); 36] = [
     (ErrorCode::Internal, "INTERNAL", 1),
     (ErrorCode::InvalidArgument, "INVALID_ARGUMENT", 2),
     (ErrorCode::InvalidPath, "INVALID_PATH", 2),
@@ -41,6 +42,8 @@ const CODES: [(ErrorCode, &str, u8); 35] = [
     (ErrorCode::LocalFile, "LOCAL_FILE", 1),
     (ErrorCode::ReadOnly, "READ_ONLY", 4),
     (ErrorCode::QuotaExceeded, "QUOTA_EXCEEDED", 9),
+    // Since fba1805.
+    (ErrorCode::PreconditionFailed, "PRECONDITION_FAILED", 4),
 ];
 
 #[test]
@@ -67,4 +70,24 @@ fn a_file_is_created_as_ever() {
         (None, None, None, None)
     );
     assert_eq!((replace, parents, mode), (false, false, 0o644));
+}
+
+#[test]
+fn a_directory_is_created_with_the_same_defaults() {
+    let options = DirOptions::default();
+    assert_eq!((options.parents, options.mode), (false, 0o755));
+}
+
+#[test]
+fn health_checks_keep_their_codes() {
+    for (check, code) in health::CODES {
+        assert_eq!(gabion_client::health::Check::named(code), Some(&check));
+    }
+}
+
+#[test]
+fn objects_are_stored_under_the_same_names() {
+    for (name, released) in objects::STORED_NAMES {
+        assert_eq!(name, released);
+    }
 }

@@ -18,28 +18,6 @@ use serde::de::DeserializeOwned;
 
 use crate::any;
 
-/// A struct that is taken apart and built anew, with all its fields. `_` is a type without an exported name.
-macro_rules! whole {
-    ($name:ident { $($field:ident: $type:ty),* $(,)? }) => {
-        const _: fn($name) -> $name = |$name { $($field),* }| {
-            $(let $field: $type = $field;)*
-            $name { $($field),* }
-        };
-    };
-}
-
-/// An enum of which a program can tell all variants apart, and has nothing to do for others.
-macro_rules! all {
-    ($name:ident { $($variant:ident $({ $($field:ident: $type:ty),* })?),* $(,)? }) => {
-        const _: fn($name) -> $name = |value| match value {
-            $($name::$variant $({ $($field),* })? => {
-                $($(let $field: $type = $field;)*)?
-                $name::$variant $({ $($field),* })?
-            })*
-        };
-    };
-}
-
 // What the library is given.
 whole!(Settings { masters: Option<Vec<String>>, key_file: Option<std::path::PathBuf>, wait: Option<Duration> });
 whole!(CopyOptions {
