@@ -153,7 +153,12 @@ fn record(number: u64) -> Bytes {
 }
 
 /// Brings a record to the head of a chain; its CRC may be wrong.
-async fn append(cluster: &TestCluster, number: u64, is_wrong: bool) -> Result<RecordPosition, WireError> {
+async fn append(
+    cluster: &TestCluster,
+    head: &Connection,
+    number: u64,
+    is_wrong: bool,
+) -> Result<RecordPosition, WireError> {
     let bytes = record(number);
     let mut crcs = block_crcs(&bytes);
     crcs[0] ^= u32::from(is_wrong);
@@ -179,7 +184,7 @@ async fn append(cluster: &TestCluster, number: u64, is_wrong: bool) -> Result<Re
         stock_generation: UploadGeneration(1),
         order: SignedAppend::sign(order, &Key::from_bytes([1; 32])),
     };
-    match ask(&cluster.connect(0).await, &put, bytes).await?.0 {
+    match ask(head, &put, bytes).await?.0 {
         Response::Appended { place, .. } => Ok(place),
         other => panic!("{other:?}"),
     }
@@ -190,7 +195,11 @@ async fn records_of_several_writers_share_chunks() {
     const RECORDS: u64 = 60;
     let cluster = TestCluster::start(3).await;
     let is_wrong = |number: &u64| number % 20 == 7;
-    let writers = (1..=RECORDS).map(|number| append(&cluster, number, is_wrong(&number)));
+    // The writers connect first, so that their records arrive together.
+    let connections = join_all((0..RECORDS).map(|_| cluster.connect(0))).await;
+    let writers = (1..)
+        .zip(&connections)
+        .map(|(number, head)| append(&cluster, head, number, is_wrong(&number)));
     let mut places = BTreeMap::new();
     for (answer, number) in join_all(writers).await.into_iter().zip(1..) {
         match answer {
@@ -233,18 +242,20 @@ async fn records_of_several_writers_share_chunks() {
 async fn a_chunk_that_cannot_be_written_costs_others_nothing_but_another_try() {
     let cluster = TestCluster::start(2).await;
     let bytes = content(1, 10);
+    let connections = join_all((0..5).map(|_| cluster.connect(0))).await;
     // Who goes with whom is up to the moment: the third goes alone, with another's chunk, or others go with its own.
     for first in (0..100).map(|round| 1 + round * 10) {
         let is_written = write_chunk(&cluster.connect(0).await, cluster.spec(first), &bytes).await;
         assert_eq!(is_written, sealed(&bytes));
         let writers = [first + 1, first + 2, first, first + 3, first + 4];
-        let answer = join_all(writers.map(|number| append(&cluster, number, false))).await;
+        let appends = writers.into_iter().zip(&connections);
+        let answer = join_all(appends.map(|(number, head)| append(&cluster, head, number, false))).await;
         let mut others = 0;
         for (number, answer) in writers.into_iter().zip(answer) {
             let Err(error) = answer else { continue };
             assert_eq!(error.code, ErrorCode::Fenced, "{error}");
             if number != first {
-                append(&cluster, number + 4, false).await.unwrap();
+                append(&cluster, &connections[0], number + 4, false).await.unwrap();
                 others += 1;
             }
         }
@@ -291,7 +302,7 @@ async fn a_window_is_a_limit() {
             break;
         }
     }
-    let ended = tokio::time::timeout(SECOND * 10, writer.end()).await;
+    let ended = tokio::time::timeout(Duration::from_secs(10), writer.end()).await;
     if let Ok(message) = ended {
         assert!(matches!(message, FromServer::Failed { .. }), "{message:?}");
     }
@@ -556,7 +567,7 @@ async fn a_server_that_hangs_stalls_its_stream_only_and_is_visible() {
         .await
         .unwrap();
     let again = spec(1, &[(1, cluster.nodes[0].address.clone())]);
-    let deadline = tokio::time::Instant::now() + SECOND * 10;
+    let deadline = tokio::time::Instant::now() + HANG_TIMEOUT;
     let reopened = loop {
         match Writer::open(&head, again.clone()).await {
             Ok(writer) => break writer,

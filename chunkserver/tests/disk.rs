@@ -392,20 +392,21 @@ async fn never_a_wrong_byte(dir: &Path, held: &[(u64, usize)], what: &str) -> bo
 /// stopped in good order.
 #[tokio::test]
 async fn a_flipped_bit_in_any_kind_of_index_file_never_gives_a_wrong_byte() {
+    let stopped = tempfile::tempdir().unwrap();
+    let (store, held) = filled(stopped.path()).await;
+    let killed = killed_now(stopped.path());
+    store.close().await;
+    drop(store);
     for (in_good_order, kind) in [(false, "log/"), (true, "log/"), (true, ".sst"), (true, "MANIFEST")] {
+        let original = if in_good_order { stopped.path() } else { killed.path() };
+        let log_bytes = (kind == "log/").then(|| used(&log_file(original)));
         let mut noticed = 0;
         for part in 1..6_u64 {
-            let dir = tempfile::tempdir().unwrap();
-            let (store, held) = filled(dir.path()).await;
-            let killed = killed_now(dir.path());
-            store.close().await;
-            drop(store);
-            let dir = if in_good_order { dir.path() } else { killed.path() };
+            // Each flip gets its own copy of the disk.
+            let copy = killed_now(original);
+            let dir = copy.path();
             let (files, wanted) = match kind {
-                "log/" => (
-                    files_below(&dir.join("log"), |name| name == "00000001"),
-                    used(&log_file(dir)),
-                ),
+                "log/" => (vec![log_file(dir)], log_bytes.unwrap()),
                 ending => {
                     let named = |name: &str| name.ends_with(ending) || name.starts_with(ending);
                     let files = files_below(&dir.join("index"), named);

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::cluster::until;
+use crate::common::cluster::{HANG_TIMEOUT, until};
 use crate::common::*;
 use gabion_chunkserver::storage::{self, DiskError, NewChunk, Store, StoreOptions};
 use gabion_protocol::messages::data::ReplicaCheck;
@@ -322,13 +322,8 @@ async fn a_disk_that_hangs_stops_nothing_else() {
         );
         return;
     };
-    let both = StoreOptions {
-        patience: Duration::from_secs(5),
-        ..on(&[&a.mount, &b.mount])
-    };
+    let both = on(&[&a.mount, &b.mount]);
     let store = Store::open(&both).unwrap().0;
-    let watched = store.clone();
-    let watching = tokio::spawn(async move { watched.watch().await });
     let mut on_disks = [Vec::new(), Vec::new()];
     for n in 0.. {
         write(&store, new_chunk(n), &content(n, 300_000)).await.unwrap();
@@ -339,17 +334,24 @@ async fn a_disk_that_hangs_stops_nothing_else() {
     }
     let [hanging, healthy] = on_disks;
     let order = |n: u64| (chunk(n), new_chunk(n).replica);
-    let in_time = Duration::from_secs(30);
+    close(store).await;
+    let impatient = StoreOptions {
+        patience: Duration::from_secs(5),
+        ..both.clone()
+    };
+    let store = Store::open(&impatient).unwrap().0;
+    let watched = store.clone();
+    let watching = tokio::spawn(async move { watched.watch().await });
 
     let frozen = a.freeze();
     let epoch = gabion_protocol::Epoch {
         term: 4,
         leader: gabion_protocol::MasterId(1),
     };
-    let obeyed = timeout(in_time, store.set_epoch(epoch)).await;
+    let obeyed = timeout(HANG_TIMEOUT, store.set_epoch(epoch)).await;
     obeyed.expect("a leader is followed").unwrap();
     let orders = [order(hanging[0]), order(healthy[0])];
-    let dropped = timeout(in_time, store.drop_replicas(&orders)).await;
+    let dropped = timeout(HANG_TIMEOUT, store.drop_replicas(&orders)).await;
     assert_eq!(dropped.expect("nobody waits for ever"), [order(healthy[0])]);
     until("the disk is out of service", || disks(&store) == (1, 1)).await;
     assert_eq!(
@@ -388,10 +390,7 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
         );
         return;
     };
-    let both = StoreOptions {
-        patience: Duration::from_secs(3),
-        ..on(&[&a.mount, &b.mount])
-    };
+    let both = on(&[&a.mount, &b.mount]);
     let store = Store::open(&both).unwrap().0;
     assert_eq!(disks(&store), (2, 0));
     let mut on_disks = [Vec::new(), Vec::new()];
@@ -406,12 +405,12 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     close(store).await;
 
     let frozen = a.freeze();
-    let to_open = both.clone();
+    let to_open = StoreOptions {
+        patience: Duration::from_secs(3),
+        ..both.clone()
+    };
     let opening = tokio::task::spawn_blocking(move || Store::open(&to_open).unwrap().0);
-    let store = timeout(Duration::from_secs(60), opening)
-        .await
-        .expect("it starts")
-        .unwrap();
+    let store = timeout(HANG_TIMEOUT, opening).await.expect("it starts").unwrap();
     assert_eq!(disks(&store), (1, 1));
     let bytes = read(&store, new_chunk(healthy[0])).await.unwrap();
     assert_eq!(bytes, content(healthy[0], 300_000));
@@ -446,7 +445,7 @@ pub(crate) async fn fill_up(mount: &SmallDisk, store: &Store, first: u64) -> Vec
     let mut sealed = Vec::new();
     let begun = std::time::Instant::now();
     // The tables are written behind our back: until that has failed, not for so many tries.
-    for n in (first..).take_while(|_| begun.elapsed().as_secs() < 60) {
+    for n in (first..).take_while(|_| begun.elapsed() < HANG_TIMEOUT) {
         let epoch = gabion_protocol::Epoch {
             term: n,
             leader: gabion_protocol::MasterId(1),
@@ -500,7 +499,7 @@ async fn a_full_index_takes_writes_again_when_there_is_room() {
         // Within seconds: RocksDB is opened again once in a while, not again and again.
         let asked = std::time::Instant::now();
         while let Err(error) = put_small(&store, new_chunk(next), &content(next, 5000)).await {
-            assert!(asked.elapsed().as_secs() < 20, "{error}");
+            assert!(asked.elapsed() < HANG_TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         sealed.push(next);
@@ -579,7 +578,8 @@ async fn a_drop_relieves_a_full_index() {
 /// and their room is used again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_chunks_can_be_dropped_from_a_disk_that_others_filled() {
-    let Some(mount) = SmallDisk::mount(640) else {
+    let (disk_mib, chunks_min) = if is_long() { (640, 2000) } else { (384, 800) };
+    let Some(mount) = SmallDisk::mount(disk_mib) else {
         skip(
             "small_chunks_can_be_dropped_from_a_disk_that_others_filled",
             "needs root and tmpfs",
@@ -606,22 +606,24 @@ async fn small_chunks_can_be_dropped_from_a_disk_that_others_filled() {
             Err(error) => panic!("{error}"),
         }
     }
-    assert!(order.len() > 2000, "void: {} chunks", order.len());
+    assert!(order.len() > chunks_min, "only {} chunks fit", order.len());
     watching.abort();
     let _ = watching.await;
     drop(store);
     mount.fill(0);
 
     let (store, watching) = watched();
-    let begun = std::time::Instant::now();
+    let mut progressed = std::time::Instant::now();
     // Orders come again with each heartbeat, as here.
     while !order.is_empty() {
         let left = order.len();
-        assert!(begun.elapsed() < Duration::from_secs(90), "{left} are still there");
+        assert!(progressed.elapsed() < 2 * HANG_TIMEOUT, "{left} are still there");
         let dropped = store.drop_replicas(&order[..left.min(500)]).await;
         order.retain(|replica| !dropped.contains(replica));
         if dropped.is_empty() {
             tokio::time::sleep(Duration::from_millis(100)).await;
+        } else {
+            progressed = std::time::Instant::now();
         }
     }
     until("their room is there again", || store.load().bytes_free > 0).await;

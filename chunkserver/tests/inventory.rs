@@ -3,8 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::time::{Duration, Instant};
-
 use crate::common::cluster::{TestCluster, until};
 use crate::common::{chunk, content, new_chunk, put_small};
 use gabion_protocol::ids::MasterId;
@@ -18,7 +16,7 @@ fn epoch(term: u64) -> Option<Epoch> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn digests_of_all_replicas_go_by_in_ten_seconds_and_a_bucket_is_listed_when_asked() {
+async fn digests_of_all_replicas_go_by_in_sixteen_reports_and_a_bucket_is_listed_when_asked() {
     let cluster = TestCluster::start(1).await;
     let (node, script) = (&cluster.nodes[0], &cluster.master.script);
     let mut digests = Digests::default();
@@ -28,21 +26,22 @@ async fn digests_of_all_replicas_go_by_in_ten_seconds_and_a_bucket_is_listed_whe
             .unwrap();
         digests.add(chunk(number), new_chunk(number).replica);
     }
-    let began = Instant::now();
-    script.lock().inventories.clear();
+    // The next report may have been prepared before the last chunk was stored.
+    let first = script.lock().inventories.len() + 1;
     let reported = || {
         let script = script.lock();
+        let reports = script.inventories.iter().skip(first);
+        let reports: Vec<_> = reports.filter(|report| !report.digests.is_empty()).take(16).collect();
         let mut reported = vec![None; usize::from(gabion_protocol::inventory::BUCKETS)];
-        for report in &script.inventories {
+        for report in &reports {
             for (at, digest) in (usize::from(report.first)..).zip(&report.digests) {
                 reported[at] = Some(u64::from_be_bytes(*digest));
             }
         }
-        reported.into_iter().collect::<Option<Vec<_>>>()
+        (reports.len() == 16).then_some(reported)
     };
-    until("every bucket was reported", || reported().is_some()).await;
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
-    let expected: Vec<_> = Bucket::all().map(|bucket| digests.of(bucket)).collect();
+    until("sixteen reports have arrived", || reported().is_some()).await;
+    let expected: Vec<_> = Bucket::all().map(|bucket| Some(digests.of(bucket))).collect();
     assert_eq!(reported().unwrap(), expected);
     let ask = BucketRequest {
         bucket: Bucket::of(chunk(1)).number(),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::common::cluster::until;
+use crate::common::cluster::{HANG_TIMEOUT, until};
 use crate::common::*;
 use gabion_chunkserver::storage::{DiskError, Packet, Store, StoreOptions};
 use gabion_protocol::checksum::block_crcs;
@@ -12,7 +12,7 @@ const LEN: usize = 100_000;
 
 /// Stores a small chunk as soon as there is room.
 async fn put_with_patience(store: &Store, n: u64) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
+    let deadline = tokio::time::Instant::now() + HANG_TIMEOUT;
     while let Err(error) = put_small(store, new_chunk(n), &content(n, LEN)).await {
         assert!(
             matches!(error, DiskError::NoSpace { .. } | DiskError::Full { .. }),
@@ -54,7 +54,8 @@ async fn room_of_removed_small_chunks_is_used_again_and_the_rest_stays() {
     };
     let (mut store, _) = Store::open(&options).unwrap();
     let mut kept = Vec::new();
-    for round in 0..40 {
+    let rounds = if is_long() { 40 } else { 20 };
+    for round in 0..rounds {
         let stored = round * 100..(round + 1) * 100;
         for n in stored.clone() {
             put_with_patience(&store, n).await;

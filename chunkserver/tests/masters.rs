@@ -53,20 +53,21 @@ async fn only_a_leader_can_say_that_a_master_is_gone() {
     let cluster = TestCluster::start(1).await;
     let (old, new) = (&cluster.master, FakeMaster::start().await);
     new.script.lock().epoch = None;
-    new.script.lock().masters = vec!["[::1]:9".to_owned()];
+    new.script.lock().masters = vec![format!("{}:7400", loopback::own_loopback())];
     old.script.lock().masters = vec![new.address.clone()];
     let heartbeats_to = |master: &FakeMaster, more: u64| {
         let (script, before) = (master.script.clone(), master.script.lock().heartbeats);
         async move { until("heartbeats", || script.lock().heartbeats > before + more).await }
     };
-    heartbeats_to(&new, 3).await;
-    heartbeats_to(old, 3).await;
+    // A second heartbeat shows that the server has handled the answer to the first.
+    heartbeats_to(&new, 1).await;
+    heartbeats_to(old, 1).await;
 
     // A follower that knows nobody: both stay.
     old.script.lock().epoch = None;
     old.script.lock().masters = Vec::new();
-    heartbeats_to(old, 3).await;
-    heartbeats_to(&new, 3).await;
+    heartbeats_to(old, 1).await;
+    heartbeats_to(&new, 1).await;
 
     // The leader says that it is alone.
     old.script.lock().epoch = Some(Epoch {
@@ -98,10 +99,12 @@ async fn a_server_registers_where_it_is_sent_and_rests_when_it_is_sent_around() 
     let (dir, master) = (dir.path().join("c2"), old.clone());
     let starting = tokio::spawn(async move { Node::start(2, dir, &master).await });
     until("it is sent around", || registrations() > 4).await;
+    let began = Instant::now();
     let before = registrations();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let asked = registrations() - before;
-    assert!(asked <= 20, "{asked} questions a second");
+    let seconds = began.elapsed().as_secs_f64();
+    assert!(asked as f64 <= 20.0 * seconds, "{asked} requests in {seconds} s");
     new.script.lock().leader = None;
     starting.await.unwrap();
 }
@@ -118,9 +121,11 @@ async fn a_report_without_an_answer_delays_no_heartbeat() {
         script.scrubs.clear();
     }
     until("a report is sent", || !script.lock().scrubs.is_empty()).await;
-    let (before, began) = (script.lock().heartbeats, Instant::now());
-    until("there are more heartbeats", || script.lock().heartbeats >= before + 5).await;
-    assert!(began.elapsed() < Duration::from_secs(6), "{:?}", began.elapsed());
+    // A server that waited would send a report, and thus wait again, after every heartbeat or two.
+    until("several heartbeats arrive while a report is unanswered", || {
+        script.lock().heartbeats_since_scrub_report >= 3
+    })
+    .await;
 }
 
 /// The index has no room for as much as a new leader's epoch. The leader is obeyed, and so there is room; and a server whose

@@ -17,10 +17,10 @@ const PROGRAM: &str = "gabion-chunkserver";
 fn config(dir: &Path, more: &str) -> std::path::PathBuf {
     let path = dir.join("config.toml");
     let data = dir.join("data");
-    let text = format!(
-        "name = \"c1\"\ndirs = [{data:?}]\nlisten = \"{}:7500\"\nmasters = [\"127.0.0.1:1\"]\n{more}\n",
-        own_loopback()
-    );
+    // No master listens at this address.
+    let host = own_loopback();
+    let text =
+        format!("name = \"c1\"\ndirs = [{data:?}]\nlisten = \"{host}:7500\"\nmasters = [\"{host}:7400\"]\n{more}\n");
     std::fs::write(&path, text).unwrap();
     path
 }

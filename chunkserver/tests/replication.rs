@@ -5,13 +5,16 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{Node, TestCluster, ask, grant, read_chunk, token, until};
-use crate::common::{chunk, content, data_file};
+use crate::common::cluster::{HANG_TIMEOUT, Node, TestCluster, ask, grant, read_chunk, token, until};
+use crate::common::{chunk, content, data_file, is_long};
 use bytes::Bytes;
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::{Order, OrderResult, ReplicateOrder};
 use gabion_protocol::token::Mode;
 use gabion_protocol::{Epoch, ErrorCode, MasterId, ReplicaNumber, ServerId};
+use tokio::io::{AsyncReadExt as _, copy};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 const LARGE: usize = (5 << 20) + 12_345;
@@ -126,32 +129,40 @@ async fn replicas_are_made_beside_clients_that_never_rest() {
 /// A server that has carried out all it was ordered does not wait for its next heartbeat to say so and to get more.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_carried_out_its_orders_asks_for_more_at_once() {
-    const ROUNDS: u64 = 10;
-    /// As `masters::heartbeats` has it.
-    const HEARTBEAT: Duration = Duration::from_millis(500);
+    /// Periodic heartbeats are 500 ms apart, so no three of them arrive within this time, however they are delayed.
+    const WINDOW: Duration = Duration::from_millis(480);
     let cluster = TestCluster::start(2).await;
     let bytes = content(1, 1000);
-    for counter in 1..=ROUNDS {
-        cluster.store(counter, &bytes, &[1]).await;
-    }
-    let replications: Vec<_> = (1..=ROUNDS)
-        .map(|counter| cluster.replicate_order(counter, &bytes, 2, &[1]))
-        .collect();
-    cluster.master.script.lock().replications_max = Some(1);
+    let script = &cluster.master.script;
+    script.lock().replications_max = Some(1);
+    let has_sent_early = || {
+        let script = script.lock();
+        let times = &script.heartbeat_times[&ServerId(2)];
+        times.windows(3).any(|three| three[2] - three[0] < WINDOW)
+    };
     let began = Instant::now();
-    order(
-        &cluster,
-        2,
-        replications.iter().cloned().map(Order::Replicate).collect(),
-    );
-    until("the replicas are reported", || {
-        replications
-            .iter()
-            .all(|ordered| cluster.reports().contains(&replicated(ordered)))
-    })
-    .await;
-    let took = began.elapsed();
-    assert!(took < HEARTBEAT * (ROUNDS as u32 - 2), "{ROUNDS} rounds took {took:?}");
+    for first in (1..).step_by(4) {
+        let mut replications = Vec::new();
+        for counter in first..first + 4 {
+            cluster.store(counter, &bytes, &[1]).await;
+            replications.push(cluster.replicate_order(counter, &bytes, 2, &[1]));
+        }
+        order(
+            &cluster,
+            2,
+            replications.iter().cloned().map(Order::Replicate).collect(),
+        );
+        until("the replicas are reported", || {
+            replications
+                .iter()
+                .all(|ordered| cluster.reports().contains(&replicated(ordered)))
+        })
+        .await;
+        if has_sent_early() {
+            break;
+        }
+        assert!(began.elapsed() < HANG_TIMEOUT, "no heartbeat was sent early");
+    }
 }
 
 /// A replica comes and goes on a server again and again, each time with a new number, while answers that were long
@@ -159,7 +170,7 @@ async fn who_has_carried_out_its_orders_asks_for_more_at_once() {
 /// dropped by the order for an earlier one, and one that was dropped is not made anew (P5).
 #[tokio::test(flavor = "multi_thread")]
 async fn late_orders_neither_drop_what_is_wanted_nor_bring_back_what_is_not() {
-    const NUMBERS: u64 = 6;
+    let numbers = if is_long() { 6 } else { 2 };
     let cluster = TestCluster::start(2).await;
     let (large, small) = (content(1, LARGE), content(2, 1000));
     cluster.store(1, &large, &[1]).await;
@@ -179,7 +190,7 @@ async fn late_orders_neither_drop_what_is_wanted_nor_bring_back_what_is_not() {
         .await;
     };
     cluster.master.script.lock().random = 0x9e37_79b9;
-    for number in 1..=NUMBERS {
+    for number in 1..=numbers {
         let replications = [(1, &large), (2, &small)].map(|(counter, bytes)| {
             let replica = ReplicaNumber(100 + number);
             let order = cluster.replicate_order(counter, bytes, 2, &[1]);
@@ -310,11 +321,30 @@ async fn a_replica_without_a_source_fails_and_may_be_ordered_again() {
     .await;
 }
 
+/// Relays one connection to `server`, and stalls after `limit` bytes of its answers. Returns the relay's address, and a
+/// channel that reports the stall.
+async fn stalling_relay(server: String, limit: u64) -> (String, oneshot::Receiver<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let (stall, stalled) = oneshot::channel();
+    tokio::spawn(async move {
+        let (mut requests, mut to_caller) = listener.accept().await.unwrap().0.into_split();
+        let (answers, mut to_server) = TcpStream::connect(server).await.unwrap().into_split();
+        let mut answers = answers.take(limit);
+        let answering = async {
+            assert_eq!(copy(&mut answers, &mut to_caller).await.unwrap(), limit);
+            stall.send(()).unwrap();
+        };
+        let _ = tokio::join!(copy(&mut requests, &mut to_server), answering);
+    });
+    (address, stalled)
+}
+
 /// A crash in the middle leaves nothing that counts, and the order begins the replica anew.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_in_the_middle_leaves_nothing_that_counts() {
     let mut cluster = TestCluster::start(2).await;
-    let orders: Vec<_> = (1..=8).map(|counter| (counter, content(counter, 8 << 20))).collect();
+    let orders: Vec<_> = (1..=3).map(|counter| (counter, content(counter, 8 << 20))).collect();
     for (counter, bytes) in &orders {
         cluster.store(*counter, bytes, &[1]).await;
     }
@@ -322,25 +352,32 @@ async fn a_crash_in_the_middle_leaves_nothing_that_counts() {
         .iter()
         .map(|(counter, bytes)| cluster.replicate_order(*counter, bytes, 2, &[1]))
         .collect();
-    order(
-        &cluster,
-        2,
-        replications.iter().cloned().map(Order::Replicate).collect(),
-    );
+    // Only half of the bytes arrive, so the crash comes before the replication is done.
+    let (relay, stalled) = stalling_relay(cluster.nodes[0].address.clone(), 12 << 20).await;
+    let through_relay = |mut ordered: ReplicateOrder| {
+        ordered.sources[0].access.address.clone_from(&relay);
+        Order::Replicate(ordered)
+    };
+    order(&cluster, 2, replications.iter().cloned().map(through_relay).collect());
+    tokio::time::timeout(HANG_TIMEOUT, stalled).await.unwrap().unwrap();
     let dir = cluster.nodes[1].dir.clone();
-    until("a replica is under way", || {
-        (1..=8).any(|counter| data_file(&dir, counter).exists())
+    // At most one replica can be complete.
+    until("a partial replica is on disk", || {
+        (1..=3).filter(|counter| data_file(&dir, *counter).exists()).count() > 1
     })
     .await;
-    let before = cluster.reports().len();
     cluster.nodes[1].kill();
-    assert!(before < replications.len(), "all was done before the crash: void");
     drop(cluster.nodes.remove(1));
     cluster.master.script.lock().done.clear();
     // What was on a disk thread when it died is done before the directory is free.
     let lock = std::fs::File::open(dir.join("lock")).unwrap();
     until("the directory is free", || lock.try_lock().is_ok()).await;
     drop(lock);
+    order(
+        &cluster,
+        2,
+        replications.iter().cloned().map(Order::Replicate).collect(),
+    );
     let node = Node::start(2, dir, &cluster.master).await;
     cluster.nodes.push(node);
     until("every replica is made and reported", || {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gabion_chunkserver::config::Config;
@@ -35,7 +35,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::loopback::own_loopback;
 
-pub(crate) const SECOND: Duration = Duration::from_secs(1);
+/// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
+pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn root() -> KeyFile {
     let mut root = KeyFile::new_root();
@@ -78,6 +79,10 @@ pub(crate) struct Script {
     pub(crate) done: Vec<OrderResult>,
     pub(crate) damaged: Vec<master::Damage>,
     pub(crate) heartbeats: u64,
+    /// When each heartbeat arrived, by server.
+    pub(crate) heartbeat_times: BTreeMap<ServerId, Vec<Instant>>,
+    /// The number of heartbeats since the last scrub report.
+    pub(crate) heartbeats_since_scrub_report: u64,
     /// Its answer to every heartbeat, if it takes none.
     pub(crate) refusal: Option<WireError>,
     /// The pass it asks for.
@@ -207,6 +212,12 @@ impl FakeMaster {
             }
             master::Request::Beat(heartbeat) => {
                 script.heartbeats += 1;
+                script.heartbeats_since_scrub_report += 1;
+                script
+                    .heartbeat_times
+                    .entry(heartbeat.server)
+                    .or_default()
+                    .push(Instant::now());
                 if let Some(refusal) = &script.refusal {
                     return Err(refusal.clone());
                 }
@@ -224,6 +235,7 @@ impl FakeMaster {
                 master::Response::Access(access(bearer, server, address))
             }
             master::Request::ScrubReport(report) => {
+                script.heartbeats_since_scrub_report = 0;
                 script
                     .scrubs
                     .insert(report.server, (report.last_request_done, report.progress));
@@ -469,7 +481,7 @@ pub(crate) async fn connect(address: &str, number: u32) -> Result<Connection, Wi
             id: Some(access.name),
         },
     };
-    dial(address, &dialer, SECOND * 2).await
+    dial(address, &dialer, HANG_TIMEOUT).await
 }
 
 pub(crate) fn grant(chunk: ChunkId, number: u32, mode: Mode) -> Grant {
@@ -546,7 +558,7 @@ impl Writer {
     }
 
     pub(crate) async fn receive(&mut self) -> Option<FromServer> {
-        let frame: Frame = tokio::time::timeout(SECOND * 20, self.stream.receive())
+        let frame: Frame = tokio::time::timeout(HANG_TIMEOUT, self.stream.receive())
             .await
             .expect("silence")?;
         let message = decode(&frame.message).unwrap();
@@ -607,7 +619,7 @@ pub(crate) async fn ask(
     request: &Request,
     payload: Bytes,
 ) -> Result<(Response, Bytes), WireError> {
-    connection.call(Kind::DataRequest, request, payload, SECOND * 10).await
+    connection.call(Kind::DataRequest, request, payload, HANG_TIMEOUT).await
 }
 
 pub(crate) async fn read_chunk(connection: &Connection, counter: u64, number: u32) -> Result<Vec<u8>, WireError> {
@@ -639,9 +651,9 @@ pub(crate) async fn read_chunk(connection: &Connection, counter: u64, number: u3
 }
 
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + SECOND * 15;
+    let deadline = Instant::now() + HANG_TIMEOUT;
     while !holds() {
-        assert!(tokio::time::Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "never: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

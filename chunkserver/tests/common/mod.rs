@@ -18,6 +18,11 @@ use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeli
 
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 
+/// Returns whether tests run at their full size, as they do with `GABION_TEST_LONG=1`.
+pub(crate) fn is_long() -> bool {
+    std::env::var_os("GABION_TEST_LONG").is_some_and(|value| value != "0" && !value.is_empty())
+}
+
 pub(crate) fn chunk(counter: u64) -> ChunkId {
     ChunkId {
         volume: VolumeId(0),
