@@ -15,7 +15,7 @@ use crate::plan::repair::{self as mending, Assigned, Progress};
 use crate::plan::search::{Hints, Search, chunk_view};
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::repair::CreatedReplica;
-use crate::state::tests::{Client, Machine, Upload, chain, options, path};
+use crate::state::tests::{Client, Machine, Upload, chain, options, path, scaled};
 use crate::state::{ClientCommand, Command, Outcome, read, repair as replicas};
 
 const MIB: u64 = 1 << 20;
@@ -588,7 +588,7 @@ impl Sim {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(400), ..ProptestConfig::default() })]
     #[test]
     fn servers_become_as_even_as_rules_allow_whatever_happens_meanwhile(
         sizes in proptest::collection::vec((1u64..4, prop::sample::select(vec!["a", "b", "c"])), 4..7),

@@ -13,7 +13,7 @@ use crate::plan::cluster_view::{Leaving, Policy, Server};
 use crate::plan::search::{Hints, Search, chunk_view};
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::key::{Chunk, Replica};
-use crate::state::tests::{Client, Machine, chain, options, path};
+use crate::state::tests::{Client, Machine, chain, options, path, scaled};
 use crate::state::{ClientCommand, Command, Outcome, conditions, inventory, read, repair as replicas};
 
 const CHUNK: u64 = 10;
@@ -767,7 +767,7 @@ impl Sim {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(600), ..ProptestConfig::default() })]
     #[test]
     fn every_chunk_is_whole_in_the_end(
         servers in 4u32..8,

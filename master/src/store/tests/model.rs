@@ -17,6 +17,7 @@ use super::*;
 use crate::state::check::check;
 use crate::state::rows::{Batch, MemoryRows};
 use crate::state::tests::model::Program;
+use crate::state::tests::scaled;
 use crate::state::{Command, LogAt, Reply, apply_bytes};
 use crate::store::staged_write::StagedWrite;
 
@@ -172,7 +173,7 @@ fn replay(log: &[(Command, Reply)], writes: &[(usize, Then)]) {
 #[test]
 fn programs_give_the_same_on_rocksdb_as_in_memory() {
     let config = ProptestConfig {
-        cases: 100,
+        cases: scaled(240),
         ..ProptestConfig::default()
     };
     let writes = proptest::collection::vec((1usize..10, any_then()), 0..40);
