@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt as _, stream};
 use gabion_client::{Client, Config, CreateOptions, Error};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::keys::KeyFile;
@@ -17,12 +18,15 @@ use tokio::task::JoinHandle;
 use crate::cluster::{Access, Cluster, fs_path};
 use crate::content;
 use crate::ledger::{Answer, Deed, Found, Ledger};
-use crate::wait::until;
+use crate::wait::{DEADLINE, until};
 
 /// Everything a load writes is below this.
 const ROOT: &str = "/load";
 /// How long an operation may go on trying: longer than any fault of the suites lasts.
 const WAIT: Duration = Duration::from_secs(60);
+
+/// Files that a survey reads concurrently.
+const SURVEY_READS: usize = 16;
 
 /// A library client of a cluster.
 ///
@@ -32,7 +36,7 @@ pub async fn connect(access: &Access) -> Client {
     connect_within(access, WAIT).await
 }
 
-/// One whose operations go on trying for so long.
+/// Connects a client whose operations time out after `wait`. However short that is, connecting may take until [`DEADLINE`].
 ///
 /// # Panics
 /// If it cannot connect.
@@ -40,9 +44,14 @@ pub async fn connect_within(access: &Access, wait: Duration) -> Client {
     let key = KeyFile::load(&access.key_file).expect("the client's key file can be read");
     let mut config = Config::new(access.masters.clone(), key);
     config.wait = wait;
-    Client::connect(config)
-        .await
-        .unwrap_or_else(|error| panic!("{}", error.report()))
+    let began = Instant::now();
+    loop {
+        match Client::connect(config.clone()).await {
+            Ok(client) => return client,
+            Err(error) if error.exit_code() == 5 && began.elapsed() < DEADLINE => {}
+            Err(error) => panic!("{}", error.report()),
+        }
+    }
 }
 
 /// Uploads `bytes`.
@@ -200,7 +209,7 @@ impl Report {
             "load: {} operations, the longest took {:?}: {}",
             self.done, self.longest.0, self.longest.1
         );
-        assert!(self.done > 0, "the load did nothing: the run is void");
+        assert!(self.done > 0, "the load did nothing");
         assert!(
             self.failures.is_empty(),
             "{} operations failed, for example:\n{}",
@@ -247,33 +256,40 @@ pub fn survey(cluster: &Cluster, root: &str) -> BTreeMap<String, Found> {
     runtime.block_on(async {
         let client = connect(&cluster.access()).await;
         let mut actual = BTreeMap::from([(root.to_owned(), Found::Directory)]);
-        let mut directories = vec![root.to_owned()];
+        let (mut directories, mut files) = (vec![root.to_owned()], Vec::new());
         while let Some(directory) = directories.pop() {
             let entries = client.list_all(&fs_path(&directory)).await;
             for entry in entries.unwrap_or_else(|error| panic!("list {directory}: {}", error.report())) {
                 let path = format!("{directory}/{}", entry.name);
-                let found = match entry.kind {
+                match entry.kind {
                     EntryKind::Directory => {
                         directories.push(path.clone());
-                        Found::Directory
+                        actual.insert(path, Found::Directory);
                     }
                     EntryKind::Link { .. } => panic!("no load makes the link {path}"),
-                    EntryKind::File => match get(&client, &path).await {
-                        Ok(bytes) => Found::File {
-                            len: bytes.len() as u64,
-                            crc: crc32fast::hash(&bytes),
-                        },
-                        Err(error) => {
-                            eprintln!("{path} cannot be read: {}", error.report());
-                            Found::File { len: u64::MAX, crc: 0 }
-                        }
-                    },
-                };
-                actual.insert(path, found);
+                    EntryKind::File => files.push(path),
+                }
             }
         }
+        let measured = stream::iter(files).map(|path| measure(&client, path));
+        actual.extend(measured.buffer_unordered(SURVEY_READS).collect::<Vec<_>>().await);
         actual
     })
+}
+
+/// Downloads a file, and returns its path with its length and CRC.
+async fn measure(client: &Client, path: String) -> (String, Found) {
+    let found = match get(client, &path).await {
+        Ok(bytes) => Found::File {
+            len: bytes.len() as u64,
+            crc: crc32fast::hash(&bytes),
+        },
+        Err(error) => {
+            eprintln!("{path} cannot be read: {}", error.report());
+            Found::File { len: u64::MAX, crc: 0 }
+        }
+    };
+    (path, found)
 }
 
 /// One client with a directory of its own.

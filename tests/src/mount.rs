@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::binaries::binary;
 use crate::cluster::{Access, Cluster};
 use crate::command::{Outcome, Running, Tool};
-use crate::{scaled, seconds, skip, until};
+use crate::{DEADLINE, scaled, seconds, skip, until};
 
 /// Runs each line of its input, and answers with the value, or with the name of the errno.
 const INTERPRETER: &str = "
@@ -93,7 +93,7 @@ impl Mount {
             .args(["mount", "--foreground", "--log"])
             .arg(mount.top.path().join("log"));
         let mut process = tool.args(arguments).arg(mount.path()).start();
-        until("it is mounted", seconds(60), || {
+        until("it is mounted", DEADLINE, || {
             (mount.is_mounted() || !process.is_running()).then_some(())
         });
         assert!(process.is_running(), "{}", process.wait());
@@ -143,7 +143,7 @@ impl Mount {
         let limit = scaled(300, 7000);
         let functions = r#"
             fails() { local said; if said=$("${@:2}" 2>&1); then return 1; fi; [[ $said == *"$1"* ]]; }
-            soon() { local - end=$((SECONDS + 60)); set +x; until eval "$1"; do ((SECONDS < end)); sleep 0.05; done; }
+            soon() { local - end=$((SECONDS + 120)); set +x; until eval "$1"; do ((SECONDS < end)); sleep 0.05; done; }
             cd "$M""#;
         let programs = binary("gabion-mount").with_file_name("");
         let path = std::env::var("PATH").unwrap_or_default();

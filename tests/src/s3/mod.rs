@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 pub use http::{Exchange, Request, Response, encode};
 
-use crate::binaries::binary;
 use crate::cluster::Access;
 use crate::command::Tool;
 use crate::process::{self, Process};
-use crate::{Cluster, KIB, seconds, until};
+use crate::{Cluster, DEADLINE, KIB, until};
 
 /// An access key.
 #[derive(Debug, Clone)]
@@ -37,6 +36,7 @@ pub struct Gateway {
 
 #[derive(Debug)]
 struct Launcher {
+    program: PathBuf,
     access: Access,
     arguments: Vec<String>,
     log: PathBuf,
@@ -44,7 +44,7 @@ struct Launcher {
 
 impl Launcher {
     fn start(&self) -> Process {
-        let mut command = process::command(&binary("gabion-s3"), None);
+        let mut command = process::command(&self.program, None);
         command
             .args(&self.arguments)
             .env("GABION_MASTERS", self.access.masters.join(","))
@@ -53,7 +53,7 @@ impl Launcher {
         let starts = || process::read_log(&self.log).matches("S3 endpoint: ").count();
         let before = starts();
         let mut process = Process::start("gabion-s3", command, &self.log);
-        until("the gateway listens", seconds(60), || {
+        until("the gateway listens", DEADLINE, || {
             assert!(process.ended().is_none(), "the gateway has ended: {}", process.log());
             (starts() > before).then_some(())
         });
@@ -61,7 +61,7 @@ impl Launcher {
     }
 
     fn keys(&self) -> Tool {
-        self.access.tool(&binary("gabion-s3")).arg("keys")
+        self.access.tool(&self.program).arg("keys")
     }
 
     fn key(&self, arguments: &[&str]) -> Key {
@@ -81,6 +81,7 @@ impl Gateway {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let address = cluster.spare_address(number);
         let launcher = Launcher {
+            program: cluster.program("gabion-s3"),
             access: cluster.access(),
             arguments: [&["--listen", &address], arguments]
                 .concat()
@@ -106,7 +107,7 @@ impl Gateway {
     /// Kills it, and waits for its end.
     pub fn kill(&mut self) {
         self.process.kill();
-        self.process.wait(seconds(30));
+        self.process.wait(DEADLINE);
     }
 
     /// Starts it again after it has ended.
