@@ -13,10 +13,12 @@ use gabion_protocol::net::{Connection, Dialer, dial};
 use gabion_protocol::token::{Mode, Token};
 use gabion_protocol::{ErrorCode, WireError};
 use gabion_tests::cluster::Cluster;
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, until};
+
+use crate::common::SHORT_TOKENS;
 
 fn call(cluster: &Cluster, connection: &Connection, request: &Request) -> Result<Response, WireError> {
-    let call = connection.call(Kind::DataRequest, request, bytes::Bytes::new(), seconds(5));
+    let call = connection.call(Kind::DataRequest, request, bytes::Bytes::new(), DEADLINE);
     cluster.runtime().block_on(call).map(|(answer, _)| answer)
 }
 
@@ -42,10 +44,10 @@ fn refused(what: &str, answer: Result<Response, WireError>) {
     }
 }
 
-/// A token is for one chunk, one server, one use and a time. Each lie is told about a token that works.
+/// A token is for one chunk, one server and one use. Each lie is told about a token that works.
 #[test]
 fn tokens_allow_what_they_say_and_nothing_else() {
-    let cluster = Cluster::plan().master_tables("[timing]\ntoken = \"3s\"\n").start();
+    let cluster = Cluster::borrowed();
     for (seed, path) in [(1, "/a"), (2, "/b")] {
         cluster
             .gabion()
@@ -100,11 +102,28 @@ fn tokens_allow_what_they_say_and_nothing_else() {
         };
         refused(what, call(&cluster, &connection, &Request::OpenWrite(spec)));
     }
-    until("the token expires", seconds(20), || {
-        matches!(call(&cluster, &connection, &read(token)), Err(error) if error.code == ErrorCode::BadToken)
-            .then_some(())
-    });
     cluster.assert_clean();
+}
+
+/// A token that was accepted is refused once its time is over.
+#[test]
+fn tokens_expire() {
+    let cluster = Cluster::plan().masters(1).master_tables(SHORT_TOKENS).start();
+    cluster
+        .gabion()
+        .args(["upload", "-", "/a"])
+        .run_with(&content::bytes(1, MIB))
+        .ok();
+    let (connection, token) = until("a token is used before it expires", DEADLINE, || {
+        let (access, token) = first_copy(&cluster.locate("/a"));
+        let connection = cluster.dial_server(&access, &access.address).unwrap();
+        call(&cluster, &connection, &read(token)).ok()?;
+        Some((connection, token))
+    });
+    let error = until("the token expires", DEADLINE, || {
+        call(&cluster, &connection, &read(token)).err()
+    });
+    assert_eq!(error.code, ErrorCode::BadToken, "{error}");
 }
 
 /// A ticket opens one server to one bearer; without one nobody comes in, whatever key they hold.
@@ -152,7 +171,7 @@ fn tickets_open_one_server_to_one_bearer() {
         },
         ..cluster.dialer()
     };
-    let dialed = cluster.runtime().block_on(dial(&access.address, &bare, seconds(5)));
+    let dialed = cluster.runtime().block_on(dial(&access.address, &bare, DEADLINE));
     turned_away("no ticket at all", dialed);
     cluster.assert_all_run();
 }

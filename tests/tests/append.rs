@@ -2,15 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::io::Read as _;
-use std::time::Instant;
+use std::io::{Read as _, Write as _};
 
 use futures_util::future::try_join_all;
 use gabion_client::{Client, CreateOptions, ErrorCode};
 use gabion_tests::cluster::{Cluster, fs_path};
-use gabion_tests::load::{connect, get, put};
-use gabion_tests::{content, seconds, until};
+use gabion_tests::command::Running;
+use gabion_tests::load::{connect, connect_within, get, put};
+use gabion_tests::{DEADLINE, MIB, content, seconds, until};
 use rustix::process::Signal;
+
+use crate::common::Gate;
 
 const LOG: &str = "/log";
 
@@ -27,74 +29,81 @@ fn with_small_chunks(cluster: &Cluster) -> Client {
     })
 }
 
+/// Starts a cluster and an append of `bytes` to an empty file, and holds the append up when a part of them is there.
+fn held_append(bytes: &[u8]) -> (Cluster, Gate, Client, Running) {
+    let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::masters);
+    let local = cluster.scratch("source");
+    std::fs::write(&local, bytes).unwrap();
+    let client = with_small_chunks(&cluster);
+    let append = cluster.gabion().arg("append").arg(&local).arg(LOG);
+    let writer = gate.hold_midway(append, 512, |_| cluster.stat(LOG).unwrap().length >= 4 * MIB);
+    (cluster, gate, client, writer)
+}
+
 /// A client that is killed while it appends leaves a prefix of what it had, in whole chunks, and holds nobody up.
 #[test]
 fn a_killed_writer_leaves_a_prefix() {
-    let cluster = Cluster::plan().start();
-    let local = cluster.scratch("source");
-    content::file(&local, 7, 256 << 20);
-    let client = with_small_chunks(&cluster);
-    let local_text = local.to_str().unwrap().to_owned();
-    let mut writer = cluster.gabion().args(["append", local_text.as_str(), LOG]).start();
-    let length = || cluster.stat(LOG).unwrap().length;
-    until("some of it is there", seconds(30), || {
-        (length() >= 4 << 20).then_some(())
-    });
+    let bytes = content::bytes(7, 48 * MIB);
+    let (cluster, gate, client, mut writer) = held_append(&bytes);
     writer.signal(Signal::KILL);
     writer.wait();
+    gate.open();
     cluster.gabion().args(["append", "-", LOG]).run_with(b"the end").ok();
     let whole = cluster.runtime().block_on(get(&client, LOG)).unwrap();
     let (kept, end) = whole.split_at(whole.len() - 7);
     assert_eq!(end, b"the end");
     assert!(
-        kept.len() < 256 << 20 && kept.len().is_multiple_of(1 << 20),
+        kept.len() < bytes.len() && kept.len().is_multiple_of(1 << 20),
         "{} bytes were kept",
         kept.len()
     );
-    assert!(
-        kept == &content::bytes(7, 256 << 20)[..kept.len()],
-        "what is there is no prefix"
-    );
+    assert!(bytes.starts_with(kept), "what is there is no prefix");
     cluster.assert_clean();
 }
 
-/// An append that is stopped says how much is there: whoever gives the rest has the whole, and nothing of it twice.
+/// An append that is stopped with chunks in flight says how much is there. Appending the rest gives the whole, and nothing of it
+/// twice. If the masters take more than a second to answer, it says that there may be more.
 #[test]
 fn a_stopped_append_says_where_to_go_on() {
-    let cluster = Cluster::plan().start();
-    let local = cluster.scratch("source");
-    let bytes = content::bytes(7, 256 << 20);
-    std::fs::write(&local, &bytes).unwrap();
-    let client = with_small_chunks(&cluster);
-    // It hears what became of its last bytes unless the masters take more than a second, which a busy machine may do once.
-    let is_certain = |_| {
-        cluster.gabion().args(["truncate", "0", LOG]).run().ok();
-        let mut writer = cluster.gabion().arg("append").arg(&local).arg(LOG).start();
-        until("some of it is there", seconds(30), || {
-            (cluster.stat(LOG).unwrap().length >= 4 << 20).then_some(())
-        });
-        writer.signal(Signal::INT);
-        let ended = writer.wait().fails(130, &["went into /log"]);
-        (!ended.stderr.contains("perhaps more")).then_some(ended)
-    };
-    let ended = (0..3)
-        .find_map(is_certain)
-        .expect("it hears what became of its last bytes");
-    let there = cluster.stat(LOG).unwrap().length;
-    assert!(
-        ended.stderr.contains(&format!("; {there} bytes of")),
-        "{there}: {ended}"
-    );
-    assert!(ended.stderr.contains(&format!("tail -c +{} ", there + 1)), "{ended}");
-    let rest = &bytes[usize::try_from(there).unwrap()..];
-    assert!(!rest.is_empty(), "it was done before it was stopped: void");
-    cluster.gabion().args(["append", "-", LOG]).run_with(rest).ok();
-    let whole = cluster.runtime().block_on(get(&client, LOG)).unwrap();
-    assert!(
-        whole == bytes,
-        "not the whole, once: {there} bytes were there, {} are: {ended}",
-        whole.len()
-    );
+    let bytes = content::bytes(7, 48 * MIB);
+    let (cluster, gate, client, mut writer) = held_append(&bytes);
+    writer.signal(Signal::INT);
+    gate.open();
+    let ended = writer.wait().fails(130, &["went into /log"]);
+    let (before, _) = ended.stderr.split_once(" bytes of").unwrap();
+    let told: usize = before.rsplit(' ').next().unwrap().parse().unwrap();
+    let read = || cluster.runtime().block_on(get(&client, LOG)).unwrap();
+    let there = read();
+    assert!(bytes.starts_with(&there), "what is there is no prefix");
+    if ended.stderr.contains("perhaps more") {
+        assert!(told <= there.len(), "{} bytes are there: {ended}", there.len());
+        return;
+    }
+    assert_eq!(told, there.len(), "{ended}");
+    assert!(ended.stderr.contains(&format!("tail -c +{} ", told + 1)), "{ended}");
+    cluster
+        .gabion()
+        .args(["append", "-", LOG])
+        .run_with(&bytes[told..])
+        .ok();
+    assert!(read() == bytes, "the file is not the source, once: {ended}");
+}
+
+/// An append that is stopped with nothing in flight always knows how much is there.
+#[test]
+fn an_idle_append_that_is_stopped_has_no_doubt() {
+    let cluster = Cluster::borrowed();
+    let _client = with_small_chunks(&cluster);
+    let mut writer = cluster.gabion().args(["append", "-", LOG]).start_piped();
+    let mut stdin = writer.stdin.take().unwrap();
+    stdin.write_all(b"12345").unwrap();
+    until("the bytes are there", DEADLINE, || {
+        cluster.stat(LOG).filter(|file| file.length == 5)
+    });
+    writer.signal(Signal::INT);
+    writer
+        .wait()
+        .fails(130, &["; 5 bytes of standard input", "tail -c +6 "]);
 }
 
 /// A file is what a sequence of changes makes of it, byte for byte, however it is read; and its tools say what they do
@@ -200,11 +209,14 @@ fn a_reader_follows() {
     }
 }
 
-/// One client appends to more files at once than it may have commands on their way, and none waits for a time to run out.
+/// One client appends to more files at once than it may have commands in flight. Its timeout is an hour, so an append that
+/// waits for the timeout hangs.
 #[test]
 fn many_files_are_appended_to_at_once() {
     let cluster = Cluster::borrowed();
-    let client = cluster.runtime().block_on(connect(&cluster.access()));
+    let client = cluster
+        .runtime()
+        .block_on(connect_within(&cluster.access(), seconds(3600)));
     let paths: Vec<_> = (0..200).map(|number| format!("/{number}")).collect();
     cluster.runtime().block_on(async {
         let made = paths.iter().map(|path| async {
@@ -214,10 +226,11 @@ fn many_files_are_appended_to_at_once() {
         });
         let files = try_join_all(made).await.unwrap();
         for round in 0..3 {
-            let began = Instant::now();
             let appended = try_join_all(files.iter().map(|file| file.append(&b"record"[..])));
-            let offsets = appended.await.unwrap();
-            assert!(began.elapsed() < seconds(10), "round {round}: {:?}", began.elapsed());
+            let offsets = tokio::time::timeout(DEADLINE, appended)
+                .await
+                .expect("no append hangs")
+                .unwrap();
             assert!(offsets.iter().all(|offset| *offset == round * 6), "{offsets:?}");
         }
         for path in &paths {
@@ -244,14 +257,9 @@ fn a_lone_writer_keeps_others_out_until_it_is_done() {
             client.open_exclusive(&path).await.unwrap_err().code(),
             ErrorCode::Conflict
         );
-        drop(alone);
-        let open = async {
-            while other.append(&b"3"[..]).await.is_err() {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        // Long before a lease would end by itself.
-        tokio::time::timeout(seconds(5), open)
+        alone.close().await.unwrap();
+        other
+            .append(&b"3"[..])
             .await
             .expect("a lease that is given back is over");
         assert_eq!(get(&client, LOG).await.unwrap(), b"13");

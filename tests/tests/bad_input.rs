@@ -12,7 +12,7 @@ use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Freshness, Query, Request, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::command::{Outcome, left_in};
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, Detect, until};
 use std::os::unix::fs::PermissionsExt as _;
 
 /// Runs every case and reports all that are wrong, not only the first.
@@ -182,7 +182,8 @@ fn many_files_of_which_some_fail() {
 /// message, a frame that promises gigabytes. It is refused; the master lives on and serves others.
 #[test]
 fn what_only_a_hostile_peer_sends() {
-    let mut cluster = Cluster::plan().start();
+    // With a single master, the upload at the end is served by the one that got the bad messages.
+    let mut cluster = Cluster::plan().masters(1).start();
     let leader = cluster.wait_leader();
     let query = |path: &str| {
         encode(&Request::Query {
@@ -206,8 +207,8 @@ fn what_only_a_hostile_peer_sends() {
         ("nonsense", vec![0xff; 1000]),
         ("empty", Vec::new()),
     ] {
-        let connection = cluster.dial(&leader, seconds(2)).unwrap();
-        let call = connection.call_raw(Kind::MasterRequest, message, bytes::Bytes::new(), seconds(2));
+        let connection = cluster.dial(&leader, DEADLINE).unwrap();
+        let call = connection.call_raw(Kind::MasterRequest, message, bytes::Bytes::new(), DEADLINE);
         let answered = cluster.runtime().block_on(call);
         let refused = match answered {
             Err(_) => true,
@@ -229,7 +230,7 @@ fn what_only_a_hostile_peer_sends() {
         ] {
             use std::io::{Read as _, Write as _};
             let mut socket = std::net::TcpStream::connect(&address).unwrap();
-            socket.set_read_timeout(Some(seconds(10))).unwrap();
+            socket.set_read_timeout(Some(DEADLINE)).unwrap();
             socket.write_all(garbage).unwrap();
             let mut answer = Vec::new();
             // Closed or reset: both are refusals. A time-out is not.
@@ -240,7 +241,6 @@ fn what_only_a_hostile_peer_sends() {
     }
     cluster.assert_all_run();
     cluster.gabion().args(["upload", "-", "/f"]).run_with(b"x").ok();
-    assert_eq!(cluster.wait_leader(), leader);
 }
 
 fn key_file(path: &Path, key: &KeyFile) -> String {
@@ -287,16 +287,14 @@ fn keys_and_roles() {
         ("a chunkserver's key", file("server", &chunkserver), &["WRONG_ROLE"]),
     ] {
         for line in ["list /", "mkdir /x"] {
+            // A wrong key is no reason to retry. A command that did retry would hang.
             let outcome = cluster
                 .gabion()
+                .env("GABION_WAIT", "1h")
                 .env("GABION_KEY_FILE", &path)
                 .args(line.split(' '))
                 .run();
             table.case(what, &outcome, 6, words);
-            assert!(
-                outcome.took < seconds(10),
-                "a wrong key is no reason to retry: {outcome}"
-            );
         }
     }
     let open = file("open", &client);
@@ -336,19 +334,22 @@ fn keys_and_roles() {
 /// a read is not answered from a minority's memory.
 #[test]
 fn nobody_there() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     cluster.gabion().args(["mkdir", "/before"]).run().ok();
     let mut table = Table::default();
+    let unused = cluster.spare_address(1);
     let outcome = cluster
         .gabion()
-        .args(["--masters", "127.0.0.1:1", "--wait", "1s", "list", "/"])
+        .args(["--masters", &unused, "--wait", "1s", "list", "/"])
         .run();
-    table.case("nothing listens", &outcome, 5, &["127.0.0.1:1", "refused"]);
+    table.case("nothing listens", &outcome, 5, &[&unused, "refused"]);
+    // The first label is too long for DNS, so the lookup fails without depending on a name server.
+    let unknown = format!("{}.invalid:7001", "no-such-host-".repeat(5));
     let outcome = cluster
         .gabion()
-        .args(["--masters", "no-such-host.invalid:7001", "--wait", "1s", "list", "/"])
+        .args(["--masters", &unknown, "--wait", "1s", "list", "/"])
         .run();
-    table.case("no such host", &outcome, 5, &["no-such-host.invalid"]);
+    table.case("no such host", &outcome, 5, &[&unknown]);
     let outcome = cluster.gabion().without("GABION_MASTERS").args(["list", "/"]).run();
     table.case("no masters are configured", &outcome, 2, &["GABION_MASTERS"]);
     for variable in ["GABION_MASTERS", "GABION_KEY_FILE"] {
@@ -365,18 +366,19 @@ fn nobody_there() {
     let others: Vec<_> = cluster.masters().into_iter().filter(|name| *name != leader).collect();
     others.iter().for_each(|name| cluster.kill(name));
     // For a moment the leader would still take a command, and nobody could say what becomes of it.
-    until("the leader knows that it is alone", seconds(10), || {
+    until("the leader knows that it is alone", DEADLINE, || {
         let asked = cluster.gabion().args(["--wait", "1s", "list", "/"]).run();
         (asked.code() == 5).then_some(())
     });
     for line in ["mkdir /x", "list /", "stat /before", "rm /before"] {
         let words: Vec<_> = line.split(' ').collect();
-        let outcome = cluster.gabion().args(["--wait", "3s"]).args(&words).run();
+        // A command that ignored the option would hang.
+        let tool = cluster.gabion().env("GABION_WAIT", "1h");
+        let outcome = tool.args(["--wait", "3s"]).args(&words).run();
         let addresses: Vec<_> = others.iter().map(|name| cluster.node(name).address.clone()).collect();
         let mut said: Vec<_> = addresses.iter().map(String::as_str).collect();
         said.extend(["tried", "help"]);
         table.case(&format!("no majority: {line}"), &outcome, 5, &said);
-        assert!(outcome.took < seconds(12), "it waits as long as it was told: {outcome}");
     }
     let outcome = cluster
         .gabion()

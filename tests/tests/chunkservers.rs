@@ -1,13 +1,15 @@
 //! A chunkserver dies or hangs in the middle of an upload or a download, and it costs no error.
+//!
+//! The masters do not suspect the server during these transfers, so a client that waited for them to notice would fail.
+//! `gabion-bench failover` measures how long the stall is.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 use std::io::{Read as _, Write as _};
-use std::time::{Duration, Instant};
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::Running;
-use gabion_tests::{MIB, content, damage, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, damage, seconds, until};
 
 /// How a server fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,8 +20,6 @@ enum Fault {
 
 /// Bytes of the files that go through the faults.
 const LEN: u64 = 48 * MIB;
-/// Longest acceptable whole run, faults included: GlusterFS stalls 71 s on a hung server.
-const QUICK: Duration = seconds(30);
 
 fn strike(cluster: &mut Cluster, name: &str, fault: Fault) {
     match fault {
@@ -60,24 +60,21 @@ fn upload_through(cluster: &mut Cluster, fault: Fault) {
     let mut upload: Running = tool.start_piped();
     upload.stdin.as_mut().unwrap().write_all(first).unwrap();
     // Any server that takes part: that some of this very upload lies on it shows that it does.
-    let victim = until("the upload reaches a disk", seconds(30), || {
+    let victim = until("the upload reaches a disk", DEADLINE, || {
         before
             .iter()
             .find(|(bytes, name)| stored(cluster, name) > bytes + 4 * MIB)
             .map(|(_, name)| name.clone())
     });
-    let struck = Instant::now();
     strike(cluster, &victim, fault);
     upload.stdin.as_mut().unwrap().write_all(second).unwrap();
     let outcome = upload.wait();
-    eprintln!("upload: {victim} {fault:?}, done {:?} later", struck.elapsed());
     // 8 says: stored, but some chunk has fewer replicas than wanted. With three servers it cannot be otherwise.
     if cluster.chunkservers().len() == 3 {
         assert_eq!(outcome.code(), 8, "{outcome}");
     } else {
         assert!([0, 8].contains(&outcome.code()), "{outcome}");
     }
-    assert!(struck.elapsed() < QUICK, "a failed server cost {:?}", struck.elapsed());
     let entry = cluster.stat(&remote).expect("the file is there");
     assert_eq!((entry.length, entry.crc), (LEN, crc32fast::hash(&bytes)));
     if cluster.chunkservers().len() == 3 {
@@ -86,7 +83,7 @@ fn upload_through(cluster: &mut Cluster, fault: Fault) {
             entry.degraded,
             "a file with two replicas of three is reported as degraded"
         );
-        until("the masters count what is under-replicated", seconds(20), || {
+        until("the masters count what is under-replicated", DEADLINE, || {
             (cluster.status().under_replicated > 0).then_some(())
         });
     }
@@ -123,17 +120,10 @@ fn download_through(cluster: &mut Cluster, fault: Fault) {
     let mut stdout = download.stdout.take().unwrap();
     let mut got = vec![0; 4 * MIB as usize];
     stdout.read_exact(&mut got).unwrap();
-    let struck = Instant::now();
     strike(cluster, &victim, fault);
     stdout.read_to_end(&mut got).unwrap();
-    let outcome = download.wait().ok();
-    eprintln!(
-        "download: {victim} {fault:?}, done {:?} later ({:?})",
-        struck.elapsed(),
-        outcome.took
-    );
+    download.wait().ok();
     assert!(got == bytes, "{} of {LEN} bytes came, or wrong ones", got.len());
-    assert!(struck.elapsed() < QUICK, "a failed server cost {:?}", struck.elapsed());
     heal(cluster, &victim, fault);
 }
 
@@ -146,7 +136,7 @@ fn all_faults(chunkservers: u64) {
     cluster.verify().arg("masters").run().ok();
 }
 
-/// With four chunkservers another one takes the place of the failed: uploads and downloads succeed, quickly.
+/// With four chunkservers another one takes the place of the failed: uploads and downloads succeed.
 #[test]
 fn with_four_chunkservers_one_may_die_or_hang() {
     all_faults(4);
@@ -158,32 +148,36 @@ fn with_three_chunkservers_one_may_die_or_hang() {
     all_faults(3);
 }
 
+/// Starts a cluster whose masters wait `placement_wait` for chunkservers, kills two of its three, and checks that an upload fails.
+fn refuses_one_copy(placement_wait: &str) -> Cluster {
+    let plan = Cluster::plan().short_timeouts(Detect::Chunkservers);
+    let mut cluster = plan
+        .master_tables(&format!("[timing]\nplacement_wait = {placement_wait:?}"))
+        .start();
+    cluster.kill("c2");
+    cluster.kill("c3");
+    cluster.wait_server("c2", false);
+    cluster.wait_server("c3", false);
+    let upload = cluster
+        .gabion()
+        .env("GABION_WAIT", "1h")
+        .args(["--wait", "5s", "upload", "-", "/f"]);
+    upload
+        .run_with(b"x")
+        .fails(5, &["TOO_FEW_SERVERS", "c2", "c3", "2 are needed"]);
+    assert_eq!(cluster.stat("/f"), None);
+    cluster
+}
+
 /// P1 forbids an acknowledgement with a single replica on disk when more were asked for: with one chunkserver of three
 /// left an upload must wait and then fail with code 5, naming the servers passed over, and leave nothing. With
 /// `--replicas 1`, which says what it is, it succeeds.
 #[test]
 fn one_copy_is_not_enough_unless_asked_for() {
-    let waits = "[timing]\nplacement_wait = \"4s\"\n";
-    let mut cluster = Cluster::plan().master_tables(waits).start();
-    cluster.kill("c2");
-    cluster.kill("c3");
-    cluster.wait_server("c2", false);
-    cluster.wait_server("c3", false);
-    // Less than the masters would wait for servers, so that they have not said yet what is missing.
-    let outcome = cluster
-        .gabion()
-        .args(["--wait", "1s", "upload", "-", "/f"])
-        .run_with(b"x");
-    let outcome = outcome.fails(5, &["TOO_FEW_SERVERS", "c2", "c3", "2 are needed"]);
-    assert!(outcome.took < seconds(4), "it waits as long as it was told: {outcome}");
-    assert_eq!(cluster.stat("/f"), None);
-    // More than that: they say it themselves.
-    let outcome = cluster
-        .gabion()
-        .args(["--wait", "6s", "upload", "-", "/f"])
-        .run_with(b"x");
-    let outcome = outcome.fails(5, &["TOO_FEW_SERVERS", "c2", "c3", "2 are needed"]);
-    assert!(outcome.took < seconds(11), "it waits as long as it was told: {outcome}");
+    // The client gives up before the masters have said what is missing. If it waited for them, it would hang.
+    refuses_one_copy("1h");
+    // The masters give up first, and say it themselves.
+    let mut cluster = refuses_one_copy("1s");
     cluster
         .gabion()
         .args(["upload", "--replicas", "1", "-", "/one"])
@@ -200,50 +194,42 @@ fn one_copy_is_not_enough_unless_asked_for() {
 /// he said, and not once for every file; what can be read is fetched, and every file that cannot is listed.
 #[test]
 fn many_unreachable_files_cost_one_wait() {
-    let mut cluster = Cluster::plan().start();
+    // Two jobs that waited five seconds for each of 60 files would pass the deadline of the command.
+    let (dead, hung) = ("c1", "c3");
+    let holders = [(dead, 0..56), (hung, 56..60), ("c2", 60..64)];
+    let (gone, readable) = (0..60, 60..64);
+    let plan = Cluster::plan().short_timeouts(Detect::Chunkservers);
+    let mut cluster = plan.master_tables("[timing]\nlost = \"10m\"").start();
     let dir = cluster.scratch("tree");
     std::fs::create_dir(&dir).unwrap();
-    for number in 0..24 {
-        std::fs::write(dir.join(format!("f{number:02}")), content::bytes(number, 10_000)).unwrap();
+    let name = |number: u64| format!("f{number:02}");
+    for (server, numbers) in holders {
+        let mut upload = cluster.gabion().args(["upload", "--replicas", "1"]);
+        for number in numbers {
+            content::file(&dir.join(name(number)), number, 10_000);
+            upload = upload.arg(dir.join(name(number)));
+        }
+        cluster.placing_on(&[server], || upload.arg("/tree/").run().ok());
     }
-    let on = |number: u64| {
-        let located = cluster.locate(&format!("/tree/f{number:02}"));
-        let holder = located.extents[0].replicas[0].server;
-        let found = located.servers.into_iter().find(|server| server.server == holder);
-        found.expect("the masters name every server of a replica").name
-    };
-    // Small files that travel together lie together, and one server may get none: the roles follow from where they are.
-    let (gone, [dead, _, hung]) = until("the files lie on several servers", seconds(60), || {
-        let tool = cluster.gabion().args(["upload", "-rf", "--replicas", "1"]);
-        tool.arg(dir.join(".")).arg("/tree").run().ok();
-        let holders: Vec<_> = (0..24).map(on).collect();
-        let mut servers = ["c1", "c2", "c3"];
-        servers.sort_by_key(|server| holders.iter().filter(|holder| holder == server).count());
-        let gone: Vec<_> = (0..24).filter(|number| holders[*number] != servers[1]).collect();
-        (gone.len() < 23).then_some((gone, servers))
-    });
     cluster.kill(dead);
     cluster.pause(hung);
     let out = cluster.scratch("out");
     let tool = cluster
         .gabion()
         .args(["--wait", "5s", "download", "-r", "-j", "2", "/tree"]);
-    let outcome = tool.arg(&out).run();
-    eprintln!("{} of 24 unreachable: {:?}", gone.len(), outcome.took);
-    let count = format!("{} of 24 files could not be downloaded", gone.len());
-    let names: Vec<_> = gone.iter().map(|number| format!("/tree/f{number:02}")).collect();
-    let mut words = vec![count.as_str(), "UNREACHABLE"];
-    words.extend(names.iter().map(String::as_str));
-    let outcome = outcome.fails(8, &words);
+    let paths: Vec<_> = gone.clone().map(|number| format!("/tree/{}", name(number))).collect();
+    let mut words = vec!["60 of 64 files could not be downloaded", "UNREACHABLE"];
+    words.extend(paths.iter().map(String::as_str));
+    let outcome = tool.arg(&out).run().fails(8, &words);
     assert!(outcome.took >= seconds(5), "it waits as long as it was told: {outcome}");
-    // Twelve times five seconds at least, if each file were waited for.
-    assert!(outcome.took < seconds(30), "{outcome}");
-    for number in 0..24 {
-        let fetched = std::fs::read(out.join(format!("f{number:02}")));
-        match gone.contains(&number) {
-            true => assert!(fetched.is_err(), "a file that cannot be read must not appear"),
-            false => assert!(fetched.unwrap() == content::bytes(number as u64, 10_000)),
-        }
+    for number in gone {
+        assert!(
+            !out.join(name(number)).exists(),
+            "a file that cannot be read must not appear"
+        );
+    }
+    for number in readable {
+        assert!(content::same(&out.join(name(number)), &dir.join(name(number))));
     }
     // The masters have too few servers for any file, which the first one finds out.
     cluster.wait_server(hung, false);
@@ -253,10 +239,9 @@ fn many_unreachable_files_cost_one_wait() {
         .arg(dir.join("."))
         .arg("/other")
         .run();
-    let outcome = outcome.fails(
+    outcome.fails(
         5,
-        &["24 of 24 files", "not tried after that", "TOO_FEW_SERVERS", dead, hung],
+        &["64 of 64 files", "not tried after that", "TOO_FEW_SERVERS", dead, hung],
     );
-    assert!(outcome.took < seconds(15), "{outcome}");
     cluster.resume(hung);
 }

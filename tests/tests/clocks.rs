@@ -7,16 +7,14 @@ use std::time::{Duration, Instant};
 
 use gabion_client::{CreateOptions, ErrorCode};
 use gabion_protocol::messages::master::ChunkProblem;
-use gabion_tests::clock;
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::files::Files;
 use gabion_tests::load::{connect, get, put};
 use gabion_tests::skip::skip;
-use gabion_tests::wait::watch;
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, clock, seconds, until};
 
-/// State time moves once a second, and a new leader may begin a little behind the last one.
-const SLACK: Duration = seconds(5);
+/// How far the cluster's clock may be ahead of the test's. A master that went by its date would be off by a year.
+const SLACK: Duration = seconds(600);
 
 /// The year that a master's log was written in, as that master believes.
 fn year(cluster: &Cluster, master: &str) -> i32 {
@@ -38,7 +36,7 @@ fn a_year_ahead_or_behind_changes_nothing() {
     let plan = Cluster::plan().environment("m1", clock::wrong_by("+365d"));
     let cluster = plan.environment("m2", clock::wrong_by("-365d")).start();
     let years = ["m1", "m2", "m3"].map(|master| year(&cluster, master));
-    assert_eq!(years[0] - years[1], 2, "the clocks are right: void: {years:?}");
+    assert_eq!(years[0] - years[1], 2, "the clocks are not shifted: {years:?}");
 
     let files = Files::upload(&cluster, 3, 12);
     let removed = Files(vec![("/removed".to_owned(), b"restored".to_vec())]);
@@ -55,24 +53,25 @@ fn a_year_ahead_or_behind_changes_nothing() {
     let lease = cluster.runtime().block_on(owner.open_exclusive(&leased)).unwrap();
     let intruder = cluster.runtime().block_on(other.open_file(&leased)).unwrap();
     let trash = || cluster.runtime().block_on(other.trash_all()).unwrap();
-    let held = cluster.chunks_held();
+    let chunks = files.chunks(&cluster);
+    let replicas = || Vec::from_iter(chunks.iter().map(|chunk| cluster.chunk_row(*chunk).replicas));
+    cluster.await_whole(DEADLINE);
+    let placed = replicas();
     let (began, before) = (Instant::now(), trash());
 
     for (round, leader) in ["m1", "m2", "m1", "m3"].into_iter().enumerate() {
-        let transfer = ["admin", "raft", "transfer-leader", "--to", &leader[1..]];
-        if cluster.wait_leader() != leader {
-            cluster.operator().args(transfer).run().ok();
-        }
-        until(&format!("{leader} leads"), seconds(10), || {
-            (cluster.leader()? == leader).then_some(())
-        });
-        // A tick or two, in which a leader that goes by its date would act on it.
-        watch(seconds(2), || {
-            let page = trash();
-            let passed = Duration::from_millis(page.now.0.saturating_sub(before.now.0));
-            let real = began.elapsed();
-            let is_right = passed <= real + SLACK && real <= passed + SLACK;
-            (!is_right).then(|| format!("{leader} says that {passed:?} passed in {real:?}"))
+        cluster.make_leader(leader);
+        // Two ticks, in which a leader that goes by its date would act on it. A clock that went back would never get there.
+        let elected = trash().now;
+        until("the cluster's clock advances", DEADLINE, || {
+            let now = trash().now;
+            assert!(before.now <= elected && elected <= now, "{leader} set the clock back");
+            let (passed, real) = (Duration::from_millis(now.0 - before.now.0), began.elapsed());
+            assert!(
+                passed <= real + SLACK,
+                "{leader} says that {passed:?} passed in {real:?}"
+            );
+            (now >= elected.plus(2000)).then_some(())
         });
         assert_eq!(trash().entries, before.entries, "{leader}: the trash is as it was");
         let refused = cluster.runtime().block_on(intruder.append("not mine")).unwrap_err();
@@ -90,7 +89,9 @@ fn a_year_ahead_or_behind_changes_nothing() {
             cluster.troubled(ChunkProblem::Under).is_empty(),
             "{leader} misses replicas"
         );
-        assert_eq!(cluster.not_ready(), None);
+        until("every server is alive", DEADLINE, || {
+            cluster.not_ready().is_none().then_some(())
+        });
     }
 
     drop(lease);
@@ -98,6 +99,6 @@ fn a_year_ahead_or_behind_changes_nothing() {
     removed.assert_right(&cluster);
     let written = cluster.runtime().block_on(get(&other, "/leased")).unwrap();
     assert_eq!(written, b"mine mine mine mine ");
-    assert!(cluster.chunks_held() >= held, "replicas were dropped");
+    assert_eq!(replicas(), placed, "replicas were created or dropped");
     cluster.assert_clean();
 }

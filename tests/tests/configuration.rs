@@ -8,7 +8,7 @@ use gabion_protocol::keys::{Key, KeyFile};
 use gabion_tests::binaries::binary;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, until};
 
 /// Appends lines before the first table.
 fn with_lines(config: &Path, lines: &str) {
@@ -23,7 +23,7 @@ fn replace(config: &Path, from: &str, to: &str) {
     std::fs::write(config, text.replace(from, to)).unwrap();
 }
 
-/// The server gives up within seconds, with one of these codes, and says all the words; no panic.
+/// The server gives up with one of these codes, and says all the words; no panic.
 #[track_caller]
 fn refuses(outcome: &Outcome, codes: &[i32], words: &[&str]) {
     assert!(
@@ -36,14 +36,16 @@ fn refuses(outcome: &Outcome, codes: &[i32], words: &[&str]) {
 }
 
 fn run(cluster: &Cluster, node: &str, flags: &[&str]) -> Outcome {
-    cluster.server_tool(node).args(flags).deadline(seconds(30)).run()
+    cluster.server_tool(node).args(flags).run()
 }
 
 /// Unknown keys and wrong types are errors that name the key (code 2), in the file, the environment and flags alike;
 /// a right configuration is said to be right, and printed as it takes effect: file, then environment, then flag.
 #[test]
 fn settings_are_checked_before_anything_starts() {
-    let cluster = Cluster::plan().prepare();
+    let cluster = Cluster::plan()
+        .master_tables("[timing]\nsuspect = \"2s\"\nlost = \"22s\"")
+        .prepare();
     for (node, unknown) in [("m1", "client_lisen"), ("c1", "reserv")] {
         run(&cluster, node, &["--check-config"]).ok();
         let before = std::fs::read_to_string(&cluster.node(node).config).unwrap();
@@ -79,7 +81,7 @@ fn settings_are_checked_before_anything_starts() {
 
     let printed = |tool: Tool| tool.arg("--print-config").run().ok().text();
     let tool = || cluster.server_tool("m1").env("GABION_MASTER_TIMING__LOST", "33s");
-    assert!(printed(cluster.server_tool("m1")).contains("lost = \"15s\""));
+    assert!(printed(cluster.server_tool("m1")).contains("lost = \"22s\""));
     assert!(printed(tool()).contains("lost = \"33s\""));
     assert!(printed(tool().args(["--set", "timing.lost=44s"])).contains("lost = \"44s\""));
     // What is printed is a configuration.
@@ -137,8 +139,7 @@ fn what_another_process_holds_is_not_shared() {
     let dirs = format!("dirs=[{fresh:?}]");
     let outcome = run(&cluster, "c2", &["--set", &format!("listen={taken}"), "--set", &dirs]);
     refuses(&outcome, &[1, 4, 5], &[&taken, "in use"]);
-    cluster.assert_all_run();
-    assert_eq!(cluster.not_ready(), None);
+    cluster.wait_ready();
 }
 
 /// A directory of another cluster, another master's or another chunkserver's: refused, untouched, and its owner can
@@ -238,7 +239,7 @@ fn keys_of_servers() {
     }
     until(
         "three chunkservers are there, and the fourth is told that its key is wrong",
-        seconds(30),
+        DEADLINE,
         || {
             let servers = cluster.status_of(&cluster.leader()?)?.servers.len();
             let told = cluster.ended("c4") || cluster.node("c4").process().log().contains("WRONG_KEY");
@@ -261,8 +262,8 @@ fn a_cluster_without_keys_says_so() {
     }
     cluster.start_all();
     let gabion = || cluster.gabion().without("GABION_KEY_FILE").env("GABION_INSECURE", "1");
-    until("a keyless client can write", seconds(30), || {
-        let tool = gabion().args(["--wait", "2s", "upload", "--force", "-", "/f"]);
+    until("a keyless client can write", DEADLINE, || {
+        let tool = gabion().args(["upload", "--force", "-", "/f"]);
         (tool.run_with(b"x").code() == 0).then_some(())
     });
     assert_eq!(gabion().args(["cat", "/f"]).run().ok().stdout, b"x");

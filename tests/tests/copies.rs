@@ -4,10 +4,12 @@
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, until};
 
-/// Short periods, so that what is too much goes soon.
-const SHORT: &str = "[timing]\nsuspect = \"1200ms\"\nlost = \"4s\"\ntoken = \"2s\"\n[repair]\nurgent = \"500ms\"\n";
+use crate::common::SHORT_TOKENS;
+
+/// Surplus replicas are removed after this time.
+const SURPLUS: &str = "[repair]\nurgent = \"500ms\"\n";
 /// Servers, and most copies a file can want.
 const SERVERS: u8 = 10;
 
@@ -31,11 +33,11 @@ fn live(cluster: &Cluster, chunk: ChunkId) -> usize {
 fn await_replicas(cluster: &Cluster, files: &[(String, Vec<u8>)], wanted: u8) {
     let chunks = cluster.chunks_of(files.iter().map(|(path, _)| path));
     assert!(chunks.len() > files.len(), "one of them has several chunks");
-    until(&format!("{wanted} replicas of each chunk"), seconds(60), || {
+    until(&format!("{wanted} replicas of each chunk"), DEADLINE, || {
         let all = chunks.iter().all(|chunk| live(cluster, *chunk) == usize::from(wanted));
         all.then_some(())
     });
-    until("the servers hold what is wanted", seconds(60), || {
+    until("the servers hold what is wanted", DEADLINE, || {
         (cluster.chunks_held() == chunks.len() as u64 * u64::from(wanted)).then_some(())
     });
     for (path, bytes) in files {
@@ -51,7 +53,8 @@ fn await_replicas(cluster: &Cluster, files: &[(String, Vec<u8>)], wanted: u8) {
 fn copies_are_made_and_dropped_as_files_want_them() {
     let mut cluster = Cluster::plan()
         .chunkservers(u64::from(SERVERS))
-        .master_tables(SHORT)
+        .master_tables(SHORT_TOKENS)
+        .master_tables(SURPLUS)
         .start();
     let files = upload(&cluster, SERVERS);
     await_replicas(&cluster, &files, SERVERS);
@@ -68,7 +71,7 @@ fn copies_are_made_and_dropped_as_files_want_them() {
     cluster.wait_ready();
 
     let set = cluster.gabion().args(["setrep", "7", "-R", "-w", "/d"]);
-    set.deadline(seconds(60)).run().ok();
+    set.run().ok();
     for chunk in cluster.chunks_of(files.iter().map(|(path, _)| path)) {
         assert_eq!(live(&cluster, chunk), 7, "-w came back before");
     }
@@ -77,7 +80,7 @@ fn copies_are_made_and_dropped_as_files_want_them() {
     // A copy shares the chunks of its original, and waits for those.
     cluster.gabion().args(["cp", "/d/large", "/copy"]).run().ok();
     let set = cluster.gabion().args(["setrep", "3", "-w", "/copy"]);
-    set.deadline(seconds(60)).run().ok();
+    set.run().ok();
     for chunk in cluster.chunks_of([&"/copy".to_owned()]) {
         assert_eq!(live(&cluster, chunk), 3, "-w came back before");
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::files::{Files, assert_right};
-use gabion_tests::{MIB, content, damage, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, damage, scaled, until};
 
 /// The server whose files or connections are damaged where one is.
 const VICTIM: &str = "c2";
@@ -29,7 +29,7 @@ fn assert_served(cluster: &Cluster, files: &[(String, Vec<u8>)]) {
 /// way to be replaced, or was replaced: then its log says what it set aside.
 fn assert_named(cluster: &Cluster, victim: &str, codes: &[i32]) {
     // A server that has ended is not waited for as long as an operator would.
-    let outcome = cluster.verify().args(["--wait", "5s", "replicas"]).run();
+    let outcome = cluster.verify().args(["--wait", "10s", "replicas"]).run();
     let log = std::fs::read_to_string(&cluster.node(victim).log).unwrap();
     let was_quicker = ["chunk set aside", "damaged chunk"]
         .iter()
@@ -65,10 +65,12 @@ fn damage_while_down(
     eprintln!("one bit of {} is flipped", path.display());
     cluster.start(victim);
     // It serves again, or it has said why it cannot; or the disk is set aside while the server is alive.
-    until(&format!("{victim} has come up or given up"), seconds(20), || {
+    until(&format!("{victim} has come up or given up"), DEADLINE, || {
         let seen = cluster.status_of(&cluster.leader()?)?;
         let server = seen.servers.iter().find(|server| server.name == victim)?;
-        let alive = server.beat_age_ms.is_some_and(|age| age < 1000);
+        // Only a heartbeat of the new process counts.
+        let started = cluster.node(victim).process().age().as_millis();
+        let alive = server.beat_age_ms.is_some_and(|age| u128::from(age) < started);
         (alive || cluster.ended(victim)).then_some(())
     });
     (path, at)
@@ -96,7 +98,7 @@ fn a_bit_in_a_data_file() {
         assert!(said.contains(word), "it does not name {word}: {found}");
     }
     assert_served(&cluster, &files);
-    until("a good replica takes its place", seconds(30), || {
+    until("a good replica takes its place", DEADLINE, || {
         (cluster.verify().arg("replicas").run().code() == 0).then_some(())
     });
 
@@ -171,7 +173,7 @@ fn a_bit_in_disk_id(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u
     let names: Vec<_> = cluster.status().servers.into_iter().map(|server| server.name).collect();
     assert_eq!(names.len(), 3, "no second life under the same name: {names:?}");
     if cluster.ended(victim) {
-        let _ = cluster.wait_ended(victim, seconds(1));
+        let _ = cluster.wait_ended(victim, DEADLINE);
     } else {
         cluster.kill(victim);
     }
@@ -214,12 +216,7 @@ fn a_bit_in_a_masters_log(cluster: &mut Cluster, files: &[(String, Vec<u8>)]) {
     flip_in(&path);
     let outcome = cluster.verify().arg("offline").arg(&cluster.node(&victim).dir).run();
     cluster.start(&victim);
-    let ended = gabion_tests::wait::try_until(seconds(15), || cluster.ended(&victim).then_some(()));
-    assert!(
-        ended.is_some(),
-        "{victim} runs with a log that lacks what it acknowledged"
-    );
-    let (success, log) = cluster.wait_ended(&victim, seconds(1));
+    let (success, log) = cluster.wait_ended(&victim, DEADLINE);
     assert!(!success, "{log}");
     assert_eq!(outcome.code(), 7, "a flipped bit in {}: {outcome}", path.display());
     assert_right(cluster, &files[..3]);
@@ -239,32 +236,19 @@ fn bits_that_flip_on_the_wire() {
     cluster.start_all();
     cluster.wait_ready();
     let flips = || flipped.load(std::sync::atomic::Ordering::Relaxed);
-    let mut degraded = 0;
-    // How much goes through the proxy depends on chains and on which replicas are read: go on until bits did flip.
-    for seed in 0..40 {
+    // With three servers every chain includes the victim, and no chunk of this size reaches it intact.
+    for seed in 0..scaled(2, 10) {
         let (bytes, remote) = (content::bytes(seed, 24 * MIB), format!("/f{seed}"));
         let before = flips();
         let tool = cluster.gabion().args(["upload", "--chunk-size", "4MiB", "-", &remote]);
-        let outcome = tool.run_with(&bytes);
-        assert!([0, 8].contains(&outcome.code()), "{outcome}");
-        assert!(outcome.took < seconds(30), "{outcome}");
-        assert_eq!(
-            outcome.code() == 8,
-            cluster.stat(&remote).unwrap().degraded,
-            "fewer replicas are told, and only then: {outcome}"
-        );
-        degraded += u32::from(outcome.code() == 8);
+        tool.run_with(&bytes).fails(8, &["degraded"]);
+        assert!(flips() > before, "the proxy flipped no bit");
+        assert!(cluster.stat(&remote).unwrap().degraded);
         for _ in 0..3 {
             let got = cluster.gabion().args(["cat", &remote]).run().ok();
             assert!(got.stdout == bytes, "{remote}: wrong bytes were served");
         }
-        eprintln!("{remote}: {} bits flipped, {:?}", flips() - before, outcome.took);
-        if seed >= 3 && flips() >= 3 {
-            break;
-        }
     }
-    assert!(flips() >= 3, "hardly a bit was flipped: void");
-    assert!(degraded > 0, "no upload met a damaged packet: void");
     cluster.assert_all_run();
     cluster.assert_undamaged();
 }

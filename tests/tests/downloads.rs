@@ -14,14 +14,19 @@ use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Tool, left_in};
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::skip::skip;
-use gabion_tests::{MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, until};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::Signal;
+
+use crate::common::kill_unless_ended;
 
 fn download(cluster: &Cluster, options: &[&str], from: &str, to: &Path) -> Tool {
     let tool = cluster.gabion().arg("download").args(options);
     tool.arg(from).arg(to)
 }
+
+/// Limits a download of 48 MiB or more so that a test has over 20 seconds to interrupt it.
+const SLOWLY: &str = "--bwlimit=2M";
 
 /// Stores `length` random bytes, and returns them.
 fn store(cluster: &Cluster, seed: u64, length: u64, to: &str) -> Vec<u8> {
@@ -136,11 +141,11 @@ fn standard_output_is_shared_with_other_programs() {
 #[test]
 fn a_killed_download_leaves_nothing() {
     let cluster = Cluster::plan().start();
-    store(&cluster, 2, 96 * MIB, "/big");
+    store(&cluster, 2, 64 * MIB, "/big");
     let dir = directory(&cluster, "here");
-    for round in 1..=scaled(4, 20) {
-        let mut running = download(&cluster, &[], "/big", &dir.join("big")).start();
-        until("some bytes have come", seconds(20), || {
+    for round in 1..=scaled(3, 20) {
+        let mut running = download(&cluster, &[SLOWLY], "/big", &dir.join("big")).start();
+        until("some bytes have come", DEADLINE, || {
             (running.written_in(&dir) >= round * MIB).then_some(())
         });
         running.signal(Signal::KILL);
@@ -158,25 +163,29 @@ fn a_kill_while_replacing_leaves_the_old_or_the_new_file() {
     let dir = directory(&cluster, "here");
     let target = dir.join("big");
     write(&target, &old).unwrap();
+    let mut slow = download(&cluster, &["-f", SLOWLY], "/big", &target).start();
+    until("some bytes have come", DEADLINE, || {
+        (slow.written_in(&dir) > 0).then_some(())
+    });
+    slow.signal(Signal::KILL);
+    assert_eq!(slow.wait().code(), 128 + 9);
+    assert!(read(&target).unwrap() == old && left_in(&dir).len() == 1);
+
+    // These kills are spread over the duration of a download, to hit its last steps too. Any of them may come too late.
     let replace = || download(&cluster, &["-f"], "/big", &target);
     let whole = replace().run().ok().took;
-    let (mut killed, rounds) = (0, scaled(10_u32, 100));
+    let rounds = scaled(10_u32, 100);
     for round in 1..=rounds {
         write(&target, &old).unwrap();
-        let mut running = replace().start();
+        let running = replace().start();
         std::thread::sleep(whole.mul_f64(f64::from(round) / f64::from(rounds)));
-        if running.is_running() {
-            running.signal(Signal::KILL);
-        }
-        let ended = running.wait();
+        let ended = kill_unless_ended(running);
         let was_killed = ended.code() == 128 + 9;
         assert!(was_killed || ended.code() == 0, "{ended}");
-        killed += u32::from(was_killed);
         let found = read(&target).unwrap();
         assert!(found == new || was_killed && found == old, "{} bytes", found.len());
         assert_eq!(left_in(&dir).len(), 1);
     }
-    assert!(killed > 0, "no download was slow enough to be killed: void");
 }
 
 /// The power fails after a download onto an existing file, with and without its name on the disk: never is it empty or half.

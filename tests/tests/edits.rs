@@ -5,7 +5,7 @@
 use gabion_client::{AttributeFilter, ChangeOptions, Client, CreateOptions, ErrorCode, Ino, Precondition, RangeWrite};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
-use gabion_tests::{MIB, content};
+use gabion_tests::{Detect, MIB, content};
 
 /// Reads a file in order, which compares the CRCs of its chunks and of the whole.
 async fn read(client: &Client, file: Ino) -> Vec<u8> {
@@ -32,14 +32,13 @@ async fn count(client: &Client) {
 
 #[test]
 fn writers_that_compare_versions_lose_no_update_when_the_leader_dies() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     cluster
         .gabion()
         .args(["upload", "--if-absent", "-", "/counter"])
         .run_with(&[0])
         .ok();
     let (counted, counts) = std::sync::mpsc::channel();
-    let leader = cluster.wait_leader();
     for _ in 0..4 {
         let (client, counted) = (cluster.runtime().block_on(connect(&cluster.access())), counted.clone());
         cluster.runtime().spawn(async move {
@@ -51,7 +50,7 @@ fn writers_that_compare_versions_lose_no_update_when_the_leader_dies() {
     }
     drop(counted);
     assert_eq!(counts.iter().take(20).count(), 20);
-    cluster.kill(&leader);
+    cluster.kill(&cluster.wait_leader());
     assert_eq!(counts.iter().count(), 80);
     assert_eq!(
         cluster.gabion().args(["cat", "/counter"]).run().ok().text().as_bytes(),

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use gabion_tests::binaries::binary;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::command::Tool;
-use gabion_tests::{Cluster, MIB, content, seconds};
+use gabion_tests::{Cluster, DEADLINE, MIB, content};
 
 fn example(cluster: &Cluster, name: &str) -> Tool {
     cluster.access().tool(&binary(&format!("examples/{name}")))
@@ -87,7 +87,7 @@ fn follow_log_prints_what_is_appended() {
         let lines = BufReader::new(output).lines().map_while(Result::ok);
         lines.for_each(|line| drop(sender.send(line)));
     });
-    let next = || lines.recv_timeout(seconds(60)).expect("a line is printed");
+    let next = || lines.recv_timeout(DEADLINE).expect("a line is printed");
     assert_eq!(next(), "one");
     append(b"two\nthree\n");
     assert_eq!([next(), next()], ["two", "three"]);

@@ -5,13 +5,12 @@
 use std::io::{Read as _, Write as _};
 
 use gabion_tests::cluster::{Cluster, Plan};
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, seconds, until};
 
-/// Tokens and leases short enough to wait for.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"3s\"\n";
+use crate::common::{SHORT_LEASES, SHORT_TOKENS, check_during};
 
 fn plan() -> Plan {
-    Cluster::plan().master_tables(SHORT)
+    Cluster::plan().master_tables(SHORT_TOKENS).master_tables(SHORT_LEASES)
 }
 
 fn upload(cluster: &Cluster, path: &str, seed: u64, len: u64) -> Vec<u8> {
@@ -27,7 +26,7 @@ fn upload(cluster: &Cluster, path: &str, seed: u64, len: u64) -> Vec<u8> {
 fn await_counts(cluster: &Cluster, files: usize, held: u64) {
     let mut seen = (0, 0);
     let what = format!("{files} chunk files and {held} chunks are left");
-    let done = gabion_tests::wait::try_until(seconds(60), || {
+    let done = gabion_tests::wait::try_until(DEADLINE, || {
         seen = (cluster.chunk_files(), cluster.chunks_held());
         (seen == (files, held)).then_some(())
     });
@@ -75,11 +74,11 @@ fn what_was_removed_leaves_the_disks_and_nothing_else_does() {
         .unwrap()
         .write_all(&content::bytes(7, 5 * MIB))
         .unwrap();
-    until("the upload reaches the disks", seconds(20), || {
+    until("the upload reaches the disks", DEADLINE, || {
         (cluster.chunk_files() > 9).then_some(())
     });
     dead.signal(rustix::process::Signal::KILL);
-    until("the dead writer's chunks are gone", seconds(60), || {
+    until("the dead writer's chunks are gone", DEADLINE, || {
         (cluster.chunk_files() == 9).then_some(())
     });
     assert_eq!(cluster.stat("/never"), None);
@@ -121,15 +120,13 @@ fn a_reader_is_not_cut_off_by_a_removal() {
 fn restarts_delete_nothing() {
     let mut cluster = plan().start();
     let bytes = upload(&cluster, "/f", 1, 3 * MIB);
+    await_counts(&cluster, 9, 9);
     for _ in 0..2 {
         cluster.kill_all();
         cluster.start_all();
         cluster.wait_ready();
-        // Longer than every token and lease.
-        gabion_tests::wait::watch(seconds(4), || {
-            let files = cluster.chunk_files();
-            (files != 9).then(|| format!("{files} chunk files are left of 9"))
-        });
+        // Both rounds together outlast every token and lease of the upload.
+        check_during(&cluster, seconds(12), || assert_eq!(cluster.chunk_files(), 9));
     }
     assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == bytes);
     cluster.assert_clean();

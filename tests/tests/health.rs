@@ -3,16 +3,20 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+use std::path::Path;
+
 use gabion_protocol::messages::master::{Admin, Request, Response};
+use gabion_tests::binaries::binary;
 use gabion_tests::cluster::Cluster;
-use gabion_tests::command::{Outcome, Tool};
+use gabion_tests::command::{Outcome, Running, Tool};
+use gabion_tests::process::read_log;
 use gabion_tests::wait::watch;
-use gabion_tests::{MIB, content, damage, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, damage, seconds, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-/// Short waits; and the disk of the machine that runs the tests may be as full as it likes.
-const QUICK: &str = "[timing]\nlost = \"3s\"\n[health]\ngrace_max = \"1s\"\nfree_percent = 0\n";
+/// Faults become warnings after a second, and the disk of the machine that runs the tests may be as full as it likes.
+const QUICK: &str = "[health]\ngrace_max = \"1s\"\nfree_percent = 0\n";
 
 fn tool(cluster: &Cluster, words: &str) -> Tool {
     cluster
@@ -24,6 +28,14 @@ fn tool(cluster: &Cluster, words: &str) -> Tool {
 
 fn admin(cluster: &Cluster, words: &str) -> Outcome {
     tool(cluster, words).run()
+}
+
+/// Starts an admin command that appends everything it prints to `file`, where the test can read it while the command runs.
+fn start_printing_to(file: &Path, cluster: &Cluster, words: &str) -> Running {
+    let shell = cluster.access().tool(Path::new("/bin/sh"));
+    let shell = shell.env("GABION_KEY_FILE", cluster.path().join("operator.key"));
+    let shell = shell.args(["-c", "exec \"$@\" >> \"$0\" 2>&1"]).arg(file);
+    shell.arg(binary("gabion")).arg("admin").args(words.split(' ')).start()
 }
 
 fn upload(cluster: &Cluster, path: &str, replicas: &str) {
@@ -44,7 +56,7 @@ fn is_event(event: &Value, code: &str, words: &str) -> bool {
 
 #[track_caller]
 fn await_event(cluster: &Cluster, code: &str, words: &str) -> Value {
-    until(&format!("the event {code} says {words}"), seconds(60), || {
+    until(&format!("the event {code} says {words}"), DEADLINE, || {
         cluster.events().into_iter().find(|event| is_event(event, code, words))
     })
 }
@@ -52,15 +64,23 @@ fn await_event(cluster: &Cluster, code: &str, words: &str) -> Value {
 /// Chunkservers die one after the other and come back. The first faults are logged although no operator asks for the health.
 #[test]
 fn lost_chunkservers_are_found_and_their_findings_end() {
-    let mut cluster = Cluster::plan().masters(1).master_tables(QUICK).start();
+    let mut cluster = Cluster::plan()
+        .masters(1)
+        .short_timeouts(Detect::Chunkservers)
+        .master_tables(QUICK)
+        .start();
     upload(&cluster, "/secret", "3");
-    cluster.await_whole(seconds(60));
+    cluster.settled();
     await_well(&cluster);
     cluster.kill("c3");
     await_event(&cluster, "SERVER_LOST", "c3");
     await_event(&cluster, "REPAIR_STUCK", "needs 3 chunkservers in service and has 2");
     assert_eq!(cluster.await_finding("CHUNKS_UNDER", 8)["count"], 1);
-    admin(&cluster, "health --wait 1s").fails(8, &["not recovered"]);
+    // The exit code is another one while a healthy server is suspected by accident.
+    let waited = until("the worst finding is a warning", DEADLINE, || {
+        Some(admin(&cluster, "health --wait 1s")).filter(|outcome| outcome.code() == 8)
+    });
+    waited.fails(8, &["not recovered"]);
     for user in [cluster.operator(), cluster.gabion()] {
         let status = user.args(["admin", "status"]).run().ok();
         assert!(status.text().contains("warning SERVER_LOST"), "{status}");
@@ -92,10 +112,14 @@ fn lost_chunkservers_are_found_and_their_findings_end() {
 /// each of them once through all this.
 #[test]
 fn health_and_events_work_without_a_leader() {
-    let mut cluster = Cluster::plan().master_tables(QUICK).start();
+    let mut cluster = Cluster::plan()
+        .short_timeouts(Detect::Leader)
+        .master_tables(QUICK)
+        .start();
     await_well(&cluster);
-    let mut following = tool(&cluster, "events -f --since 1d -o jsonl").start();
-    until("a follower gives the leader's overview", seconds(30), || {
+    let (followed, watched) = (cluster.scratch("followed"), cluster.scratch("watched"));
+    let mut following = start_printing_to(&followed, &cluster, "events -f --since 1d -o jsonl");
+    until("a follower gives the leader's overview", DEADLINE, || {
         let follower = cluster.follower();
         let Ok(Response::Overview(overview)) = cluster.ask(&follower, &Request::Admin(Admin::Overview)) else {
             return None;
@@ -105,8 +129,14 @@ fn health_and_events_work_without_a_leader() {
     });
     let first = cluster.wait_leader();
     cluster.kill(&first);
-    let leader = cluster.wait_leader_other_than(&first);
-    await_event(&cluster, "LEADER_ELECTED", &leader);
+    let leader = until("the election of the new leader is an event", DEADLINE, || {
+        let leader = cluster.wait_leader_other_than(&first);
+        let is_logged = cluster
+            .events()
+            .iter()
+            .any(|event| is_event(event, "LEADER_ELECTED", &leader));
+        is_logged.then_some(leader)
+    });
     await_event(&cluster, "MASTER_DOWN", &first);
     cluster.await_finding("MASTER_DOWN", 8);
     // The leader stays, and must see that it has no majority.
@@ -117,32 +147,43 @@ fn health_and_events_work_without_a_leader() {
         .unwrap();
     cluster.kill(&second);
     cluster.await_finding("NO_LEADER", 5);
-    let mut watching = tool(&cluster, "status --watch 100ms").start();
+    let mut watching = start_printing_to(&watched, &cluster, "status --watch 100ms");
+    until("the watcher shows the outage", DEADLINE, || {
+        let shown = read_log(&watched);
+        (shown.contains("error NO_LEADER") && shown.contains("1 of 3 masters up")).then_some(())
+    });
     assert_eq!(cluster.await_finding("MASTER_DOWN", 5)["count"], 2);
-    let before = cluster.events().len();
+    assert!(!cluster.events().is_empty(), "events can be listed without a leader");
     admin(&cluster, "status --wait 500ms").fails(5, &[]);
     cluster.start(&first);
     cluster.start(&second);
     await_well(&cluster);
     await_event(&cluster, "MASTER_DOWN", "ended");
     watching.signal(Signal::INT);
-    watching.wait().fails(130, &["error NO_LEADER", "1 of 3 masters up"]);
+    assert_eq!(watching.wait().code(), 130, "{}", read_log(&watched));
+    let last = cluster.events().len() as u64;
+    let numbers = until("the follower has printed every event", DEADLINE, || {
+        let printed = read_log(&followed);
+        let events = printed
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let numbers = Vec::from_iter(events.map(|event| event["number"].as_u64().unwrap()));
+        numbers.contains(&last).then_some(numbers)
+    });
     following.signal(Signal::INT);
-    let followed = following.wait().text();
-    let numbers = followed
-        .lines()
-        .map(|line| serde_json::from_str::<Value>(line).unwrap()["number"].as_u64().unwrap());
-    assert!(
-        numbers.eq(1..=followed.lines().count().max(before) as u64),
-        "{followed}"
-    );
+    following.wait();
+    assert_eq!(numbers, Vec::from_iter(1..=numbers.len() as u64));
 }
 
 /// A mute and the age of its finding outlive the leader. The mute does not cover a second server.
 #[test]
 fn a_mute_holds_under_the_next_leader_until_it_gets_worse() {
-    let tables = QUICK.replace("3s", "5s");
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(&tables).start();
+    // A healthy server that was lost by accident would end the mute, so that takes longer than usual.
+    let plan = Cluster::plan().chunkservers(4).short_timeouts(Detect::Chunkservers);
+    let mut cluster = plan
+        .master_tables(QUICK)
+        .master_tables("[timing]\nlost = \"10s\"")
+        .start();
     await_well(&cluster);
     admin(&cluster, "health mute DISK_FAILED --for 1h").fails(3, &["no such finding"]);
     cluster.kill("c4");
@@ -154,7 +195,7 @@ fn a_mute_holds_under_the_next_leader_until_it_gets_worse() {
     cluster.await_finding("SERVER_LOST", 8);
     admin(&cluster, "health mute SERVER_LOST --for 1h").ok();
     let age = |cluster: &Cluster| cluster.await_finding("SERVER_LOST", 0)["age_ms"].as_u64().unwrap();
-    until("the finding is some seconds old", seconds(30), || {
+    until("the finding is some seconds old", DEADLINE, || {
         (age(&cluster) >= 4000).then_some(())
     });
     let leader = cluster.wait_leader();
@@ -196,7 +237,7 @@ fn a_late_scrub_ends_with_a_pass() {
         .master_tables(&tables)
         .start();
     cluster.await_finding("SCRUB_LATE", 8);
-    until("a pass ends the finding", seconds(60), || {
+    until("a pass ends the finding", DEADLINE, || {
         admin(&cluster, "scrub start").ok();
         (admin(&cluster, "health --wait 3s").code() == 0).then_some(())
     });
@@ -230,17 +271,22 @@ fn changes_of_operators_are_events_and_nothing_else_is() {
             .run()
             .ok();
     }
+    cluster.fresh_status();
     let health = admin(&cluster, "health").ok().text();
     assert!(
         health.contains("note SWITCHED_OFF: c2 is in maintenance") && !health.contains("UPGRADE"),
         "{health}"
     );
     upload(&cluster, "/f", "2");
+    let finished = format!("feature level: 1 -> {}", cluster.status().level);
     let expected = [
-        "feature level: 1 -> 2",
+        finished.as_str(),
         "balance: running -> stopped",
         "chunkserver c2: in service -> in maintenance for 2 h",
     ];
+    until("the changes are logged", DEADLINE, || {
+        (cluster.events().len() >= expected.len()).then_some(())
+    });
     watch(seconds(3), || {
         let events = cluster.events();
         let is_right = events.iter().map(|event| &event["text"]).eq(expected)

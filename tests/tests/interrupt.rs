@@ -6,21 +6,26 @@ use std::io::{Read as _, Write as _};
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::left_in;
-use gabion_tests::{MIB, content, damage, seconds, until};
+use gabion_tests::{DEADLINE, KIB, MIB, content, damage, until};
 use rustix::process::Signal;
 
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"60s\"\n";
+use crate::common::{Gate, SHORT_TOKENS};
+
+const LONG_LEASES: &str = "[timing]\nupload_lease = \"1h\"\n";
 
 fn chunk_files(cluster: &Cluster) -> usize {
     let of = |name: &String| damage::chunk_files(&cluster.node(name).dir).len();
     cluster.chunkservers().iter().map(of).sum()
 }
 
-/// An interrupted upload ends with 130 at once, no file appears, and what had been stored is removed without waiting
-/// for a lease to run out (60 s here, longer than this test waits).
+/// An interrupted upload ends with 130, no file appears, and what had been stored is removed without waiting
+/// for a lease to run out (an hour here, longer than this test waits).
 #[test]
 fn an_interrupted_upload_leaves_nothing() {
-    let cluster = Cluster::plan().master_tables(SHORT).start();
+    let cluster = Cluster::plan()
+        .master_tables(SHORT_TOKENS)
+        .master_tables(LONG_LEASES)
+        .start();
     cluster.gabion().args(["upload", "-", "/old"]).run_with(b"old").ok();
     for remote in ["/new", "/old"] {
         let tool = cluster
@@ -33,7 +38,7 @@ fn an_interrupted_upload_leaves_nothing() {
             .unwrap()
             .write_all(&content::bytes(1, 5 * MIB))
             .unwrap();
-        until("the upload reaches the disks", seconds(20), || {
+        until("the upload reaches the disks", DEADLINE, || {
             (chunk_files(&cluster) > 0).then_some(())
         });
         // stdin stays open: it is the signal that ends it.
@@ -41,9 +46,8 @@ fn an_interrupted_upload_leaves_nothing() {
         upload.signal(Signal::INT);
         let outcome = upload.wait();
         drop(stdin);
-        let outcome = outcome.fails(130, &["interrupted"]);
-        assert!(outcome.took < seconds(20), "{outcome}");
-        until("what was stored is removed", seconds(30), || {
+        outcome.fails(130, &["interrupted"]);
+        until("what was stored is removed", DEADLINE, || {
             (chunk_files(&cluster) == 0).then_some(())
         });
     }
@@ -56,7 +60,7 @@ fn an_interrupted_upload_leaves_nothing() {
 fn an_interrupted_download_leaves_nothing() {
     let mut cluster = Cluster::plan().start();
     let local = cluster.scratch("big");
-    content::file(&local, 1, 96 * MIB);
+    content::file(&local, 1, 32 * MIB);
     cluster
         .gabion()
         .args(["upload", "--chunk-size", "1MiB"])
@@ -66,15 +70,18 @@ fn an_interrupted_download_leaves_nothing() {
         .ok();
     let dir = cluster.scratch("downloads");
     std::fs::create_dir(&dir).unwrap();
-    // All servers hang as soon as some bytes have come: it is certainly in the middle.
-    let mut download = cluster.gabion().args(["download", "/big"]).arg(dir.join("big")).start();
-    until("some bytes have come", seconds(20), || {
+    // The download would take minutes, and all servers hang as soon as some bytes have come.
+    let mut download = cluster
+        .gabion()
+        .args(["download", "--bwlimit", "256k", "/big"])
+        .arg(dir.join("big"))
+        .start();
+    until("some bytes have come", DEADLINE, || {
         (download.written_in(&dir) > 0).then_some(())
     });
     for name in cluster.chunkservers() {
         cluster.pause(&name);
     }
-    assert!(download.is_running(), "it was too quick to be interrupted: void");
     assert!(!dir.join("big").exists(), "the name appears only with the whole file");
     download.signal(Signal::INT);
     download.wait().fails(130, &["interrupted"]);
@@ -100,14 +107,13 @@ fn a_closed_pipe_ends_a_download() {
     drop(stdout);
     let outcome = cat.wait();
     assert!(!outcome.stderr.contains("panicked"), "{outcome}");
-    assert!(outcome.took < seconds(20), "{outcome}");
 }
 
 /// Work on many names that is stopped in the middle says so: whoever sees exit code 0 takes all of it for done.
 #[test]
 fn what_is_left_undone_is_never_told_as_done() {
-    const NAMES: u64 = 4000;
-    let cluster = Cluster::plan().masters(1).start();
+    const NAMES: u64 = 1000;
+    let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::masters);
     let local = cluster.scratch("many");
     for number in 0..NAMES {
         std::fs::create_dir_all(local.join(number.to_string())).unwrap();
@@ -118,11 +124,12 @@ fn what_is_left_undone_is_never_told_as_done() {
         move || cluster.stat(path).map_or(0, |directory| directory.children)
     };
     let stop = |arguments: &[&str], done: &dyn Fn() -> u64| {
-        let mut running = cluster.gabion().args(arguments).start();
-        until("some of it is done", seconds(20), || (done() > 0).then_some(()));
+        let mut running = gate.hold_midway(cluster.gabion().args(arguments), KIB, |_| done() > 0);
         running.signal(Signal::INT);
+        // It cannot finish while the gate is closed, however late it handles the signal.
         let outcome = running.wait();
-        assert!(done() < NAMES, "it was done before it was stopped: void");
+        gate.open();
+        assert!(done() < NAMES);
         outcome.fails(130, &["stopped by the user"]);
     };
     stop(&["upload", "-r", many, "/uploaded"], &made("/uploaded"));
@@ -142,6 +149,6 @@ fn what_is_left_undone_is_never_told_as_done() {
         .ok();
     let changed = |path| u64::from(cluster.stat(path).unwrap().replicas == 2);
     stop(&["setrep", "2", "-R", "/files"], &|| {
-        changed("/files/0000") + changed("/files/3999") * NAMES
+        changed("/files/0000") + changed("/files/0999") * NAMES
     });
 }

@@ -10,12 +10,12 @@ use gabion_client::{Client, CreateOptions, Removed};
 use gabion_protocol::limits::{LIST_PAGE_MAX, REPLY_SLOTS};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
-use gabion_tests::{scaled, seconds};
+use gabion_tests::{Detect, scaled, seconds};
 
 /// Clients that make names at the same time, each with as many commands in flight as a session takes.
 const CLIENTS: usize = 4;
 /// No command of these tests takes longer, with a million names either.
-const DEADLINE: Duration = seconds(600);
+const COMMAND_DEADLINE: Duration = seconds(600);
 
 fn count() -> usize {
     scaled(6_000, 1_000_000)
@@ -96,7 +96,7 @@ fn list(cluster: &mut Cluster, client: &Client, path: &str, mut kills: Vec<usize
         let more = page.more;
         names.extend(page.entries.into_iter().map(|entry| entry.name));
         if !more {
-            assert_eq!(kills, [0; 0], "the leader was not killed in mid-listing: void");
+            assert_eq!(kills, [0; 0], "the listing ended early");
             return names;
         }
     }
@@ -105,12 +105,12 @@ fn list(cluster: &mut Cluster, client: &Client, path: &str, mut kills: Vec<usize
 #[test]
 fn a_very_large_directory_is_used_like_any_other() {
     let count = count();
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| cluster.runtime().block_on(connect(&cluster.access())))
         .collect();
     let client = &clients[0];
-    let gabion = |cluster: &Cluster, line: &[&str]| cluster.gabion().args(line).deadline(DEADLINE).run().ok();
+    let gabion = |cluster: &Cluster, line: &[&str]| cluster.gabion().args(line).deadline(COMMAND_DEADLINE).run().ok();
     gabion(&cluster, &["mkdir", "/d"]);
     let began = Instant::now();
     cluster.runtime().block_on(make(&clients, count));
@@ -135,6 +135,7 @@ fn a_very_large_directory_is_used_like_any_other() {
     assert!(found.text().lines().eq(expected.iter()), "find");
     let usage = timed("du", || gabion(&cluster, &["du", "-s", "-o", "json", "/d"])).json();
     assert_eq!(usage["entries"][0]["entries"], count, "{usage}");
+    cluster.fresh_status();
     let space = timed("df", || gabion(&cluster, &["df", "-o", "json"])).json();
     assert_eq!(
         (&space["files"], &space["directories"]),
@@ -187,6 +188,7 @@ fn a_very_large_directory_is_used_like_any_other() {
     gabion(&cluster, &["mkdir", "/d"]);
     cluster.wait_ready();
     assert_eq!(cluster.names("/d"), [""; 0]);
+    cluster.fresh_status();
     let space = gabion(&cluster, &["df", "-o", "json"]).json();
     assert_eq!(
         (&space["files"], &space["directories"]),

@@ -8,9 +8,10 @@ use std::path::Path;
 
 use gabion_tests::cluster::{Borrowed, Cluster};
 use gabion_tests::command::{Outcome, left_in};
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{KIB, MIB, content};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, XattrFlags, utimensat};
-use rustix::process::Signal;
+
+use crate::common::Gate;
 
 fn write(path: &Path, text: &str) {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -347,37 +348,31 @@ fn a_tree_that_changes_between_downloads_writes_nothing_outside() {
 /// Somebody puts a link in a directory's place while a download is under way: what was to come below it is refused.
 #[test]
 fn a_link_that_appears_during_a_download_is_not_written_through() {
-    let shell = Shell(Cluster::borrowed());
-    let outside = shell.0.scratch("outside");
+    let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::chunkservers);
+    let outside = cluster.scratch("outside");
     let precious = outside.join("precious");
     write(&precious, "precious");
     std::fs::set_permissions(&precious, std::fs::Permissions::from_mode(0o600)).unwrap();
     let before = precious.metadata().unwrap();
-    let here = shell.0.scratch("here");
+    let here = cluster.scratch("here");
     std::fs::create_dir_all(here.join("a")).unwrap();
-    content::file(&here.join("a/large"), 1, 128 * MIB);
+    content::file(&here.join("a/large"), 1, 32 * MIB);
     std::fs::create_dir_all(here.join("b")).unwrap();
     content::file(&here.join("b/precious"), 2, MIB);
     symlink("precious", here.join("b/l")).unwrap();
-    shell
-        .0
+    cluster
         .gabion()
         .args(["upload", "-r", "--preserve"])
         .arg(&here)
         .arg("/t")
         .run()
         .ok();
-    let out = shell.0.scratch("out");
-    let download = shell.0.gabion().args(["download", "-rpf", "-j", "1", "/t"]).arg(&out);
-    let mut running = download.start();
-    until("it is in the middle of the first file", seconds(30), || {
-        assert!(running.is_running(), "it ended before that: void");
-        (running.written_in(&out) > MIB).then_some(())
-    });
-    running.signal(Signal::STOP);
-    std::fs::remove_dir(out.join("b")).expect("nothing was written there yet, else: void");
+    let out = cluster.scratch("out");
+    let download = cluster.gabion().args(["download", "-rpf", "-j", "1", "/t"]).arg(&out);
+    let running = gate.hold_midway(download, 512 * KIB, |running| running.written_in(&out) > MIB);
+    std::fs::remove_dir(out.join("b")).expect("nothing is written there before the first file is complete");
     symlink(&outside, out.join("b")).unwrap();
-    running.signal(Signal::CONT);
+    gate.open();
     running.wait().fails(8, &["/t/b/precious", "/t/b/l", "symbolic link"]);
     assert!(content::same(&out.join("a/large"), &here.join("a/large")));
     let names: Vec<_> = left_in(&outside).into_iter().map(|(path, _)| path).collect();

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use gabion_tests::binaries::binary;
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A cluster of one master and one chunkserver that has been created, in a directory whose name must be quoted.
@@ -83,7 +83,7 @@ impl Local {
     }
 
     fn await_no_processes(&self) {
-        until("no process is left", seconds(30), || {
+        until("no process is left", DEADLINE, || {
             self.processes().is_empty().then_some(())
         });
     }
@@ -103,7 +103,7 @@ impl Manager {
     fn new(local: &Local, name: &str) -> Self {
         let path = local.scratch.path().join(name);
         let socket = UnixDatagram::bind(&path).expect("a socket can be made");
-        socket.set_read_timeout(Some(seconds(60))).expect("it takes a timeout");
+        socket.set_read_timeout(Some(DEADLINE)).expect("it takes a timeout");
         Self(socket, path)
     }
 
@@ -121,7 +121,7 @@ fn what_dies_is_started_again_and_what_was_stopped_is_not() {
     local.shell("echo kept | gabion upload - /file");
     let killed = ["m1", "c1"].map(|node| (node, local.signal(node, Signal::KILL)));
     for (node, killed) in killed {
-        until("it runs again", seconds(30), || {
+        until("it runs again", DEADLINE, || {
             local.pid(node).filter(|pid| *pid != killed)
         });
     }
@@ -148,10 +148,10 @@ fn what_a_restart_cannot_mend_stays_down_and_says_why() {
     let _ = local.run("up").ok();
     std::fs::write(local.dir.join("c1/data/disk.id"), "gabion disk 1\nwhat?\n").unwrap();
     local.signal("c1", Signal::KILL);
-    until("only the master and its supervisor are left", seconds(30), || {
+    until("only the master and its supervisor are left", DEADLINE, || {
         (local.processes().len() == 2).then_some(())
     });
-    let status = until("the reason is told", seconds(30), || {
+    let status = until("the reason is told", DEADLINE, || {
         Some(local.run("status")).filter(|status| status.stderr.contains("c1 stays down"))
     });
     assert!(

@@ -12,6 +12,7 @@ mod balance;
 mod batches;
 mod chunkservers;
 mod clocks;
+mod common;
 mod configuration;
 mod copies;
 mod damage;

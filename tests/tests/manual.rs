@@ -102,6 +102,18 @@ fn settings_printed(text: &str) -> BTreeMap<String, String> {
     settings
 }
 
+/// Returns a configuration without its tables, except the list of members.
+fn without_tables(text: &str) -> String {
+    let mut is_kept = true;
+    let kept = text.split_inclusive('\n').filter(|line| {
+        if line.starts_with('[') {
+            is_kept = line.starts_with("[[");
+        }
+        is_kept
+    });
+    kept.collect()
+}
+
 #[test]
 fn every_setting_is_listed_with_its_default() {
     let cluster = Cluster::plan().prepare();
@@ -112,6 +124,10 @@ fn every_setting_is_listed_with_its_default() {
             let outcome = cluster.server_tool(node).args(flags).arg("--print-config").run().ok();
             settings_printed(&outcome.text())
         };
+        // The timeouts of test clusters are in tables. Without them, the defaults are printed.
+        let config = &cluster.node(node).config;
+        let file = without_tables(&std::fs::read_to_string(config).expect("its configuration can be read"));
+        std::fs::write(config, &file).expect("its configuration can be written");
         let printed = print(&[]);
         // These are printed only if they are set.
         let mut optional = match printed.get("raft_listen") {
@@ -127,12 +143,8 @@ fn every_setting_is_listed_with_its_default() {
         let keys: Vec<_> = print(&optional).into_keys().collect();
         assert_eq!(shown.keys().cloned().collect::<Vec<_>>(), keys, "{section}");
         // What the file of this cluster sets is no default.
-        let file = std::fs::read_to_string(&cluster.node(node).config).expect("its configuration can be read");
-        let is_set = |key: &str| {
-            let begins = |line: &str| line.starts_with(&format!("{key} = ")) || line == format!("[[{key}]]");
-            file.lines().any(begins)
-        };
-        for (key, value) in printed.into_iter().filter(|(key, _)| !is_set(key)) {
+        let set = settings_printed(&file);
+        for (key, value) in printed.into_iter().filter(|(key, _)| !set.contains_key(key)) {
             assert_eq!(shown[&key], value, "{key}");
         }
     }

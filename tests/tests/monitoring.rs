@@ -11,11 +11,18 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use gabion_tests::command::Outcome;
-use gabion_tests::{Cluster, MIB, content, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, MIB, Plan, content, seconds, until};
 use http::{address, metrics, send, shows};
 
-const QUICK: &str = "[timing]\nlost = \"4s\"\n[health]\ngrace_max = \"1s\"";
 const TOKEN: &str = "a-token-for-these-tests";
+
+/// Returns the plan of a cluster that notices faults and warns of them within seconds.
+fn quick_to_warn() -> Plan {
+    let plan = Cluster::plan()
+        .short_timeouts(Detect::Chunkservers)
+        .short_timeouts(Detect::Leader);
+    plan.master_tables("[health]\ngrace_max = \"1s\"")
+}
 
 fn upload(cluster: &Cluster, path: &str) -> Outcome {
     let bytes = content::bytes(1, 2 * MIB);
@@ -55,7 +62,7 @@ fn metrics_named(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn probes_and_pages_follow_the_cluster() {
-    let mut cluster = Cluster::plan().master_tables(QUICK).prepare();
+    let mut cluster = quick_to_warn().prepare();
     let probe = |cluster: &Cluster, name| cluster.server_tool(name).arg("--probe").run();
     for (name, lack) in [("m1", "does not belong to a cluster"), ("c1", "has not registered")] {
         let _ = probe(&cluster, name).fails(1, &["does not answer"]);
@@ -69,11 +76,13 @@ fn probes_and_pages_follow_the_cluster() {
     }
     cluster.wait_ready();
     for name in ["m1", "c1"] {
-        until("the probe succeeds", seconds(30), || {
+        until("the probe succeeds", DEADLINE, || {
             (probe(&cluster, name).code() == 0).then_some(())
         });
     }
-    let _ = upload(&cluster, "/salaries").ok();
+    // If a server is suspected by accident, the third replica is created afterwards.
+    let uploaded = upload(&cluster, "/salaries");
+    assert!([0, 8].contains(&uploaded.code()), "{uploaded}");
     let follower = cluster.follower();
     let page = shows(&cluster, &follower, "/", 200, &["2.0 MiB", "with all replicas"]);
     assert!(page.head.contains("refresh: 10") && page.head.contains("default-src 'none'"));
@@ -183,17 +192,16 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
     for name in ["m1", "c1"] {
         assert!(written("gabion-targets.json").contains(&address(&cluster, name)));
     }
-    let page = until("a period ends", seconds(90), || {
+    // A period in which something was read and written shows a peak in every graph.
+    let is_idle = |page: &str| ["peak 0 B", "peak 0/", "peak –"].iter().any(|zero| page.contains(zero));
+    until("the page shows the activity of a period", 2 * DEADLINE, || {
         let _ = upload(&cluster, &format!("/{}", cluster.names("/").len())).ok();
         let _ = cluster.gabion().args(["cat", "/a"]).run().ok();
         gabion_tests::wait::try_until(seconds(10), || {
-            Some(shows(&cluster, "m1", "/", 200, &[]).body).filter(|page| page.contains("The last hour"))
+            let page = shows(&cluster, "m1", "/", 200, &[]).body;
+            (page.contains("The last hour") && !is_idle(&page)).then_some(())
         })
     });
-    assert!(
-        !page.contains("peak 0 B") && !page.contains("peak 0/") && !page.contains("peak –"),
-        "{page}"
-    );
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use gabion_tests::cluster::Cluster;
-use gabion_tests::{content, seconds, until};
+use gabion_tests::{DEADLINE, Detect, content, scaled, until};
 
 fn lines(outcome: &gabion_tests::command::Outcome) -> Vec<String> {
     outcome.text().lines().map(str::to_owned).collect()
@@ -230,7 +230,7 @@ fn sources_of_one_name_do_not_replace_each_other() {
 /// once. A page that begins at a position instead of after a name would skip or repeat some.
 #[test]
 fn a_changing_directory_shows_what_stays_exactly_once() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let local = cluster.scratch("stay");
     std::fs::create_dir(&local).unwrap();
     let stay: Vec<String> = (0..2500).map(|number| format!("n{number:05}")).collect();
@@ -255,7 +255,6 @@ fn a_changing_directory_shows_what_stays_exactly_once() {
     };
     let stop = AtomicBool::new(false);
     let changes = AtomicU64::new(0);
-    let mut seen_changes = 0u64;
     std::thread::scope(|scope| {
         for worker in 0..2 {
             let (gabion, stop, changes) = (&gabion, &stop, &changes);
@@ -271,13 +270,18 @@ fn a_changing_directory_shows_what_stays_exactly_once() {
                         _ => &["rm", "-r", "-f"],
                     };
                     let arguments: Vec<&str> = verb.iter().copied().chain(names.iter().map(String::as_str)).collect();
-                    // Whether each worked is not the question; that names change is asserted below.
-                    let _ = gabion(&arguments);
+                    gabion(&arguments).ok();
                     changes.fetch_add(1, Ordering::Relaxed);
                 }
             });
         }
-        let mut list = |recursive: bool| {
+        let await_change = || {
+            let before = changes.load(Ordering::Relaxed);
+            until("names change", DEADLINE, || {
+                (changes.load(Ordering::Relaxed) > before).then_some(())
+            });
+        };
+        let list = |recursive: bool| {
             let arguments = if recursive {
                 ["ls", "-1R", "/d"]
             } else {
@@ -287,32 +291,29 @@ fn a_changing_directory_shows_what_stays_exactly_once() {
             for name in lines(&gabion(&arguments).ok()) {
                 *counts.entry(name).or_default() += 1;
             }
-            seen_changes += u64::from(counts.len() != stay.len());
+            // A worker removes each name seven rounds after it has created it, so some of its names are always there.
+            assert!(counts.len() > stay.len(), "none of the changing names is listed");
             let wrong: Vec<_> = stay.iter().filter(|name| counts.get(*name) != Some(&1)).collect();
             assert!(wrong.is_empty(), "not listed exactly once: {wrong:?}");
             assert!(counts.values().all(|count| *count == 1), "a name was listed twice");
         };
         let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            for round in 0..12 {
+            for round in 0..scaled(6, 12) {
+                await_change();
                 list(round % 2 == 1);
             }
             let leader = cluster.wait_leader();
             cluster.kill(&leader);
-            // The first finds no leader and waits for the next one.
-            for round in 0..8 {
+            // The first listing finds no leader and waits for the next one.
+            for round in 0..scaled(4, 8) {
                 list(round % 2 == 1);
+                await_change();
             }
-            let before = changes.load(Ordering::Relaxed);
-            until("names change under the new leader", seconds(60), || {
-                (changes.load(Ordering::Relaxed) > before + 4).then_some(())
-            });
-            list(true);
         }));
         stop.store(true, Ordering::Relaxed);
         if let Err(panic) = ended {
             std::panic::resume_unwind(panic);
         }
     });
-    assert!(seen_changes > 3, "the directory hardly changed while it was listed");
     cluster.assert_all_run();
 }

@@ -10,10 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use gabion_client::{Client, CreateOptions, Error, ErrorCode, QuotaUse};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, put, survey};
-use gabion_tests::{KIB, MIB, content, ledger, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, ledger, scaled, until};
 use rustix::process::Signal;
 
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"3s\"\n";
+use crate::common::SHORT_LEASES;
+
 const WRITERS: u64 = 6;
 const BYTES: u64 = 4 * MIB;
 const ENTRIES: u64 = 48;
@@ -111,7 +112,11 @@ fn set_quota(cluster: &Cluster) {
 /// finds does not either, and in the end nothing is reserved.
 #[test]
 fn writers_that_race_never_pass_a_quota() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
+    let mut cluster = Cluster::plan()
+        .chunkservers(4)
+        .short_timeouts(Detect::Leader)
+        .master_tables(SHORT_LEASES)
+        .start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     for directory in ["/q", "/out"] {
         well(cluster.runtime().block_on(client.create_dir(&fs_path(directory))));
@@ -130,7 +135,7 @@ fn writers_that_race_never_pass_a_quota() {
     }
     let goal = scaled(40, 400);
     let (mut most, mut killed) = ((0, 0), None);
-    until("writers are refused, and get on", seconds(120), || {
+    until("writers are refused, and get on", DEADLINE, || {
         let usage = usage(&cluster, &client);
         let taken = (
             usage.bytes + usage.reserved_bytes,
@@ -145,7 +150,7 @@ fn writers_that_race_never_pass_a_quota() {
             killed = Some(leader);
         }
         let well = ended.well.load(Ordering::Relaxed);
-        (refused > goal && well > 2 * goal && killed.is_some()).then_some(())
+        (refused > goal && well > 2 * goal && most.0 > BYTES / 2 && killed.is_some()).then_some(())
     });
     cluster.start(&killed.unwrap());
     stop.store(true, Ordering::Relaxed);
@@ -153,10 +158,9 @@ fn writers_that_race_never_pass_a_quota() {
         cluster.runtime().block_on(writer).unwrap();
     }
     eprintln!("{ended:?}, at most {most:?} of {:?}", (BYTES, ENTRIES));
-    assert!(most.0 > BYTES / 2, "the quota was never near: void");
     cluster.wait_ready();
     // Who was refused gave up what it held; only of a word that was lost with the leader a lease has to end.
-    until("nothing is reserved any more", seconds(20), || {
+    until("nothing is reserved any more", DEADLINE, || {
         let usage = usage(&cluster, &client);
         (usage.reserved_bytes == 0 && usage.reserved_entries == 0).then_some(())
     });
@@ -183,7 +187,10 @@ fn writers_that_race_never_pass_a_quota() {
 /// A client that is killed in the middle held room; under a new leader it comes back when its lease has ended.
 #[test]
 fn the_room_of_a_killed_client_comes_back() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
+    let mut cluster = Cluster::plan()
+        .short_timeouts(Detect::Leader)
+        .master_tables(SHORT_LEASES)
+        .start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     cluster.gabion().args(["mkdir", "/q"]).run().ok();
     set_quota(&cluster);
@@ -193,7 +200,7 @@ fn the_room_of_a_killed_client_comes_back() {
         .start_piped();
     let some = content::bytes(1, 5 * MIB / 2);
     upload.stdin.as_mut().unwrap().write_all(&some).unwrap();
-    until("it holds room for a chunk that is not full", seconds(20), || {
+    until("it holds room for a chunk that is not full", DEADLINE, || {
         (usage(&cluster, &client).reserved_bytes > MIB).then_some(())
     });
     let large = content::bytes(2, BYTES - MIB / 2);
@@ -207,7 +214,7 @@ fn the_room_of_a_killed_client_comes_back() {
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);
-    until("what it held comes back", seconds(20), || {
+    until("what it held comes back", DEADLINE, || {
         (usage(&cluster, &client).reserved_bytes == 0).then_some(())
     });
     assert_eq!(cluster.names("/q"), [""; 0]);

@@ -15,7 +15,7 @@ use gabion_tests::disk::SmallDisk;
 use gabion_tests::load::{connect, connect_within, get};
 use gabion_tests::proxy::{CARRIED, Loss, Proxies, Wire};
 use gabion_tests::skip::skip;
-use gabion_tests::{KIB, MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, scaled, seconds, until};
 use tokio::task::JoinHandle;
 
 /// Clients with sessions and connections of their own, each with several writers.
@@ -89,20 +89,35 @@ type Told = Result<u64, ErrorCode>;
 struct Writers {
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
-    failed: Arc<AtomicU64>,
+    /// The length of the longest record that was acknowledged.
+    longest: Arc<AtomicU64>,
+    /// The number of failed appends of each writer.
+    failed: Arc<[AtomicU64; WRITERS as usize]>,
 }
 
 impl Writers {
     /// Appends records until it is told to stop.
     async fn write(self, client: Client, (writer, lengths): (u64, Lengths), may_fail: bool) -> Vec<Told> {
-        let file = client.open_file(&fs_path(LOG)).await.unwrap();
+        let file = loop {
+            match client.open_file(&fs_path(LOG)).await {
+                Ok(file) => break file,
+                // The timeout of this writer is too short for a busy machine.
+                Err(error) if may_fail && error.exit_code() == 5 => {}
+                Err(error) => panic!("{}", error.report()),
+            }
+        };
         let mut told = Vec::new();
         while !self.stop.load(Ordering::Relaxed) {
-            let appended = file.append(lengths.record(writer, told.len() as u64)).await;
+            let record = lengths.record(writer, told.len() as u64);
+            let length = record.len() as u64;
+            let appended = file.append(record).await;
             let count = match &appended {
-                Ok(_) => &self.acked,
+                Ok(_) => {
+                    self.longest.fetch_max(length, Ordering::Relaxed);
+                    &self.acked
+                }
                 Err(error) if !may_fail => panic!("{}", error.report()),
-                Err(_) => &self.failed,
+                Err(_) => &self.failed[writer as usize],
             };
             count.fetch_add(1, Ordering::Relaxed);
             told.push(appended.map_err(|error| error.code()));
@@ -178,7 +193,7 @@ impl Load {
     fn progress(&self) {
         let acked = || self.writing.acked.load(Ordering::Relaxed);
         let goal = acked() + scaled(PROGRESS, 10 * PROGRESS);
-        until("records are acknowledged", seconds(60), || {
+        until("records are acknowledged", DEADLINE, || {
             let failed = self.writers.iter().find(|writer| writer.is_finished());
             assert!(failed.is_none(), "a writer has ended");
             (acked() >= goal).then_some(())
@@ -195,6 +210,14 @@ impl Load {
     /// Ends it and compares what was told with what is there. Gives the number of records that are there though their
     /// writers had no answer.
     fn judge(self, cluster: &Cluster) -> usize {
+        let largest = if self.lengths == Lengths::Mixed {
+            LARGEST
+        } else {
+            4 * KIB
+        };
+        until("a record of the largest size is acknowledged", DEADLINE, || {
+            (self.writing.longest.load(Ordering::Relaxed) == largest).then_some(())
+        });
         self.writing.stop.store(true, Ordering::Relaxed);
         let runtime = cluster.runtime();
         let told: Vec<_> = self
@@ -209,13 +232,13 @@ impl Load {
             assert!(whole == seen, "a reader saw something else than what is there");
         }
         let mut found: BTreeMap<(u64, u64), u64> = BTreeMap::new();
-        let (mut at, mut longest) = (0, 0);
+        let mut at = 0;
         while at < whole.len() {
             let (writer, n, len) = head(&whole[at..]);
             let is_whole = writer < WRITERS && n < 1 << 32 && whole[at..].starts_with(&self.lengths.record(writer, n));
             assert!(is_whole, "the record at {at} is not whole");
             let offset = at as u64;
-            (at, longest) = (at + len, longest.max(len as u64));
+            at += len;
             let before = found.insert((writer, n), offset);
             assert_eq!(before, None, "record {n} of writer {writer} is there twice");
         }
@@ -230,12 +253,6 @@ impl Load {
             }
         }
         assert!(found.is_empty(), "records nobody was told of: {found:?}");
-        let expected = if self.lengths == Lengths::Mixed {
-            LARGEST
-        } else {
-            4 * KIB
-        };
-        assert_eq!(longest, expected, "no long record was written: void");
         let (_, extents) = runtime.block_on(self.client.locate(&fs_path(LOG))).unwrap();
         let count: usize = told.iter().map(Vec::len).sum();
         eprintln!(
@@ -246,15 +263,15 @@ impl Load {
     }
 }
 
-/// The promise of an append: exactly once, whole, where the answer says, for good; while three heads of chains are killed, three
-/// are stopped and three leaders are killed. Records are of 24 bytes to 4 MiB. A retry that runs twice, an ack before the bytes
+/// The promise of an append: exactly once, whole, where the answer says, for good; while heads of chains are killed and
+/// stopped, and leaders are killed. Records are of 24 bytes to 4 MiB. A retry that runs twice, an ack before the bytes
 /// are on disks, an extent that is seen before its entry is agreed on, a group that is told apart wrongly would break it.
 #[test]
 fn every_record_is_there_once_while_servers_fail() {
-    let mut cluster = Cluster::plan().chunkservers(4).start();
+    let mut cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
     let load = Load::start(&cluster, Lengths::Mixed);
     load.progress();
-    for _ in 0..3 {
+    for _ in 0..scaled(2, 3) {
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
         load.progress();
@@ -308,15 +325,19 @@ fn every_record_is_there_once_while_connections_break() {
     load.progress();
     for round in 1..=scaled(5, 50) as usize {
         proxies.lose_next(CARRIED, Loss::Cut);
-        until("an answer of a master is lost", seconds(20), || {
+        until("an answer of a master is lost", DEADLINE, || {
             (proxies.lost().len() == round).then_some(())
         });
         let head = &wires[&load.head(&cluster)];
         for cut in [Wire::lose_answer as fn(&Wire), Wire::cut] {
             let before = head.broken();
-            cut(head);
-            until("a connection to a chunkserver breaks", seconds(20), || {
-                (head.broken() > before).then_some(())
+            // The server may have no connection at this moment, because the previous fault broke its last one.
+            until("a connection to a chunkserver breaks", DEADLINE, || {
+                let is_broken = head.broken() > before;
+                if !is_broken {
+                    cut(head);
+                }
+                is_broken.then_some(())
             });
         }
         load.progress();
@@ -334,17 +355,23 @@ fn a_record_of_unknown_outcome_is_there_once_at_most() {
     let (cluster, proxies, _) = with_proxies();
     let load = Load::start_within(&cluster, Lengths::Equal, Some(seconds(2)));
     load.progress();
-    for _ in 0..scaled(2, 10) {
-        let failed = || load.writing.failed.load(Ordering::Relaxed);
-        let before = failed();
+    for round in 1..=scaled(2, 10) {
         proxies.lose_next(CARRIED, Loss::Outage);
-        until("writers are told that nobody knows", seconds(20), || {
-            (failed() >= before + WRITERS).then_some(())
+        until("an answer is lost", DEADLINE, || {
+            (proxies.lost().len() == round).then_some(())
+        });
+        let failed = || load.writing.failed.iter().map(|count| count.load(Ordering::Relaxed));
+        let before = Vec::from_iter(failed());
+        until("every writer has given up an append", DEADLINE, || {
+            failed().zip(&before).all(|(now, before)| now > *before).then_some(())
         });
         proxies.mend();
         load.progress();
     }
-    assert!(load.judge(&cluster) > 0, "no lost answer was of a record: void");
+    assert!(
+        load.judge(&cluster) > 0,
+        "the records whose answer was lost are not in the file"
+    );
     cluster.assert_undamaged();
 }
 

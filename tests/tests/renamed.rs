@@ -8,10 +8,10 @@ use std::io::Read as _;
 use gabion_client::{Client, CreateOptions, ErrorCode, File, FileStream};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get, put};
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, until};
 
-/// So that a reader has to ask the masters again in the middle of a file.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\n";
+use crate::common::SHORT_TOKENS;
+
 /// More than a reader asks for ahead.
 const LENGTH: u64 = 40 * MIB;
 const PATH: &str = "/a/b/file";
@@ -35,7 +35,7 @@ fn gabion(cluster: &Cluster, line: &[&str]) {
 fn await_expiry(cluster: &Cluster, client: &Client, path: &str) {
     let (_, extents) = cluster.runtime().block_on(client.locate(&fs_path(path))).unwrap();
     let (operator, replica) = (client.operator(), &extents[0].replicas[0]);
-    until("the tokens expire", seconds(30), || {
+    until("the tokens expire", DEADLINE, || {
         let verified = operator.verify_replica(&extents[0], replica);
         let error = cluster.runtime().block_on(verified).err()?;
         (error.code() == ErrorCode::BadToken).then_some(())
@@ -55,7 +55,7 @@ fn read_on(cluster: &Cluster, stream: &mut FileStream, into: &mut Vec<u8>, more:
 
 #[test]
 fn a_reader_goes_on_while_its_file_is_renamed_and_removed() {
-    let cluster = Cluster::plan().master_tables(SHORT).start();
+    let cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let (whole, other) = (content::bytes(1, LENGTH), content::bytes(2, LENGTH));
     store(&cluster, &client, PATH, &whole);
@@ -85,7 +85,7 @@ fn a_reader_goes_on_while_its_file_is_renamed_and_removed() {
 /// The live file is the same inode, and has other bytes by then.
 #[test]
 fn a_reader_of_a_snapshot_stays_in_it() {
-    let cluster = Cluster::plan().master_tables(SHORT).start();
+    let cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let whole = content::bytes(1, LENGTH);
     store(&cluster, &client, PATH, &whole);
@@ -110,7 +110,7 @@ fn a_reader_of_a_snapshot_stays_in_it() {
 /// `gabion cat` into a pipe that nobody reads for a while, as into a pager.
 #[test]
 fn a_command_goes_on_with_its_file() {
-    let cluster = Cluster::plan().master_tables(SHORT).start();
+    let cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let whole = content::bytes(1, LENGTH);
     store(&cluster, &client, PATH, &whole);

@@ -2,10 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_protocol::messages::master::Health;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::load::Load;
-use gabion_tests::{MIB, content, damage, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, damage, scaled, until};
 use std::io::Write as _;
 
 /// P1 and P4: every process is killed at once in mid-upload, then all are started, in any order, without a hand's
@@ -13,10 +12,10 @@ use std::io::Write as _;
 /// that was only in memory would break it.
 #[test]
 fn everything_killed_at_once_comes_back_with_all_that_was_acked() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     for round in 0..scaled(2, 5) {
         let load = Load::start(&cluster, 4);
-        load.await_progress(60, seconds(60));
+        load.await_progress(60, DEADLINE);
         // A big upload is under way for certain: its input has not ended.
         let half = content::bytes(round, 8 * MIB);
         let name = format!("/half-{round}");
@@ -25,7 +24,7 @@ fn everything_killed_at_once_comes_back_with_all_that_was_acked() {
         let before = stored(&cluster);
         let mut upload = tool.start_piped();
         upload.stdin.as_mut().unwrap().write_all(&half).unwrap();
-        until("the upload reaches a disk", seconds(30), || {
+        until("the upload reaches a disk", DEADLINE, || {
             (stored(&cluster) > before + 2 * MIB).then_some(())
         });
         cluster.kill_all();
@@ -34,7 +33,7 @@ fn everything_killed_at_once_comes_back_with_all_that_was_acked() {
         cluster.start_all();
         cluster.wait_ready();
         // Operations that were in flight either went on after the restart or ended without an answer; none is lost.
-        load.await_progress(20, seconds(90));
+        load.await_progress(20, DEADLINE);
         let report = load.stop();
         report.assert_kept(&cluster);
         assert_eq!(
@@ -55,9 +54,9 @@ fn a_chunkserver_killed_in_mid_write_keeps_what_it_acked() {
     let load = Load::start(&cluster, 4);
     for round in 0..scaled(4, 12) {
         let victim = format!("c{}", 1 + round % 3);
-        load.await_progress(20, seconds(60));
+        load.await_progress(20, DEADLINE);
         cluster.kill(&victim);
-        load.await_progress(10, seconds(60));
+        load.await_progress(10, DEADLINE);
         cluster.start(&victim);
         cluster.wait_ready();
     }
@@ -75,12 +74,12 @@ fn there_is_no_order_of_starting() {
     for name in ["c3", "c1", "m2"] {
         cluster.start(name);
     }
-    until("m2 alone answers, and does not lead", seconds(20), || {
+    until("m2 alone answers, and does not lead", DEADLINE, || {
         let status = cluster.status_of("m2")?;
         (status.leader != Some(status.answered_by)).then_some(())
     });
     // Whoever led before is dead: nobody is sent there.
-    let outcome = cluster.gabion().args(["--wait", "3s", "cat", "/f"]).run();
+    let outcome = cluster.gabion().args(["--wait", "5s", "cat", "/f"]).run();
     let asked = ["m1", "m2", "m3"].map(|name| cluster.node(name).address.clone());
     let mut said = vec!["NO_QUORUM", "1 of 3 masters are up"];
     said.extend(asked.iter().map(String::as_str));
@@ -90,12 +89,12 @@ fn there_is_no_order_of_starting() {
         "it points to a leader that is dead: {outcome}"
     );
     cluster.start("m3");
-    until("two masters and two chunkservers serve", seconds(20), || {
+    until("two masters and two chunkservers serve", DEADLINE, || {
         let status = cluster.status_of(&cluster.leader()?)?;
         let alive = status
             .servers
             .iter()
-            .filter(|server| server.health == Health::Alive)
+            .filter(|server| server.beat_age_ms.is_some())
             .count();
         (alive == 2).then_some(())
     });

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool, left_in};
-use gabion_tests::{MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, until};
 use rustix::process::Signal;
+
+use crate::common::kill_unless_ended;
 
 /// Chunks of an upload on their way at one time.
 const STREAMS: u64 = 2;
@@ -22,20 +24,43 @@ fn kept(outcome: &Outcome) -> u64 {
     outcome.json()["files"][0]["kept_bytes"].as_u64().unwrap()
 }
 
-/// Kills a command after `pause`, unless it was faster; whether it was killed.
-fn kill_after(tool: Tool, pause: Duration) -> bool {
-    let mut running = tool.start();
+/// Kills a command after `pause`, unless it has succeeded by then.
+fn kill_after(tool: Tool, pause: Duration) {
+    let running = tool.start();
     std::thread::sleep(pause);
-    if !running.is_running() {
-        running.wait().ok();
-        return false;
-    }
+    let ended = kill_unless_ended(running);
+    assert!([0, 128 + 9].contains(&ended.code()), "{ended}");
+}
+
+/// Kills a transfer as soon as `is_midway` returns true. Its bandwidth is limited, so that the transfers of these tests are
+/// still over 15 seconds from their end then.
+#[track_caller]
+fn kill_midway(tool: Tool, is_midway: impl Fn() -> bool) {
+    let mut running = tool.args(["--bwlimit", "2M"]).start();
+    until("the transfer is in its middle", DEADLINE, || is_midway().then_some(()));
     running.signal(Signal::KILL);
-    let ended = running.wait();
-    // It may have ended by itself between the look and the signal.
-    let was_killed = ended.code() == 128 + 9;
-    assert!(was_killed || ended.code() == 0, "{ended}");
-    was_killed
+    assert_eq!(running.wait().code(), 128 + 9);
+}
+
+/// Kills a transfer that takes about `whole`. Round 0 is certain to kill it in its middle. The other rounds choose a moment that
+/// may be any step of the transfer, or after its end.
+#[track_caller]
+fn kill_in_round(round: u32, tool: Tool, whole: Duration, is_midway: impl Fn() -> bool) {
+    match round {
+        0 => kill_midway(tool, is_midway),
+        _ => kill_after(tool, moment(round, whole)),
+    }
+}
+
+/// Returns the length of the longest partial file below `dir`.
+fn partial_length(dir: &Path) -> u64 {
+    // The download may rename a file while the directory is read.
+    let entries = walkdir::WalkDir::new(dir).into_iter().flatten();
+    let partial = entries.filter(|entry| entry.file_name().to_string_lossy().ends_with("-part"));
+    partial
+        .filter_map(|entry| Some(entry.metadata().ok()?.len()))
+        .max()
+        .unwrap_or(0)
 }
 
 /// A moment between nothing and the whole of a transfer, another one each time.
@@ -67,30 +92,23 @@ fn an_upload_goes_on_where_it_was_killed() {
     let length = 48 * MIB + 77;
     content::file(&local, 1, length);
     let whole = upload(&cluster, &local, "/whole").run().ok().took;
-    let kills = scaled(8, 50);
-    let (mut killed, mut went_on, mut round) = (0, 0, 0);
-    while killed < kills {
-        round += 1;
-        assert!(round < 20 * kills, "the commands are too quick to be killed: void");
+    for round in 0..=scaled(4, 50) {
         let to = format!("/big{round}");
         let before = sent(&cluster);
-        if !kill_after(upload(&cluster, &local, &to), moment(round, whole)) {
-            continue;
-        }
-        killed += 1;
+        kill_in_round(round, upload(&cluster, &local, &to), whole, || {
+            sent(&cluster) > before + STREAMS * CHUNK
+        });
         // Its last word may have been to make the file appear.
         if let Some(entry) = cluster.stat(&to) {
             assert_eq!(entry.length, length, "a file appears whole or not at all");
         }
         let outcome = upload(&cluster, &local, &to).run().ok();
-        went_on += u32::from(kept(&outcome) > 0);
+        assert!(round > 0 || kept(&outcome) > 0, "{outcome}");
         // What was on its way when it was killed: a chunk for each stream.
         let twice = sent(&cluster).saturating_sub(before + length);
         assert!(twice <= STREAMS * CHUNK, "{twice} bytes were sent twice: {outcome}");
         cluster.gabion().args(["check"]).arg(&local).arg(&to).run().ok();
     }
-    assert!(went_on > 0, "no kill came after the first chunk: void");
-    eprintln!("{went_on} of {killed} uploads had something to go on from");
     cluster.assert_clean();
 }
 
@@ -99,24 +117,14 @@ fn an_upload_goes_on_where_it_was_killed() {
 fn an_upload_that_is_killed_often_sends_little_again() {
     let cluster = Cluster::plan().start();
     let local = cluster.scratch("big");
-    let length = 64 * MIB;
+    let length = scaled(64, 96) * MIB;
     content::file(&local, 2, length);
-    let mut kills = 0;
-    while kills < scaled(6, 12) {
-        let mut running = upload(&cluster, &local, "/big").start();
-        // More than what was on its way last time and is sent again.
+    let kills = scaled(4, 12);
+    for _ in 0..kills {
+        // More than what was in flight last time and is sent again.
         let goal = sent(&cluster) + 4 * CHUNK;
-        until("the upload gets on, or ends", seconds(20), || {
-            (sent(&cluster) >= goal || !running.is_running()).then_some(())
-        });
-        if !running.is_running() {
-            break;
-        }
-        running.signal(Signal::KILL);
-        assert_eq!(running.wait().code(), 128 + 9);
-        kills += 1;
+        kill_midway(upload(&cluster, &local, "/big"), || sent(&cluster) >= goal);
     }
-    assert!(kills >= 4, "the upload was too quick to be killed: void");
     let outcome = upload(&cluster, &local, "/big").run().ok();
     assert!(kept(&outcome) > 0, "{outcome}");
     let (sent, most) = (sent(&cluster), length + kills * STREAMS * CHUNK);
@@ -145,7 +153,7 @@ fn sent(cluster: &Cluster) -> u64 {
 fn a_download_goes_on_where_it_was_killed() {
     let cluster = Cluster::plan().start();
     let local = cluster.scratch("big");
-    let length = 96 * MIB + 1;
+    let length = scaled(48, 96) * MIB + 1;
     content::file(&local, 3, length);
     let plain = cluster.gabion().args(["upload", "--chunk-size", "1MiB"]);
     plain.arg(&local).arg("/big").run().ok();
@@ -153,31 +161,21 @@ fn a_download_goes_on_where_it_was_killed() {
     std::fs::create_dir(&dir).unwrap();
     let whole = download(&cluster, "/big", &dir.join("whole")).run().ok().took;
     let expected = std::fs::read(&local).unwrap();
-    let kills = scaled(8, 50);
-    let (mut killed, mut went_on, mut round) = (0, 0, 0);
-    while killed < kills {
-        round += 1;
-        assert!(round < 20 * kills, "the commands are too quick to be killed: void");
+    for round in 0..=scaled(6, 50) {
         let target = dir.join(format!("big{round}"));
-        if !kill_after(download(&cluster, "/big", &target), moment(round, whole)) {
-            std::fs::remove_file(&target).unwrap();
-            continue;
-        }
-        killed += 1;
-        let left = left_in(&dir);
-        let partial = left.iter().find(|(path, _)| path.to_string_lossy().ends_with("-part"));
-        let had = partial.map_or(0, |(_, length)| *length);
+        kill_in_round(round, download(&cluster, "/big", &target), whole, || {
+            partial_length(&dir) > 2 * CHUNK
+        });
+        let had = partial_length(&dir);
         let outcome = download(&cluster, "/big", &target).run().ok();
         assert!(
             kept(&outcome) + CHUNK > had,
             "{had} bytes were there, {} are kept",
             kept(&outcome)
         );
-        went_on += u32::from(kept(&outcome) > 0);
         assert!(std::fs::read(&target).unwrap() == expected);
         std::fs::remove_file(&target).unwrap();
     }
-    assert!(went_on > 0, "no kill came after the first chunk: void");
     let left: Vec<_> = left_in(&dir).into_iter().map(|(path, _)| path).collect();
     assert_eq!(left, [Path::new("whole")], "nothing is left beside the files");
     // Once more, when all is there: nothing moves.
@@ -206,10 +204,11 @@ fn a_tree_goes_on_where_it_was_killed() {
         tool.arg(local.join(".")).arg(to)
     };
     let whole = up("/whole").run().ok().took;
-    let mut killed = 0;
-    for round in 1..=scaled(4, 20) {
+    for round in 0..=scaled(2, 20) {
         let (to, before) = (format!("/t{round}"), sent(&cluster));
-        killed += u32::from(kill_after(up(&to), moment(round, whole)));
+        kill_in_round(round, up(&to), whole, || {
+            sent(&cluster) > before + JOBS * STREAMS * CHUNK
+        });
         up(&to).run().ok();
         let twice = sent(&cluster).saturating_sub(before + large);
         assert!(
@@ -218,17 +217,15 @@ fn a_tree_goes_on_where_it_was_killed() {
         );
         cluster.gabion().arg("check").arg(&local).arg(&to).run().ok();
     }
-    assert!(killed > 0, "no upload was slow enough to be killed: void");
 
     let down = |dir: &Path| cluster.gabion().arg("download").args(jobs).arg("/whole").arg(dir);
     let first = cluster.scratch("down");
     std::fs::create_dir(&first).unwrap();
     let whole = down(&first).run().ok().took;
-    let mut killed = 0;
-    for round in 1..=scaled(4, 20) {
+    for round in 0..=scaled(2, 20) {
         let dir = cluster.scratch(&format!("down{round}"));
         std::fs::create_dir(&dir).unwrap();
-        killed += u32::from(kill_after(down(&dir), moment(round, whole)));
+        kill_in_round(round, down(&dir), whole, || partial_length(&dir) > CHUNK);
         down(&dir).run().ok();
         cluster
             .gabion()
@@ -243,7 +240,6 @@ fn a_tree_goes_on_where_it_was_killed() {
         assert_eq!(parts.count(), 0, "parts are left beside the files");
         std::fs::remove_dir_all(&dir).unwrap();
     }
-    assert!(killed > 0, "no download was slow enough to be killed: void");
     cluster.assert_clean();
 }
 
@@ -253,13 +249,7 @@ fn a_source_that_changed_is_not_mixed_with_what_was_there() {
     let cluster = Cluster::plan().start();
     let local = cluster.scratch("big");
     content::file(&local, 4, 40 * MIB);
-    let kill_midway = |tool: Tool, midway: &dyn Fn() -> bool| {
-        let mut running = tool.start();
-        until("it is in the middle", seconds(20), || midway().then_some(()));
-        running.signal(Signal::KILL);
-        running.wait();
-    };
-    kill_midway(upload(&cluster, &local, "/f"), &|| sent(&cluster) >= 6 * CHUNK);
+    kill_midway(upload(&cluster, &local, "/f"), || sent(&cluster) >= 6 * CHUNK);
     content::file(&local, 5, 40 * MIB);
     let outcome = upload(&cluster, &local, "/f").run().ok();
     assert!(
@@ -271,8 +261,7 @@ fn a_source_that_changed_is_not_mixed_with_what_was_there() {
     let dir = cluster.scratch("downloads");
     std::fs::create_dir(&dir).unwrap();
     let target = dir.join("f");
-    let some_bytes = || left_in(&dir).iter().any(|(_, length)| *length > 2 * CHUNK);
-    kill_midway(download(&cluster, "/f", &target), &some_bytes);
+    kill_midway(download(&cluster, "/f", &target), || partial_length(&dir) > 2 * CHUNK);
     content::file(&local, 6, 40 * MIB);
     let replace = cluster.gabion().args(["upload", "--force"]).arg(&local).arg("/f");
     replace.run().ok();

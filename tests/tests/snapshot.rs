@@ -13,16 +13,16 @@ use gabion_client::{Client, CreateOptions, Error};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::ledger::Found;
 use gabion_tests::load::{connect, put, survey};
-use gabion_tests::{scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, KIB, scaled, until};
 use rustix::process::Signal;
 
 use together::{Journal, View, WRITERS, author_of};
 
+use crate::common::{Gate, PAST_SHORT_TOKENS, SHORT_LEASES, SHORT_TOKENS, check_during};
+
 const SNAPSHOTS: usize = 4;
 /// Rounds of all writers between two snapshots.
 const PROGRESS: u64 = 40;
-/// Tokens short enough to wait for.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"3s\"\n";
 const REPLACE: CreateOptions = CreateOptions {
     replicas: None,
     chunk_bytes: None,
@@ -99,7 +99,12 @@ fn assert_refused(cluster: &Cluster) {
 /// whatever happens to the files and the masters later; its chunks stay as long as it does, and no longer.
 #[test]
 fn a_snapshot_shows_one_moment_until_it_is_removed() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
+    let mut cluster = Cluster::plan()
+        .chunkservers(4)
+        .short_timeouts(Detect::Leader)
+        .master_tables(SHORT_TOKENS)
+        .master_tables(SHORT_LEASES)
+        .start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     for directory in ["/d", "/out", "/d/shared"] {
         let path = fs_path(directory);
@@ -121,10 +126,13 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
     let mut times = Vec::new();
     for number in 0..SNAPSHOTS {
         let goal = journal.rounds.load(Ordering::Relaxed) + scaled(PROGRESS, 20 * PROGRESS);
-        until("rounds end", seconds(60), || {
+        until("rounds end", DEADLINE, || {
             let all_write = journal.steps().len() as u64 == WRITERS;
             (all_write && journal.rounds.load(Ordering::Relaxed) >= goal).then_some(())
         });
+        // Every writer ends a step before every writer begins another, so no mixture of two snapshots is one moment.
+        journal.await_step_of_each();
+        journal.await_step_of_each();
         let killed = (number == 2).then(|| cluster.wait_leader());
         if let Some(leader) = &killed {
             cluster.kill(leader);
@@ -223,8 +231,8 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
     cluster.start(&leader);
     cluster.wait_ready();
     // Longer than every token: whoever took a chunk for garbage would have dropped it.
-    gabion_tests::wait::watch(seconds(4), || {
-        (cluster.chunk_files() == 0).then(|| "the snapshots' chunks are gone".to_owned())
+    check_during(&cluster, PAST_SHORT_TOKENS, || {
+        assert!(cluster.chunk_files() > 0, "the snapshots' chunks are gone")
     });
     assert!(
         surveys(&cluster) == shown,
@@ -248,7 +256,7 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
             .text(),
         ""
     );
-    until("every chunk is gone from the disks", seconds(60), || {
+    until("every chunk is gone from the disks", DEADLINE, || {
         (cluster.chunk_files() == 0 && cluster.chunks_held() == 0).then_some(())
     });
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
@@ -295,8 +303,8 @@ fn what_a_restoration_replaces_is_in_the_trash() {
 /// back.
 #[test]
 fn a_restoration_goes_on_where_it_was_killed() {
-    const FILES: usize = 3000;
-    let cluster = Cluster::borrowed();
+    const FILES: usize = 1000;
+    let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::masters);
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let local = cluster.scratch("tree");
     std::fs::create_dir(&local).unwrap();
@@ -310,12 +318,11 @@ fn a_restoration_goes_on_where_it_was_killed() {
     gabion(&["snapshot", "create", "/d@s"]);
     gabion(&["rm", "-r", "--now", "/d/tree"]);
 
-    let mut killed = cluster.gabion().args(["snapshot", "restore", "/d@s"]).start();
-    until("some files are back", seconds(20), || {
-        cluster.stat("/d").filter(|found| found.children > 100)
-    });
+    let restore = cluster.gabion().args(["snapshot", "restore", "/d@s"]);
+    let mut killed = gate.hold_midway(restore, 4 * KIB, |_| cluster.stat("/d").unwrap().children > 100);
     killed.signal(Signal::KILL);
     drop(killed.wait());
+    gate.open();
     let inodes = || -> BTreeMap<String, u64> {
         let entries = cluster.runtime().block_on(client.list_all(&fs_path("/d/tree")));
         well(entries)
@@ -324,7 +331,6 @@ fn a_restoration_goes_on_where_it_was_killed() {
             .collect()
     };
     let back = inodes();
-    assert!(back.len() < FILES, "all were back before it was killed: void");
     let restored = || -> usize {
         let told = gabion(&["snapshot", "restore", "/d@s"]).stderr;
         let number = told.split("from /d@s: ").nth(1).and_then(|rest| rest.split(' ').next());

@@ -2,18 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::pin::pin;
 
+use futures_util::FutureExt as _;
 use gabion_client::{CopyOptions, CreateOptions};
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get, put};
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, until};
 
-/// Tokens short enough to wait for.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"3s\"\n";
+use crate::common::SHORT_TOKENS;
 
 fn upload(cluster: &Cluster, path: &str, seed: u64, len: u64) -> Vec<u8> {
     let bytes = content::bytes(seed, len);
@@ -32,7 +31,10 @@ fn assert_content(cluster: &Cluster, path: &str, bytes: &[u8]) {
 
 #[test]
 fn a_copy_shares_space_until_one_of_the_two_goes() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
+    let mut cluster = Cluster::plan()
+        .short_timeouts(Detect::Leader)
+        .master_tables(SHORT_TOKENS)
+        .start();
     let gabion = |arguments: &[&str]| cluster.gabion().args(arguments).run();
     let large = upload(&cluster, "/d/large", 1, 3 * MIB + 17);
     let small = upload(&cluster, "/d/small", 2, 1000);
@@ -60,12 +62,12 @@ fn a_copy_shares_space_until_one_of_the_two_goes() {
     let other = upload(&cluster, "/d/large", 3, MIB);
     assert_content(&cluster, "/large", &large);
     gabion(&["rm", "--now", "-r", "/d"]).ok();
-    let leader = cluster.leader().unwrap();
+    let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);
     cluster.start(&leader);
     // Four chunks of the large file and one of the small one, three copies each.
-    until("the replacing file's chunk goes", seconds(20), || {
+    until("the replacing file's chunk goes", DEADLINE, || {
         (cluster.chunks_held() == 15).then_some(())
     });
     assert_content(&cluster, "/large", &large);
@@ -75,7 +77,7 @@ fn a_copy_shares_space_until_one_of_the_two_goes() {
     for gone in ["/all", "/large", "/small"] {
         cluster.gabion().args(["rm", "--now", gone]).run().ok();
     }
-    until("the last copies free the chunks", seconds(20), || {
+    until("the last copies free the chunks", DEADLINE, || {
         (cluster.chunks_held() == 0).then_some(())
     });
     cluster.assert_clean();
@@ -105,31 +107,30 @@ fn files_in_thousands_of_pieces_are_copied_while_they_are_written() {
     assert_eq!(made(&[fs_path("/first")], "/second").crc, first.crc);
 
     // A record goes to the first file before it goes to the second: at no moment has the second more.
-    let (stop, written) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-    let writing = {
-        let (client, stop, written) = (client.clone(), Arc::clone(&stop), Arc::clone(&written));
-        runtime.spawn(async move {
-            let first = client.open_file(&fs_path("/first")).await.unwrap();
-            let second = client.open_file(&fs_path("/second")).await.unwrap();
-            while !stop.load(Ordering::Relaxed) {
-                first.append(FIRST).await.unwrap();
-                second.append(SECOND).await.unwrap();
-                written.fetch_add(1, Ordering::SeqCst);
+    // The copy advances only when it is polled, so records are written between all of its steps.
+    let (both, written) = runtime.block_on(async {
+        let (sources, target) = (["/first", "/second"].map(fs_path), fs_path("/both"));
+        let writer = connect(&cluster.access()).await;
+        let first = writer.open_file(&sources[0]).await.unwrap();
+        let second = writer.open_file(&sources[1]).await.unwrap();
+        let mut copy = pin!(client.copy(&sources, &target, CopyOptions::default()));
+        let mut written = 0_u64;
+        loop {
+            let (file, record) = if written.is_multiple_of(2) {
+                (&first, FIRST)
+            } else {
+                (&second, SECOND)
+            };
+            file.append(record).await.unwrap();
+            written += 1;
+            if let Some(copied) = copy.as_mut().now_or_never() {
+                break (copied.unwrap_or_else(|error| panic!("{}", error.report())), written);
             }
-        })
-    };
-    until("records are written", seconds(20), || {
-        (written.load(Ordering::SeqCst) > 0).then_some(())
+        }
     });
-    let before = written.load(Ordering::SeqCst);
-    let both = made(&["/first", "/second"].map(fs_path), "/both");
-    let after = written.load(Ordering::SeqCst);
-    stop.store(true, Ordering::Relaxed);
-    runtime.block_on(writing).unwrap();
-    assert!(after > before + 1, "nothing was written meanwhile: void");
     assert!(
         both.children > 2 * COPY_EXTENTS_MAX as u64,
-        "it was copied in one step: void"
+        "it is too large for one step"
     );
     let whole = runtime.block_on(get(&client, "/both")).unwrap();
     let count = |of: &[u8]| whole.chunks(of.len()).filter(|record| *record == of).count() as u64;
@@ -140,8 +141,8 @@ fn files_in_thousands_of_pieces_are_copied_while_they_are_written() {
         both.length
     );
     assert!(
-        (before..=after + 1).contains(&in_first) && (in_second..=in_second + 1).contains(&in_first),
-        "{in_first} records of the first file and {in_second} of the second are of no moment between {before} and {after}"
+        (1..=written).contains(&(in_first + in_second)) && (in_second..=in_second + 1).contains(&in_first),
+        "{in_first} records of the first file and {in_second} of the second are of no moment; {written} were written"
     );
     assert_eq!(both.crc, crc32fast::hash(&whole));
     cluster.assert_clean();

@@ -5,17 +5,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use gabion_client::{Client, CreateOptions, Error};
+use gabion_protocol::messages::master::{Query, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::command::{Tool, left_in};
 use gabion_tests::load::{connect, get, put, survey};
-use gabion_tests::{content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, content, scaled, until};
 use rustix::process::Signal;
 
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"3s\"\n";
+use crate::common::{Gate, PAST_SHORT_TOKENS, SHORT_LEASES, SHORT_TOKENS, check_during};
+
 const WRITERS: u64 = 4;
 /// Files a writer writes one after the other, each in a directory of its own.
 const FILES: u64 = 10;
@@ -95,7 +96,11 @@ async fn assert_one_moment(client: &Client, root: &str, writer: u64, earliest: u
 /// to the original afterwards.
 #[test]
 fn a_copy_shows_one_moment_of_what_others_write() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
+    let mut cluster = Cluster::plan()
+        .chunkservers(4)
+        .short_timeouts(Detect::Leader)
+        .master_tables(SHORT_TOKENS)
+        .start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     cluster.runtime().block_on(fill(&client, scaled(300, 2000)));
     let stop: Arc<AtomicBool> = Arc::default();
@@ -107,7 +112,7 @@ fn a_copy_shows_one_moment_of_what_others_write() {
         writers.push(cluster.runtime().spawn(work));
     }
     let ended = || -> Vec<u64> { rounds.iter().map(|rounds| rounds.load(Ordering::SeqCst)).collect() };
-    until("every writer has ended a round", seconds(60), || {
+    until("every writer has ended a round", DEADLINE, || {
         (!ended().contains(&0)).then_some(())
     });
     let mut bounds = Vec::new();
@@ -143,8 +148,9 @@ fn a_copy_shows_one_moment_of_what_others_write() {
     let before = shown(&cluster);
     cluster.gabion().args(["rm", "-r", "--now", "/d", "/copy0"]).run().ok();
     cluster.wait_ready();
-    gabion_tests::wait::watch(seconds(4), || {
-        (cluster.chunk_files() + cluster.chunks_held() as usize == 0).then(|| "the copies' chunks are gone".to_owned())
+    // If the chunks of the copies were taken for garbage, they would be deleted in this time.
+    check_during(&cluster, PAST_SHORT_TOKENS, || {
+        assert!(cluster.stat("/copy1").is_some())
     });
     assert!(shown(&cluster) == before, "a copy has changed with its original");
     cluster.gabion().args(["cp", "-r", "/copy1", "/copy2"]).run().ok();
@@ -171,16 +177,21 @@ fn a_copy_shows_one_moment_of_what_others_write() {
 }
 
 /// Entries that copies under way hold in their target.
-fn reserved(cluster: &Cluster, client: &Client) -> u64 {
-    let told = cluster.runtime().block_on(client.quota(&fs_path("/to")));
-    well(told).own.reserved_entries
+fn reserved(cluster: &Cluster) -> u64 {
+    match cluster.query(&Query::Quota { path: fs_path("/to") }) {
+        Ok(Response::Quota(report)) => report.own.reserved_entries,
+        other => panic!("{other:?}"),
+    }
 }
 
 /// A replica whose client is killed in the middle: nothing of it is ever seen, what it held comes back, its original can go,
 /// and no chunk is left.
 #[test]
 fn a_copy_whose_client_is_killed_leaves_nothing() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
+    let plan = Cluster::plan()
+        .short_timeouts(Detect::Leader)
+        .master_tables(SHORT_TOKENS);
+    let (mut cluster, gate) = Gate::start(plan.master_tables(SHORT_LEASES), Cluster::masters);
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     cluster.runtime().block_on(fill(&client, scaled(500, 2000)));
     for file in 0..FILES {
@@ -198,29 +209,15 @@ fn a_copy_whose_client_is_killed_leaves_nothing() {
         .args(["quota", "set", "/to", "--entries", "1000000"])
         .run()
         .ok();
-    let mut killed = 0;
-    for round in 0.. {
-        assert!(round < 40, "the copies are too quick to be killed: void");
-        let mut copy = cluster.gabion().args(["cp", "-r", "/d", "/to/copy"]).start();
-        while reserved(&cluster, &client) == 0 && copy.is_running() {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        if copy.is_running() {
-            copy.signal(Signal::KILL);
-        }
-        drop(copy.wait());
-        match cluster.stat("/to/copy") {
-            Some(_) => drop(cluster.gabion().args(["rm", "-r", "--now", "/to/copy"]).run().ok()),
-            None => killed += 1,
-        }
-        if killed == 3 {
-            break;
-        }
-    }
+    let copy = cluster.gabion().args(["cp", "-r", "/d", "/to/copy"]);
+    let mut copy = gate.hold_midway(copy, 256, |_| reserved(&cluster) > 0);
+    copy.signal(Signal::KILL);
+    drop(copy.wait());
+    gate.open();
     assert_eq!(cluster.names("/to"), [""; 0]);
     assert!(
-        reserved(&cluster, &client) > 0,
-        "it holds room until its lease has ended: void"
+        reserved(&cluster) > 0,
+        "it holds its reservation until its lease has ended"
     );
     cluster
         .gabion()
@@ -230,14 +227,14 @@ fn a_copy_whose_client_is_killed_leaves_nothing() {
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);
-    until("what the copies held comes back", seconds(20), || {
-        (reserved(&cluster, &client) == 0).then_some(())
+    until("what the copies held comes back", DEADLINE, || {
+        (reserved(&cluster) == 0).then_some(())
     });
     assert_eq!(cluster.names("/to"), [""; 0]);
     cluster.start(&leader);
     cluster.wait_ready();
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
-    until("every chunk is gone", seconds(30), || {
+    until("every chunk is gone", DEADLINE, || {
         (cluster.chunks_held() == 0 && cluster.chunk_files() == 0).then_some(())
     });
     cluster.verify().arg("masters").run().ok();

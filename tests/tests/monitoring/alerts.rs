@@ -9,11 +9,11 @@ use gabion_tests::disk::SmallDisk;
 use gabion_tests::process::{Process, command};
 use gabion_tests::skip::{missing, skip};
 use gabion_tests::syscalls::FailingCalls;
-use gabion_tests::{Cluster, MIB, long, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, long, until};
 use serde_json::Value;
 
 use super::http::{address, send};
-use super::{QUICK, TOKEN, configure, demand_token, upload};
+use super::{TOKEN, configure, demand_token, quick_to_warn, upload};
 
 /// Returns the names of the alerts in a file of rules, without their common beginning.
 pub(super) fn names(rules: &str) -> BTreeSet<String> {
@@ -82,7 +82,7 @@ impl Prometheus {
     /// Waits until `query` has a result.
     fn finds(&self, query: &str) {
         let encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        until(query, seconds(120), || {
+        until(query, DEADLINE, || {
             let answer = send(&self.address, &format!("GET /api/v1/query?query={encoded}"), &[])?;
             let answer: Value = serde_json::from_str(&answer.body).ok()?;
             answer["data"]["result"].get(0).map(drop)
@@ -153,7 +153,7 @@ fn disturb_syncs(cluster: &Cluster, name: &str, threads: &str, fault: &str) -> F
 
 fn change_leaders(cluster: &mut Cluster) {
     let term = cluster.status().term;
-    until("five elections", seconds(60), || {
+    until("five elections", DEADLINE, || {
         let _ = cluster.operator().args(["admin", "raft", "transfer-leader"]).run();
         (cluster.status().term >= term + 5).then_some(())
     });
@@ -171,7 +171,7 @@ fn each_fires_and_ends() {
         Ok(disks) => disks,
         Err(why) => return skip("each_fires_and_ends", &why),
     };
-    let mut plan = Cluster::plan().master_tables(QUICK);
+    let mut plan = quick_to_warn();
     for (name, disk) in ["m3", "c1", "c2", "c3"].into_iter().zip(&disks) {
         plan = plan.dir(name, &disk.path().join(name));
     }

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use gabion_protocol::http_port;
-use gabion_tests::{Cluster, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, until};
 
 #[derive(Debug)]
 pub(super) struct Answer {
@@ -23,7 +23,7 @@ pub(super) fn address(cluster: &Cluster, name: &str) -> String {
 /// Sends a request such as `GET /` with these headers; `None` if there is no answer.
 pub(super) fn send(address: &str, request: &str, headers: &[&str]) -> Option<Answer> {
     let mut socket = TcpStream::connect(address).ok()?;
-    socket.set_read_timeout(Some(seconds(30))).ok()?;
+    socket.set_read_timeout(Some(DEADLINE)).ok()?;
     let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
     socket
         .write_all(format!("{request} HTTP/1.0\r\n{headers}\r\n").as_bytes())
@@ -43,7 +43,7 @@ pub(super) fn send(address: &str, request: &str, headers: &[&str]) -> Option<Ans
 pub(super) fn shows(cluster: &Cluster, name: &str, path: &str, status: u16, words: &[&str]) -> Answer {
     until(
         &format!("{name} answers {path} with {status} and {words:?}"),
-        seconds(60),
+        DEADLINE,
         || {
             let answer = send(&address(cluster, name), &format!("GET {path}"), &[])?;
             (answer.status == status && words.iter().all(|word| answer.body.contains(word))).then_some(answer)

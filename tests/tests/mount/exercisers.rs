@@ -1,12 +1,13 @@
 //! Random calls, compared with a local file while servers fail; with full sizes also `fsx` and `pjdfstest`.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, long, scaled, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, long, scaled, seconds, until};
 
 #[test]
 fn random_calls_do_not_notice_that_servers_fail() {
     needs!();
     let mut cluster = Cluster::plan()
+        .short_timeouts(Detect::Leader)
         .master_tables("[cluster]\nchunk_size = \"1MiB\"\n")
         .start();
     let (mount, local) = (Mount::start(&cluster, &[]), cluster.scratch("local"));
@@ -39,7 +40,7 @@ fn fsx_while_leaders_are_killed() {
     }
     needs!("fsx");
     let span = std::env::var("GABION_TEST_FSX_SECONDS").map_or(3600, |text| text.parse().unwrap());
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let mount = Mount::start(&cluster, &[]);
     mount.run(
         "calls='close_open invalidate fsync fdatasync posix_fallocate punch_hole sendfile posix_fadvise copy_file_range'
@@ -47,16 +48,18 @@ fn fsx_while_leaders_are_killed() {
     );
     let began = std::time::Instant::now();
     for seed in (1..).take_while(|_| began.elapsed() < seconds(span)) {
-        let mut fsx = mount
-            .shell(&format!("fsx -f $L/fsx.toml -P $L -N 5000 -S {seed} {seed}"))
+        // It runs again with the same seed until the test says that the leader has been killed.
+        let fsx = format!("fsx -f $L/fsx.toml -P $L -N 5000 -S {seed} {seed}");
+        let fsx = mount
+            .shell(&format!("while {fsx} || exit; [ ! -e $L/killed-{seed} ]; do :; done"))
             .start();
-        until("fsx writes", seconds(60), || {
+        until("fsx writes", DEADLINE, || {
             cluster.stat(&format!("/{seed}")).filter(|file| file.length > 0)
         });
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
-        assert!(fsx.is_running(), "it has ended before the fault: {}", fsx.wait());
         cluster.wait_leader_other_than(&leader);
+        mount.run(&format!("touch $L/killed-{seed}"));
         cluster.start(&leader);
         fsx.wait().ok();
     }

@@ -5,11 +5,14 @@ use gabion_tests::mount::{Mount, Program};
 use gabion_tests::network::Network;
 use gabion_tests::skip::skip;
 use gabion_tests::wait::watch;
-use gabion_tests::{Cluster, MIB, scaled, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, scaled, seconds, until};
 use rustix::process::Signal;
 
 /// Writes `data` to `f` until that fails.
 const WRITE_ON: &str = "while True: write(f, data)";
+
+/// The timeout of mounts in which a test waits for an error. Calls that must succeed have the same timeout, so it is no shorter.
+const SHORT_WAIT: &str = "15s";
 
 /// Returns a program with `path` open as `f`, to which it has written and synced `data`.
 fn writer(mount: &Mount, path: &str) -> Program {
@@ -77,7 +80,7 @@ fn full_disks_are_reported_and_room_is_used_again() {
         .iter()
         .fold(plan, |plan, name| plan.dir(name, &disk.path().join(name)))
         .start();
-    let mount = Mount::start(&cluster, &["--wait", "10s"]);
+    let mount = Mount::start(&cluster, &["--wait", SHORT_WAIT]);
     let mut program = writer(&mount, "f");
     disk.fill();
     program.fails(WRITE_ON, "ENOSPC");
@@ -117,7 +120,7 @@ fn every_wait_ends() {
     let mut cluster = Cluster::plan().masters(1).start();
     let patient = Mount::start(&cluster, &["--wait", "1h", "--cache", "1h"]);
     let mut doomed = writer(&patient, "f");
-    let mount = Mount::start(&cluster, &["--wait", "5s"]);
+    let mount = Mount::start(&cluster, &["--wait", SHORT_WAIT]);
     let [mut writing, mut appending, mut reading, mut listing] = [(); 4].map(|()| mount.program());
     writing.run("f = open('g', O_CREAT | O_WRONLY)");
     appending.run("f = open('log', O_CREAT | O_WRONLY | O_APPEND)");
@@ -136,7 +139,7 @@ fn every_wait_ends() {
         assert_eq!(program.finish().unwrap_err(), "EIO");
     }
     doomed.running.signal(Signal::TERM);
-    until("a program that waits can be killed", seconds(30), || {
+    until("a program that waits can be killed", DEADLINE, || {
         (!doomed.running.is_running()).then_some(())
     });
 
@@ -155,7 +158,7 @@ fn a_killed_mount_leaves_a_prefix_and_is_mounted_again() {
     let mut mount = Mount::start(&cluster, &["--memory", "32MiB"]);
     let mut program = writer(&mount, "f");
     program.begin(WRITE_ON);
-    until("flushes follow each other", seconds(60), || {
+    until("flushes follow each other", DEADLINE, || {
         cluster.stat("/f").filter(|file| file.length > 6 * MIB)
     });
     mount.end(Signal::KILL);

@@ -1,7 +1,7 @@
 //! A request reaches what its key allows, and nothing else.
 
-use gabion_tests::s3::Key;
-use gabion_tests::{KIB, content, seconds, until};
+use gabion_tests::s3::{Gateway, Key};
+use gabion_tests::{DEADLINE, KIB, content, until};
 
 use super::{admitted, begin_upload, complete, copy, delete_many, get, put, put_part, raw, start};
 
@@ -42,18 +42,20 @@ fn wrong_missing_replayed_and_expired_signatures_are_refused() {
 
 #[test]
 fn a_recorded_change_cannot_be_replayed() {
-    let (_cluster, s3) = start(&["--client-timeout", "3s"]);
+    // A signature is spent after the client timeout.
+    let (cluster, patient) = start(&[]);
+    let s3 = Gateway::start(&cluster, &["--client-timeout", "5s"]);
     let recorded = s3.request("DELETE", "/data/k").head();
     raw(&s3, &recorded).ok();
-    until("the signature is spent", seconds(30), || {
+    until("the signature is spent", DEADLINE, || {
         (raw(&s3, &recorded).status == 403).then_some(())
     });
-    put(&s3, "/data/k", "written since");
+    put(&patient, "/data/k", "written since");
     raw(&s3, &recorded).fails(403, "AccessDenied");
     for (signed, disguised) in [("Signature=", " Signature="), ("Signature=", "Signature= ")] {
         assert!(raw(&s3, &recorded.replace(signed, disguised)).status >= 400);
     }
-    assert_eq!(get(&s3, "/data/k").text(), "written since");
+    assert_eq!(get(&patient, "/data/k").text(), "written since");
     s3.request("DELETE", "/data/k").ok();
 }
 

@@ -4,8 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::Shutdown;
 use std::time::Duration;
 
-use gabion_tests::s3::Exchange;
-use gabion_tests::{GIB, MIB, seconds, until};
+use gabion_tests::s3::{Exchange, Gateway};
+use gabion_tests::{DEADLINE, GIB, MIB, until};
 
 use super::{admitted, delete_many, get, in_chunks, put, raw, start};
 
@@ -87,8 +87,9 @@ fn what_is_too_large_is_refused_before_it_has_arrived() {
 
 #[test]
 fn clients_that_stall_are_disconnected() {
-    let (cluster, s3) = start(&["--client-timeout", "2s"]);
-    put(&s3, "/data/large", "");
+    let (cluster, patient) = start(&[]);
+    let s3 = Gateway::start(&cluster, &["--client-timeout", "3s"]);
+    put(&patient, "/data/large", "");
     cluster.gabion().args(["truncate", "1GiB", "/s3/data/large"]).run().ok();
     let not_reading = s3.request("GET", "/data/large").begin();
     let without_head = ["", "GET /data HTTP/1.1\r\nhost"].map(|text| Exchange::open(s3.address, text));
@@ -103,17 +104,21 @@ fn clients_that_stall_are_disconnected() {
     for mut exchange in without_head {
         exchange.0.read_to_end(&mut Vec::new()).unwrap();
     }
-    until("the gateway gives the response up", seconds(60), || {
+    until("the gateway gives the response up", DEADLINE, || {
         not_reading.0.get_ref().write(b"\n").err()
     });
-    s3.request("GET", "/data/k").fails(404, "NoSuchKey");
+    patient.request("GET", "/data/k").fails(404, "NoSuchKey");
 }
 
 #[test]
 fn a_gateway_at_its_limit_asks_to_slow_down_and_recovers() {
-    let (_cluster, s3) = start(&["--memory", "64MiB", "--wait", "5s"]);
+    let (cluster, _patient) = start(&[]);
+    let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", "10s"]);
     let running = Vec::from_iter((0..16).map(|_| admitted(s3.request("PUT", "/data/k").announce(1))));
     s3.request("GET", "/data").fails(503, "SlowDown");
     drop(running);
-    assert!(get(&s3, "/data").all("Key").is_empty());
+    let listed = until("the gateway has noticed that its clients are gone", DEADLINE, || {
+        Some(s3.request("GET", "/data").send()).filter(|response| response.status != 503)
+    });
+    assert!(listed.ok().all("Key").is_empty());
 }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, GIB, MIB, content, damage, scaled, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, GIB, MIB, content, damage, scaled, until};
 use rustix::process::Signal;
 
 use super::{admitted, begin_upload, complete, get, in_chunks, put, put_part, start};
@@ -62,7 +62,7 @@ fn memory_does_not_grow_with_the_object() {
 
 #[test]
 fn transfers_do_not_notice_a_killed_leader_or_chunkserver() {
-    let mut cluster = Cluster::plan().chunkservers(4).start();
+    let mut cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
     let s3 = Gateway::start(&cluster, &[]);
     s3.create_bucket("data");
     // Each half is more than sockets and read-ahead hold.
@@ -80,14 +80,10 @@ fn transfers_do_not_notice_a_killed_leader_or_chunkserver() {
         upload.write(first);
         let victim = match role {
             "leader" => cluster.wait_leader(),
-            _ => until(
-                "a holder of the old object takes part in the upload",
-                seconds(60),
-                || {
-                    let grown = holders.iter().find(|(count, name)| files(name) > *count);
-                    grown.map(|(_, name)| name.clone())
-                },
-            ),
+            _ => until("a holder of the old object takes part in the upload", DEADLINE, || {
+                let grown = holders.iter().find(|(count, name)| files(name) > *count);
+                grown.map(|(_, name)| name.clone())
+            }),
         };
         cluster.kill(&victim);
         assert!(download.read(40 * MIB) == bytes);
@@ -124,12 +120,12 @@ fn a_gateway_that_is_stopped_finishes_its_requests() {
     let (cluster, mut s3) = start(&["--quiet"]);
     let mut running = admitted(s3.request("PUT", "/data/k").announce(4));
     s3.process.signal(Signal::TERM);
-    until("the gateway stops listening", seconds(60), || {
+    until("the gateway stops listening", DEADLINE, || {
         TcpStream::connect(s3.address).err()
     });
     running.write("last");
     running.response().ok();
-    assert!(s3.process.wait(seconds(60)).success());
+    assert!(s3.process.wait(DEADLINE).success());
     assert_eq!(cluster.stat("/s3/data/k").unwrap().length, 4);
     assert!(!s3.process.log().contains(&s3.key.secret));
 }

@@ -1,7 +1,7 @@
 //! Multipart uploads.
 
 use gabion_tests::s3::Gateway;
-use gabion_tests::{KIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, KIB, content, scaled, until};
 
 use super::{admitted, begin_upload, complete, copy, get, part, put, put_part, start};
 
@@ -116,7 +116,7 @@ fn unfinished_uploads_are_listed_until_they_are_aborted_or_idle() {
     }
     assert_eq!(cluster.names("/s3/.uploads/data").len(), 2);
     let _impatient = Gateway::start(&cluster, &["--keep-uploads", "1s"]);
-    until("idle uploads are removed", seconds(60), || {
+    until("idle uploads are removed", DEADLINE, || {
         cluster.names("/s3/.uploads/data").is_empty().then_some(())
     });
 }

@@ -22,7 +22,7 @@ use gabion_tests::command::{Outcome, Tool, left_in};
 use gabion_tests::proxy::Valve;
 use gabion_tests::s3::Gateway;
 use gabion_tests::skip::{missing, skip};
-use gabion_tests::{Cluster, MIB, content, long, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, long, seconds, until};
 
 /// More than a part of most clients.
 const LARGE_BYTES: u64 = 17 * MIB;
@@ -74,7 +74,7 @@ impl Session {
             );
             return None;
         }
-        let cluster = Cluster::plan().chunkservers(4).start();
+        let cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
         let gateway = Gateway::start(&cluster, &[]);
         let (home, address, bucket) = (cluster.scratch("home"), cluster.spare_address(90), "data".to_owned());
         let valve = Valve::new(cluster.runtime(), &address, &gateway.address.to_string());
@@ -168,7 +168,7 @@ impl Session {
     fn run_and_kill(&mut self, word: &str, victim: Victim) -> Outcome {
         self.valve.close_after(BEFORE_THE_FAULT);
         let mut running = self.script(word).start();
-        until("the transfer is under way", seconds(120), || {
+        until("the transfer is under way", DEADLINE, || {
             (self.valve.is_closed() || !running.is_running()).then_some(())
         });
         assert!(self.valve.is_closed(), "it ended before the fault: {}", running.wait());

@@ -12,7 +12,7 @@ use gabion_tests::binaries::binary;
 use gabion_tests::cluster::{Access, Cluster, fs_path};
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::load::{connect, put};
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, until};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -404,7 +404,7 @@ impl Work {
     #[track_caller]
     pub(crate) fn progress(&self, more: u64) {
         let goal = self.history.answered.load(Ordering::Relaxed) + more;
-        until("operations are answered", seconds(60), || {
+        until("operations are answered", DEADLINE, || {
             let ended = self.tasks.iter().any(JoinHandle::is_finished) || self.commands.is_finished();
             assert!(!ended, "a client has ended");
             (self.history.answered.load(Ordering::Relaxed) >= goal).then_some(())
@@ -416,6 +416,11 @@ impl Work {
     /// # Panics
     /// If there is none.
     pub(crate) fn judge(self, cluster: &Cluster) {
+        until(
+            "every kind of operation was both done and refused, and snapshots were made",
+            DEADLINE,
+            || is_varied(&self.history.records.lock()).then_some(()),
+        );
         self.history.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             cluster.runtime().block_on(task).expect("no client fails");
@@ -424,7 +429,8 @@ impl Work {
         cluster.runtime().block_on(look(&self.history, cluster.access()));
         let mut records = std::mem::take(&mut *self.history.records.lock());
         records.sort_by_key(|record| record.begin);
-        assert_worth(&records);
+        let unknown = records.iter().filter(|record| record.told.is_none()).count();
+        eprintln!("{} operations, {unknown} never answered", records.len());
         must_be_serial(&records);
     }
 }
@@ -449,8 +455,8 @@ async fn look(history: &History, access: Access) {
     }
 }
 
-/// A history in which little happened proves little.
-fn assert_worth(records: &[Record]) {
+/// Returns whether a history has over ten snapshots, and every other kind of operation both done and refused.
+fn is_varied(records: &[Record]) -> bool {
     let mut counts: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for record in records {
         let count = counts.entry(record.op.kind()).or_default();
@@ -460,19 +466,8 @@ fn assert_worth(records: &[Record]) {
             None => {}
         }
     }
-    let unknown = records.iter().filter(|record| record.told.is_none()).count();
-    eprintln!(
-        "{} operations, {unknown} never answered; done and refused: {counts:?}",
-        records.len()
-    );
-    let snapshots = counts.remove("snapshot");
-    assert!(
-        snapshots.is_some_and(|(done, _)| done > 10),
-        "hardly a snapshot was made"
-    );
-    let one_sided = counts.iter().find(|(_, (done, refused))| *done == 0 || *refused == 0);
-    assert_eq!(one_sided, None, "was never done, or never refused");
-    assert_eq!(counts.len(), 11, "some kind of operation was never tried");
+    let has_snapshots = counts.remove("snapshot").is_some_and(|(done, _)| done > 10);
+    has_snapshots && counts.len() == 11 && counts.values().all(|(done, refused)| *done > 0 && *refused > 0)
 }
 
 /// # Panics

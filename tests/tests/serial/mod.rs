@@ -14,7 +14,7 @@ use gabion_client::ErrorCode;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::network::Network;
 use gabion_tests::skip::skip;
-use gabion_tests::{scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, scaled, until};
 
 use checker::{Doubt, Record, explain};
 use clients::{Work, alone};
@@ -37,7 +37,7 @@ fn one_client_alone_is_told_what_the_model_says() {
 /// looked at before the log and not in it, an answer of one who does not lead would break it.
 #[test]
 fn a_serial_order_explains_what_all_were_told_while_leaders_are_killed() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let work = Work::start(&cluster);
     work.progress(progress());
     for _ in 0..scaled(2, 6) {
@@ -50,6 +50,7 @@ fn a_serial_order_explains_what_all_were_told_while_leaders_are_killed() {
         work.progress(progress());
     }
     work.judge(&cluster);
+    cluster.await_whole(DEADLINE);
     cluster.assert_clean();
 }
 
@@ -61,7 +62,7 @@ fn a_serial_order_explains_what_all_were_told_while_a_leader_is_cut_off_from_the
         let name = "a_serial_order_explains_what_all_were_told_while_a_leader_is_cut_off_from_the_others";
         return skip(name, &why);
     }
-    let mut cluster = Cluster::plan().namespaces().start();
+    let mut cluster = Cluster::plan().namespaces().short_timeouts(Detect::Leader).start();
     let work = Work::start(&cluster);
     for _ in 0..scaled(2, 6) {
         work.progress(progress());
@@ -69,7 +70,7 @@ fn a_serial_order_explains_what_all_were_told_while_a_leader_is_cut_off_from_the
         let others: Vec<_> = cluster.masters().into_iter().filter(|name| *name != old).collect();
         let term = cluster.status().term;
         cluster.network().part(&old, &others);
-        until("another master leads", seconds(15), || {
+        until("another master leads", DEADLINE, || {
             let status = others.iter().find_map(|name| cluster.status_of(name))?;
             (status.term > term && status.leader.is_some()).then_some(())
         });
@@ -78,6 +79,7 @@ fn a_serial_order_explains_what_all_were_told_while_a_leader_is_cut_off_from_the
         cluster.wait_ready();
     }
     work.judge(&cluster);
+    cluster.await_whole(DEADLINE);
     cluster.assert_clean();
 }
 

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use gabion_client::{Client, CreateOptions, EntryKind};
 use gabion_tests::cluster::fs_path;
-use gabion_tests::content;
 use gabion_tests::load::{get, put};
+use gabion_tests::{DEADLINE, content, until};
 use parking_lot::Mutex;
 
 use super::{REPLACE, well};
@@ -100,6 +100,16 @@ impl Journal {
         let end = self.tick();
         let mut steps = self.steps.lock();
         steps.get_mut(&writer).and_then(|steps| steps.last_mut()).unwrap().end = end;
+    }
+
+    /// Waits until every writer has begun and ended a step.
+    pub(super) fn await_step_of_each(&self) {
+        let now = self.tick();
+        until("every writer takes a step", DEADLINE, || {
+            let is_new = |step: &Step| step.begin > now && step.end < u64::MAX;
+            let steps = self.steps.lock();
+            steps.values().all(|steps| steps.iter().rev().any(is_new)).then_some(())
+        });
     }
 
     pub(super) fn steps(&self) -> BTreeMap<u64, Vec<Step>> {
