@@ -62,16 +62,16 @@ struct Operation {
 }
 
 /// What the clients of one kind measured.
-#[derive(Debug, serde::Serialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Clients {
-    what: &'static str,
+    what: String,
     phases: Vec<PhaseStats>,
 }
 
 /// What they measured in one phase.
-#[derive(Debug, serde::Serialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 struct PhaseStats {
-    phase: &'static str,
+    phase: String,
     per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
@@ -158,7 +158,10 @@ impl Load {
             let p99 = phases.iter().find(|seen| seen.phase == reference);
             let p99 = p99.with_context(|| format!("no {what} while {reference}"))?.p99_ms;
             phases.iter_mut().for_each(|seen| seen.p99_ratio = seen.p99_ms / p99);
-            clients.push(Clients { what, phases });
+            clients.push(Clients {
+                what: what.to_owned(),
+                phases,
+            });
         }
         Ok(clients)
     }
@@ -216,7 +219,7 @@ impl PhaseStats {
         let (first, last) = operations.first().zip(operations.last())?;
         let millis: Vec<f64> = operations.iter().map(|one| one.millis).collect();
         Some(Self {
-            phase,
+            phase: phase.to_owned(),
             per_second: operations.len() as f64 / (last.began - first.began).as_secs_f64().max(0.001),
             p50_ms: report::median(&millis),
             p99_ms: report::percentile(&millis, 0.99),
@@ -227,10 +230,12 @@ impl PhaseStats {
 
 /// Returns a table of what the clients measured.
 pub(crate) fn table(clients: &[Clients]) -> String {
-    let rows = clients.iter().flat_map(|of| std::iter::repeat(of.what).zip(&of.phases));
+    let rows = clients
+        .iter()
+        .flat_map(|of| std::iter::repeat(of.what.as_str()).zip(&of.phases));
     Columns::of(&rows.collect::<Vec<_>>())
         .words("clients", |&(what, _)| what)
-        .words("while", |(_, stats)| stats.phase)
+        .words("while", |(_, stats)| &stats.phase)
         .rounded("per second", 0, |(_, stats)| stats.per_second)
         .rounded("p50 ms", 2, |(_, stats)| stats.p50_ms)
         .rounded("p99 ms", 2, |(_, stats)| stats.p99_ms)

@@ -11,14 +11,16 @@ use gabion_client::terminal::{Columns, Format};
 
 use crate::failover::{self, Stalls};
 use crate::fill::{self, Filled};
+use crate::heal::{self, RepairResult};
 use crate::local::{Measurement, Shape};
 use crate::rates::{self, Rates};
+use crate::reclaim::{self, Reclaimed};
 use crate::report::{self, Row};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct All {
-    /// Some parts only. All of them take about a quarter of an hour.
+    /// Some parts only. All of them take more than a quarter of an hour.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
 }
@@ -42,6 +44,14 @@ pub(crate) enum Part {
     Chunkserver,
     /// A million files.
     Files,
+    /// Records appended to one file.
+    Append,
+    /// Leading masters stopped and cut off. Needs root.
+    SilentLeader,
+    /// Repair after a chunkserver is killed.
+    Repair,
+    /// A tree removed, and its space reclaimed.
+    Reclaim,
 }
 
 /// A measurement, and the function that compares its results with the expected figures.
@@ -55,7 +65,7 @@ const fn step(part: Part, command: &'static str, judge: fn(&str) -> Result<StepR
     Step { part, command, judge }
 }
 
-const STEPS: [Step; 14] = [
+const STEPS: [Step; 20] = [
     step(Part::Write, "write --size 1GiB", |said| {
         moved("write, one stream", said)
     }),
@@ -94,6 +104,20 @@ const STEPS: [Step; 14] = [
         |said| stalls("chunkserver cut off", [1.5, 1.5], said),
     ),
     step(Part::Files, "fill --files 1000000", files),
+    step(Part::Append, "append --writers 16", appends),
+    step(Part::SilentLeader, "failover --kills 9 --fault stop", |said| {
+        stalls("leader stopped", [1.5, 2.0], said)
+    }),
+    step(Part::SilentLeader, "failover --kills 9 --fault cut", |said| {
+        stalls("leader cut off", [1.5, 2.0], said)
+    }),
+    step(Part::Repair, "heal --size 1GiB --seconds 5", repair),
+    step(
+        Part::Repair,
+        "heal --size 256MiB --replicas 2 --seconds 5",
+        urgent_repair,
+    ),
+    step(Part::Reclaim, "reclaim --files 20000 --seconds 5", reclaimed),
 ];
 
 /// The results of one step.
@@ -160,6 +184,11 @@ pub(crate) async fn run(format: Format, arguments: &All, shape: Shape, script: &
     let mut figures = Vec::new();
     let wanted = |step: &&Step| arguments.only.is_empty() || arguments.only.contains(&step.part);
     for step in STEPS.iter().filter(wanted) {
+        let shape = match step.part {
+            // The lost replicas need a fourth server to go to.
+            Part::Repair => shape.with_chunkservers_at_least(4),
+            _ => shape,
+        };
         eprintln!("gabion-bench --local {shape} {}", step.command);
         match measure(step, shape, script).await {
             Ok(judged) => {
@@ -252,6 +281,46 @@ fn files(said: &str) -> Result<StepResult> {
         .at_most("a million files: restart, seconds", filled.restart_seconds, 2.0)
         .at_most("a million files: MiB resident", report::mib(resident), 300.0)
         .at_most("a million files: bytes on disk for each", per_file, 500.0))
+}
+
+fn appends(said: &str) -> Result<StepResult> {
+    let rates: Vec<Rates> = report::read(said)?;
+    let per_second = rate(&rates, "append", 16)?.per_second;
+    Ok(StepResult::new(rates::show(Format::Table, &rates)).at_least(
+        "4 KiB records appended a second",
+        per_second,
+        3000.0,
+    ))
+}
+
+/// Repair must start within two seconds after the default `timing.lost`, and run at half the speed of a plain copy or more.
+fn repair(said: &str) -> Result<StepResult> {
+    let result: RepairResult = report::read(said)?;
+    let idle = result.phases.first().context("no repair was measured")?;
+    Ok(StepResult::new(heal::show(Format::Table, &result))
+        .at_most(
+            "chunkserver killed: seconds until repair starts",
+            idle.first_copy_seconds,
+            17.0,
+        )
+        .at_least("repair: MiB/s, of a plain copy's", idle.ratio, 0.5))
+}
+
+/// Chunks with one replica left must not wait for `timing.lost`.
+fn urgent_repair(said: &str) -> Result<StepResult> {
+    let result: RepairResult = report::read(said)?;
+    let idle = result.phases.first().context("no repair was measured")?;
+    let what = "one replica left: seconds until repair starts";
+    Ok(StepResult::new(heal::show(Format::Table, &result)).at_most(what, idle.first_copy_seconds, 10.0))
+}
+
+/// The removal of a tree must be answered in 10 ms, and its space must be free within a minute.
+fn reclaimed(said: &str) -> Result<StepResult> {
+    let result: Reclaimed = report::read(said)?;
+    let free_after = result.seconds_until_free().context("no step was measured")?;
+    Ok(StepResult::new(reclaim::show(Format::Table, &result))
+        .at_most("tree removed: ms until the answer", result.answer_ms, 10.0)
+        .at_most("tree removed: seconds until its space is free", free_after, 60.0))
 }
 
 fn show(format: Format, figures: &[Figure]) -> String {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, FsPath};
+use gabion_client::{Client, CreateOptions, FsPath};
 use gabion_protocol::ServerId;
 use gabion_protocol::config::Size;
 use gabion_protocol::messages::master::{AdminStateChange, ChunkProblem, Health, ServerInfo};
@@ -30,33 +30,37 @@ pub(crate) struct RepairArguments {
     /// Bytes stored before.
     #[arg(long, default_value = "2GiB")]
     size: Size,
+    /// Replicas of the stored file. With 2, the killed server leaves chunks with one replica, which are repaired sooner.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=3))]
+    replicas: u8,
     #[command(flatten)]
     beside: LoadArguments,
 }
 
 /// The results of the measurement.
-#[derive(Debug, serde::Serialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct RepairResult {
     /// MiB a second of a plain copy of files on the same disk, each synced, from a source that is not in the page cache.
     copy_mib_per_second: f64,
     /// The repair without clients, then the one beside clients.
-    phases: Vec<Phase>,
+    pub(crate) phases: Vec<Phase>,
     /// What the clients measured.
     clients: Vec<beside::Clients>,
 }
 
-#[derive(Debug, serde::Serialize)]
-struct Phase {
-    what: &'static str,
+/// The figures of one repair.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Phase {
+    what: String,
     /// Bytes of the replicas that the killed server had.
     bytes: u64,
     /// Seconds from SIGKILL until the first replica was ordered; beside clients, from the end of the maintenance.
-    first_copy_seconds: f64,
+    pub(crate) first_copy_seconds: f64,
     /// Seconds from then until no chunk had too few replicas.
     healing_seconds: f64,
     mib_per_second: f64,
     /// `mib_per_second` over that of the plain copy.
-    ratio: f64,
+    pub(crate) ratio: f64,
 }
 
 /// Pause between two checks of the repair's progress.
@@ -89,7 +93,11 @@ async fn measure(client: &Client, arguments: &RepairArguments, top: &FsPath, scr
     let scratch = data::Scratch::new(&arguments.cluster)?;
     let source = scratch.make_source(arguments.size.0)?;
     let path = top.join("stored")?;
-    data::upload(client, &source, &path, data::with_parents()).await?;
+    let options = CreateOptions {
+        replicas: Some(arguments.replicas),
+        ..data::with_parents()
+    };
+    data::upload(client, &source, &path, options).await?;
     let nodes = Nodes::new(&arguments.cluster, script);
     let copied = plain_copy(&source, scratch.path(), arguments.size.0)?;
     let mut phases = vec![heal(client, &nodes, &path, None, copied).await?];
@@ -163,7 +171,7 @@ async fn heal(client: &Client, nodes: &Nodes, path: &FsPath, mut load: Option<&m
     healthy(client).await?;
     let mib_per_second = mib(bytes) / healing_seconds;
     Ok(Phase {
-        what,
+        what: what.to_owned(),
         bytes,
         first_copy_seconds: (first - killed).as_secs_f64(),
         healing_seconds,
@@ -203,8 +211,9 @@ async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
 /// Waits until no chunk of the file has more replicas than it needs, as it has after a server returned with its own.
 async fn wait_for_surplus_removed(client: &Client, path: &FsPath) -> Result<()> {
     wait(async || {
-        let (_, extents) = client.locate(path).await?;
-        Ok(extents.iter().all(|extent| extent.replicas.len() == 3))
+        let (entry, extents) = client.locate(path).await?;
+        let wanted = usize::from(entry.replicas);
+        Ok(extents.iter().all(|extent| extent.replicas.len() == wanted))
     })
     .await
 }
@@ -228,7 +237,7 @@ pub(crate) fn show(format: Format, healed: &RepairResult) -> String {
         return report::json(healed);
     }
     let phases = Columns::of(&healed.phases)
-        .words("healing", |phase| phase.what)
+        .words("healing", |phase| &phase.what)
         .rounded("MiB", 0, |phase| mib(phase.bytes))
         .rounded("first replica after s", 1, |phase| phase.first_copy_seconds)
         .rounded("seconds", 1, |phase| phase.healing_seconds)

@@ -21,6 +21,14 @@ pub(crate) struct Shape {
     chunkservers: u8,
 }
 
+impl Shape {
+    /// Returns this shape, with more chunkservers if it has fewer than `count`.
+    pub(crate) fn with_chunkservers_at_least(mut self, count: u8) -> Self {
+        self.chunkservers = self.chunkservers.max(count);
+        self
+    }
+}
+
 impl Default for Shape {
     /// Returns the smallest cluster that survives the loss of any one process.
     fn default() -> Self {

@@ -29,17 +29,25 @@ pub(crate) struct Reclaim {
 }
 
 /// The results of the measurement.
-#[derive(Debug, serde::Serialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Reclaimed {
     files: u64,
-    answer_ms: f64,
+    /// Milliseconds until the removal was answered.
+    pub(crate) answer_ms: f64,
     steps: Vec<Step>,
     clients: Vec<beside::Clients>,
 }
 
-#[derive(Debug, serde::Serialize)]
+impl Reclaimed {
+    /// Returns the seconds from the answer to the removal until the last step had ended.
+    pub(crate) fn seconds_until_free(&self) -> Option<f64> {
+        self.steps.last().map(|step| step.after_seconds + step.seconds)
+    }
+}
+
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 struct Step {
-    what: &'static str,
+    what: String,
     /// Seconds from the answer to the removal until the step began.
     after_seconds: f64,
     seconds: f64,
@@ -155,7 +163,7 @@ async fn watch(client: &Client, load: &mut Load, of: Of, files: u64, answered: I
         };
         let (seconds, count) = (at.elapsed().as_secs_f64(), first - left);
         return Ok(Step {
-            what,
+            what: what.to_owned(),
             after_seconds: (at - answered).as_secs_f64(),
             seconds,
             count,
@@ -170,7 +178,7 @@ pub(crate) fn show(format: Format, reclaimed: &Reclaimed) -> String {
         return report::json(reclaimed);
     }
     let steps = Columns::of(&reclaimed.steps)
-        .words("reclaimed", |step| step.what)
+        .words("reclaimed", |step| &step.what)
         .rounded("from s on", 1, |step| step.after_seconds)
         .rounded("seconds", 1, |step| step.seconds)
         .numbers("count", |step| step.count)
