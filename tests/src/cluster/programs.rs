@@ -49,6 +49,15 @@ impl Cluster {
     pub fn use_programs(&mut self, dir: Option<&Path>) {
         self.plan.programs = dir.map(Path::to_owned);
     }
+
+    /// Returns the path of a program of the build in use.
+    ///
+    /// # Panics
+    /// If it does not exist.
+    #[must_use]
+    pub fn program(&self, name: &str) -> PathBuf {
+        self.plan.program(name)
+    }
 }
 
 impl Access {
