@@ -3,13 +3,16 @@
 //!
 //! It is JSON: `tree` holds what has a name, `snapshots` what each of them shows, then there are `trash`, `quotas`, `servers` and
 //! `balance`. Left out is what changes by itself: heartbeats, free space, how long something is kept, in how many chunks a file
-//! lies.
+//! lies. From feature level 2 on there are also `events`, `muted` and, if the cluster has buckets, `s3`.
+
+mod s3;
 
 use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
 use crate::cluster::Cluster;
+use crate::sample::level2;
 use crate::{content, seconds};
 
 /// All of it.
@@ -36,14 +39,40 @@ pub fn all(cluster: &Cluster) -> Value {
     let trash = query_json(cluster, &["trash", "list"])["entries"].take();
     let servers = query_json(cluster, &["admin", "server", "list"])["servers"].take();
     let balance = query_json(cluster, &["admin", "balance", "plan"])["runs"].take();
-    json!({
+    let mut all = json!({
         "tree": tree,
         "snapshots": snapshots,
         "trash": each(trash, &["id", "path", "kind", "bytes", "entries", "removed"]),
         "quotas": quotas,
         "servers": each(servers, &["id", "name", "rack", "condition"]),
         "balance": { "runs": balance },
-    })
+    });
+    if cluster.status().level >= level2::LEVEL {
+        all["events"] = events(cluster);
+        all["muted"] = muted(cluster);
+    }
+    if all["tree"].get("/s3").is_some() {
+        all["s3"] = s3::all(cluster);
+    }
+    all
+}
+
+/// Returns the events by their numbers, so that later events do not count as differences.
+fn events(cluster: &Cluster) -> Value {
+    let listed = query_json(cluster, &["admin", "events", "--lines", "1000"]);
+    let events = listed["events"].as_array().expect("events are a list").iter();
+    events
+        .map(|event| (event["number"].to_string(), event.clone()))
+        .collect()
+}
+
+/// Returns the codes of the findings that are muted.
+fn muted(cluster: &Cluster) -> Value {
+    // The exit code depends on the other findings.
+    let health = cluster.operator().args(["admin", "health", "-o", "json"]).run().json();
+    let findings = health["findings"].as_array().expect("findings are a list").iter();
+    let muted = findings.filter(|finding| !finding["muted_for_ms"].is_null());
+    muted.map(|finding| finding["code"].clone()).collect()
 }
 
 /// What is at `root` and below, by path: all that is told of it, and of files length and checksum of what is read.

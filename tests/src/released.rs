@@ -1,16 +1,82 @@
-//! Clusters that a release left behind: packed with their keys and all their data, and opened again where they were made.
+//! The releases, their programs, and the clusters that they left behind. Such a cluster is packed with its keys and all
+//! its data.
 //!
 //! Masters know each other by the addresses in their log, so such a cluster starts on its own address only. Whoever holds
 //! that keeps others away from it: another test, and another run of the tests.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use gabion_protocol::hello::LEVEL_MAX;
 use tempfile::TempDir;
 
 use crate::command::Tool;
-use crate::wait::{seconds, until};
+use crate::skip::skip;
+use crate::{Cluster, DEADLINE, seconds, until};
+
+/// A commit whose programs, scripts and data must keep working. `ops/lib/released.sh` lists the same commits.
+#[derive(Debug, Clone, Copy)]
+pub struct Release {
+    /// The abbreviated commit, which also names the directories of its programs and of its data.
+    pub name: &'static str,
+    /// The highest feature level that it knows.
+    pub level: u32,
+}
+
+/// The first release.
+pub const E3B02CA: Release = Release {
+    name: "e3b02ca",
+    level: 1,
+};
+/// The second release, which added the mount and the S3 gateway.
+pub const FBA1805: Release = Release {
+    name: "fba1805",
+    level: 2,
+};
+
+/// The environment variable that names a directory with one subdirectory of programs for each release.
+const PROGRAMS: &str = "GABION_TEST_RELEASED";
+
+impl Release {
+    /// Returns the directory of the release's programs. If there is none, it reports the calling test as skipped.
+    #[must_use]
+    pub fn programs(self) -> Option<PathBuf> {
+        let dir = std::env::var_os(PROGRAMS).map(|all| Path::new(&all).join(self.name));
+        let dir = dir.filter(|dir| dir.is_dir());
+        if dir.is_none() {
+            let why = format!(
+                "{PROGRAMS} has no programs of {}; ops/test upgrade builds them",
+                self.name
+            );
+            skip(std::thread::current().name().unwrap_or("upgrade"), &why);
+        }
+        dir
+    }
+
+    /// Returns the directory of the data that the release wrote, relative to the package, where Cargo runs tests.
+    #[must_use]
+    pub fn data(self) -> PathBuf {
+        Path::new("tests/released").join(self.name)
+    }
+}
+
+/// Raises the feature level of a cluster whose servers all run the programs under test.
+///
+/// # Panics
+/// If the cluster keeps refusing.
+#[track_caller]
+pub fn finish_upgrade(cluster: &Cluster) {
+    until("the upgrade is finished", DEADLINE, || {
+        let finish = cluster.operator().args(["admin", "upgrade", "finish", "--apply"]).run();
+        // A new leader refuses until it has heard from every server.
+        let is_too_early = finish.unlike(4, &["CONFLICT"]).is_none();
+        (!is_too_early).then(|| finish.ok())
+    });
+    until("the leader has the newest feature level", DEADLINE, || {
+        (cluster.status().level == LEVEL_MAX).then_some(())
+    });
+}
 
 /// The address of all of them. No other cluster of the tests gets it.
 pub const HOST: &str = "127.32.0.1";
@@ -27,13 +93,13 @@ pub struct Held(#[expect(dead_code, reason = "it is held, not used")] TcpListene
 /// Waits until nobody uses [`HOST`], and takes it.
 ///
 /// # Panics
-/// After five minutes: each who has it needs seconds.
+/// After half an hour, which lets several runs of the tests take turns on a loaded machine.
 #[must_use]
 #[track_caller]
 pub fn hold_host() -> Held {
     until(
         "nobody has the address of released clusters",
-        seconds(300),
+        seconds(1800),
         || match TcpListener::bind((HOST, HELD_BY_PORT)) {
             Ok(listener) => Some(Held(listener)),
             Err(error) if error.kind() == ErrorKind::AddrInUse => None,

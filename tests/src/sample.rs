@@ -1,17 +1,17 @@
 //! One of everything that a cluster can hold, made by the command line and the library as users make it.
 //!
 //! Whoever adds a kind of thing that is stored adds it here: the data that each release leaves to the next ones, and the
-//! upgrade under load, are filled from here and from nowhere else.
+//! upgrade under load, are filled from here and from nowhere else. [`fill`] needs only feature level 1, and each later
+//! level has a module. Stored releases were written with this code, so add to it but do not change what it writes.
 
-use std::time::Duration;
+pub mod level2;
 
 use gabion_client::CreateOptions;
 use gabion_protocol::messages::master::{Query, Response};
 
 use crate::cluster::{Cluster, fs_path};
 use crate::load::connect;
-use crate::wait::{seconds, until};
-use crate::{KIB, MIB};
+use crate::{DEADLINE, KIB, MIB, until};
 
 /// Bytes after which the content goes on with another word.
 const WORD_REPEATED: usize = 32 << 10;
@@ -222,7 +222,7 @@ pub fn resume(cluster: &Cluster) {
 /// If that takes too long, or nothing was merged.
 #[track_caller]
 pub fn settle(cluster: &Cluster) {
-    until("little pieces lie together", seconds(60), || {
+    until("little pieces lie together", DEADLINE, || {
         match cluster.query(&Query::Merges) {
             Ok(Response::Merges {
                 done,
@@ -232,7 +232,7 @@ pub fn settle(cluster: &Cluster) {
             other => panic!("{other:?}"),
         }
     });
-    cluster.await_whole(Duration::from_secs(60));
+    cluster.await_whole(DEADLINE);
 }
 
 #[cfg(test)]

@@ -6,36 +6,38 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use gabion_tests::catalogue::{self, assert_same};
-use gabion_tests::{Cluster, MIB, released, sample, scaled, seconds};
+use gabion_tests::released::{self, Release};
+use gabion_tests::sample::{self, level2};
+use gabion_tests::{Cluster, DEADLINE, MIB, mount};
 use serde_json::Value;
 
-/// What the releases left. Cargo runs tests where their package is.
-fn releases() -> Vec<PathBuf> {
-    let entries = std::fs::read_dir("tests/released").unwrap();
-    let mut found: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-    found.retain(|path| path.is_dir());
-    found.sort();
-    found
+/// When the operator finishes the upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Finish {
+    BeforeWork,
+    AfterWork,
 }
 
 #[test]
-fn what_a_release_stored_is_there_and_work_goes_on() {
-    let releases = releases();
-    assert!(!releases.is_empty(), "there is nothing to open");
-    for release in releases {
-        eprintln!("opening {}", release.display());
-        open(&release);
-    }
+fn the_data_of_e3b02ca_is_there_and_work_goes_on() {
+    open(released::E3B02CA, Finish::AfterWork);
+    open(released::E3B02CA, Finish::BeforeWork);
 }
 
-fn open(release: &Path) {
-    let kept = std::fs::read_to_string(release.join("contents.json")).unwrap();
+#[test]
+fn the_data_of_fba1805_is_there_and_work_goes_on() {
+    open(released::FBA1805, Finish::AfterWork);
+    open(released::FBA1805, Finish::BeforeWork);
+}
+
+fn open(release: Release, finish: Finish) {
+    let kept = std::fs::read_to_string(release.data().join("contents.json")).unwrap();
     let kept: Value = serde_json::from_str(&kept).unwrap();
     let _host = released::hold_host();
-    let dir = released::unpack(&release.join("data.tar.gz"));
+    eprintln!("opening the data of {} ({finish:?})", release.name);
+    let dir = released::unpack(&release.data().join("data.tar.gz"));
     let mut cluster = Cluster::plan().host(released::HOST).left_in(dir).prepare();
     for name in [cluster.masters(), cluster.chunkservers()].concat() {
         let directory = &cluster.node(&name).dir;
@@ -44,17 +46,33 @@ fn open(release: &Path) {
     }
     cluster.start_all();
     cluster.wait_ready();
+    if finish == Finish::BeforeWork {
+        released::finish_upgrade(&cluster);
+    }
     assert_same(&kept, &catalogue::all(&cluster));
-    // The master that was killed has applied its log anew: the same commands gave the same rows.
+    // The master that was killed has replayed its log, and the same commands must have produced the same rows.
     cluster.assert_clean();
 
     go_on(&cluster, &kept);
-    let now = catalogue::all(&cluster);
+    if release.level >= level2::LEVEL {
+        level2::use_objects(&cluster);
+        if mount::is_possible(&[]) {
+            level2::use_mount(&cluster);
+        }
+    }
+    cluster.await_whole(DEADLINE);
+    let mut now = catalogue::all(&cluster);
+    // The mute ends with its finding, at the leader's next check.
+    now.as_object_mut().unwrap().remove("muted");
+    if finish == Finish::AfterWork {
+        assert_eq!(cluster.status().level, release.level, "only an operator raises it");
+        released::finish_upgrade(&cluster);
+    }
     cluster.kill_all();
     cluster.start_all();
     cluster.wait_ready();
     assert_same(&now, &catalogue::all(&cluster));
-    cluster.await_whole(seconds(scaled(60, 300)));
+    cluster.await_whole(DEADLINE);
     cluster.assert_clean();
 }
 

@@ -5,14 +5,17 @@
 //! cargo run --release -p gabion-tests --example write-released -- NAME [PROGRAMS]
 //! ```
 //!
-//! NAME becomes a directory beside this file, and is to be committed; the suite `released` opens every one that is there.
-//! PROGRAMS is the directory of the release's programs, by default those of this build.
+//! NAME becomes a directory beside this file, which you commit. Then add tests for it to `released` and `upgrade`.
+//! PROGRAMS is the directory of the release's programs, by default those of this build. You must be able to mount.
 
 #![allow(clippy::unwrap_used, reason = "it ends where something fails, and says where")]
 
 use std::path::Path;
 
-use gabion_tests::{Cluster, MIB, catalogue, released, sample, seconds, until};
+use gabion_tests::mount::Mount;
+use gabion_tests::sample::{self, level2};
+use gabion_tests::{Cluster, DEADLINE, MIB, catalogue, released, until};
+use rustix::process::Signal;
 
 /// Is removed before the end, as an operator does it.
 const LEAVES: &str = "c4";
@@ -33,25 +36,34 @@ fn main() {
     }
     let mut cluster = plan.start();
     sample::fill(&cluster);
+    level2::fill(&cluster);
+    level2::fill_through_mount(&cluster);
     remove_server(&mut cluster);
     sample::settle(&cluster);
-    // Chunks that nobody needs any more, and that still are on the disks.
-    let passing = cluster
-        .gabion()
-        .args(["upload", "--chunk-size", "1MiB", "-", "/passing"]);
-    passing.run_with(&sample::bytes(1, 2 * MIB)).ok();
-    cluster.gabion().args(["rm", "--now", "/passing"]).run().ok();
     // What operators have said.
     for line in ["server maintenance c3 --for 7d --apply", "balance stop --apply"] {
         cluster.operator().arg("admin").args(line.split(' ')).run().ok();
     }
+    until("the stopped balancing is a finding, and can be muted", DEADLINE, || {
+        let mute = ["admin", "health", "mute", "SWITCHED_OFF", "--for", "30d"];
+        (cluster.operator().args(mute).run().code() == 0).then_some(())
+    });
     // One master has a state of its own to send, the others have their logs.
     cluster.operator().args(["admin", "raft", "snapshot"]).run().ok();
     cluster.gabion().args(["touch", "/after-the-snapshot"]).run().ok();
+    // The masters keep a file that has lost its name for as long as a program has it open.
+    let mut mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    program.run("fd = open('unlinked', O_CREAT | O_RDWR); write(fd, b'still open'); fsync(fd); unlink('unlinked')");
     let kept = catalogue::all(&cluster);
     cluster.assert_clean();
+    // Garbage that is still on the disks. It comes last, because it is removed within seconds.
+    let passing = ["upload", "--replicas", "2", "--chunk-size", "1MiB", "-", "/passing"];
+    cluster.gabion().args(passing).run_with(&sample::bytes(1, 2 * MIB)).ok();
+    cluster.gabion().args(["rm", "--now", "/passing"]).run().ok();
 
     // What a crash leaves has to be read, too.
+    mount.end(Signal::KILL);
     for name in ["m3", "c3"] {
         cluster.kill(name);
     }
@@ -71,10 +83,10 @@ fn main() {
 fn remove_server(cluster: &mut Cluster) {
     let server = |line: &[&str]| cluster.operator().args(["admin", "server"]).args(line).run();
     server(&["drain", LEAVES, "--apply"]).ok();
-    until("the server is empty, and can be removed", seconds(120), || {
+    until("the server is empty, and can be removed", DEADLINE, || {
         (server(&["remove", LEAVES, "--apply"]).code() == 0).then_some(())
     });
-    until("the server is forgotten", seconds(60), || {
+    until("the server is forgotten", DEADLINE, || {
         let listed = server(&["list", "-o", "json"]).ok().json();
         let servers = listed["servers"].as_array().unwrap();
         servers.iter().all(|server| server["name"] != LEAVES).then_some(())
