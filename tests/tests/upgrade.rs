@@ -1,215 +1,345 @@
-//! A cluster takes a new release process by process, and gives it back, while everybody works.
+//! A cluster of each earlier release is upgraded one process at a time, rolled back and upgraded again, while clients work.
 //!
-//! The former release's programs are built and named by `ops/test upgrade`; without them there is nothing to upgrade from.
+//! `ops/test upgrade` builds the programs of the releases. Without them, these tests are skipped.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
+mod clients;
 
-use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clients::OldClient;
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_tests::catalogue::{self, assert_same};
-use gabion_tests::cluster::Access;
-use gabion_tests::load::Load;
-use gabion_tests::skip::skip;
-use gabion_tests::{Cluster, KIB, content, sample, seconds, until};
+use gabion_tests::cluster::fs_path;
+use gabion_tests::load::{Load, connect};
+use gabion_tests::released::{self, Release};
+use gabion_tests::sample::{self, level2};
+use gabion_tests::{Cluster, DEADLINE, mount, seconds, until};
+use serde_json::Value;
 
-/// Names the directory of the former release's programs.
-const FORMER: &str = "GABION_TEST_RELEASED";
-/// Snapshots soon, and a log kept so short that a master that was away must get one.
-const SHORT_LOG: &str = "[raft]\nsnapshot_every = 100\nkeep_log = 20\n";
-const KEPT_LOG: u64 = 20;
-/// Files that a client of the former release has at a time.
-const FILES: usize = 5;
+/// Frequent snapshots and a short log, so that a master that was away needs a snapshot.
+const SHORT_LOG: &str = "[raft]\nsnapshot_every = 1000\nkeep_log = 20\n";
+/// Keeps a busy machine from causing elections. The first release does not have this setting.
+const SLOW_HEARTBEAT: &str = "[raft]\nheartbeat = \"500ms\"\n";
+/// How far a snapshot must be ahead of a log entry before masters drop that entry. The masters of all releases keep
+/// `keep_log` entries, and drop no fewer than 4096 at a time.
+const DROPPED_AFTER: u64 = 20 + 4096 + 1;
 
-/// The cluster, the two releases, and those who work with it meanwhile.
-struct Upgrade {
-    cluster: Cluster,
-    former: PathBuf,
-    load: Load,
-    clients: FormerClient,
+/// Which programs a process runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Build {
+    /// Those of the release.
+    Old,
+    /// Those under test.
+    New,
 }
 
-/// Every process is replaced by one of this release, masters first and their leader last, as an operator does it; half-way all
-/// go back; then all are replaced for good. Clients of both releases work all the time and notice nothing, what a master missed
-/// it gets from one of the other release, the masters' states are equal after each step, and what was there stays as it was.
+/// A cluster in the middle of an upgrade, and its clients. The clients come first, so that they are dropped first.
+struct Upgrade {
+    old_clients: Vec<OldClient>,
+    load: Load,
+    cluster: Cluster,
+    release: Release,
+    old_programs: PathBuf,
+    /// The servers that run the programs under test.
+    upgraded: BTreeSet<String>,
+}
+
 #[test]
-fn each_process_is_replaced_and_back_while_clients_work() {
-    let Some(former) = std::env::var_os(FORMER).map(PathBuf::from) else {
-        let why = format!("{FORMER} names no programs of the former release; ops/test upgrade builds them");
-        return skip("each_process_is_replaced_and_back_while_clients_work", &why);
-    };
-    let cluster = Cluster::plan().programs(&former).master_tables(SHORT_LOG).start();
+fn from_fba1805() {
+    upgrade_from(released::FBA1805);
+}
+
+#[test]
+fn from_e3b02ca() {
+    upgrade_from(released::E3B02CA);
+}
+
+/// Old and new clients work all the time and see no failure. Old and new masters take turns as leader, and each kind
+/// sends a snapshot to the other. The masters' states are equal after each step, and the stored data stays as it was.
+fn upgrade_from(release: Release) {
+    let Some(old_programs) = release.programs() else { return };
+    // The fourth chunkserver lets writes have three replicas while one server is being replaced.
+    let plan = Cluster::plan().chunkservers(4).programs(&old_programs);
+    let has_level_2 = release.level >= level2::LEVEL;
+    let heartbeat = if has_level_2 { SLOW_HEARTBEAT } else { "" };
+    let cluster = plan.master_tables(SHORT_LOG).master_tables(heartbeat).start();
+    let has_mount = has_level_2 && mount::is_possible(&["fallocate"]);
     sample::fill(&cluster);
+    if has_level_2 {
+        level2::fill(&cluster);
+    }
+    if has_mount {
+        level2::fill_through_mount(&cluster);
+    }
     sample::settle(&cluster);
     let kept = catalogue::all(&cluster);
+
+    let mut old_clients = vec![OldClient::command_line(&cluster)];
+    old_clients.extend(has_level_2.then(|| OldClient::gateway(&cluster)));
+    old_clients.extend(has_mount.then(|| OldClient::mount(&cluster)));
     let mut upgrade = Upgrade {
-        load: Load::start(&cluster, 2),
-        clients: FormerClient::start(&cluster.access(), &former),
+        old_clients,
+        load: Load::start(&cluster, 1),
         cluster,
-        former,
+        release,
+        old_programs,
+        upgraded: BTreeSet::new(),
     };
-
-    let masters = upgrade.masters();
-    masters.iter().for_each(|name| upgrade.replace(name, false));
-    upgrade.replace("c1", false);
-    // Back, in the other order.
-    upgrade.replace("c1", true);
-    let masters = upgrade.masters();
-    masters.iter().for_each(|name| upgrade.replace(name, true));
-    // For good.
-    let masters = upgrade.masters();
-    masters.iter().for_each(|name| upgrade.replace(name, false));
-    ["c1", "c2", "c3"].iter().for_each(|name| upgrade.replace(name, false));
-
-    // There is no way back from here.
     upgrade.cluster.use_programs(None);
-    assert_eq!(upgrade.cluster.status().level, LEVEL_FIRST, "nobody has raised it");
-    let finish = ["admin", "upgrade", "finish", "--apply"];
-    upgrade.cluster.operator().args(finish).run().ok();
-    assert_eq!(upgrade.cluster.status().level, LEVEL_MAX);
-    upgrade.work_goes_on();
+    upgrade.roll_forward_and_back();
+    upgrade.finish();
+    upgrade.old_tools_work();
+    upgrade.old_servers_are_refused();
 
-    let Upgrade {
-        mut cluster,
-        load,
-        clients,
-        ..
-    } = upgrade;
-    clients.stop();
-    load.stop().assert_unnoticed(&cluster);
-    cluster.use_programs(None);
-    for dir in ["/load", "/former"] {
-        cluster.gabion().args(["rm", "-r", "--now", dir]).run().ok();
-    }
+    drop(upgrade.old_clients);
+    let cluster = upgrade.cluster;
+    upgrade.load.stop().assert_unnoticed(&cluster);
+    let remove = cluster.gabion().args(["rm", "-r", "-f", "--now", "/load"]);
+    remove.args(clients::DIRECTORIES).run().ok();
     assert_same(&kept, &catalogue::all(&cluster));
     sample::resume(&cluster);
-    cluster.await_whole(seconds(60));
+    if has_level_2 {
+        level2::use_objects(&cluster);
+    }
+    if has_mount {
+        level2::use_mount(&cluster);
+    }
+    cluster.await_whole(DEADLINE);
     cluster.assert_clean();
 }
 
 impl Upgrade {
-    /// The masters, the leader last.
-    fn masters(&self) -> Vec<String> {
-        let leader = self.cluster.wait_leader();
-        let mut masters = self.cluster.masters();
-        masters.sort_by_key(|name| *name == leader);
-        masters
+    /// Upgrades the masters and a chunkserver, and rolls them back. The first master of each pass gets a snapshot, which
+    /// can only come from a master of the other build.
+    fn roll_forward_and_back(&mut self) {
+        for build in [Build::New, Build::Old] {
+            self.replace_with_snapshot("m1", build);
+            self.lead_in_turns(["m1", "m2"]);
+            self.replace("c1", build);
+            self.replace("m2", build);
+            self.lead_in_turns(["m2", "m3"]);
+            // This master leads, and hands over when it is stopped.
+            self.replace("m3", build);
+        }
     }
 
-    /// Stops a server, which hands over what it has to, and starts it from the former release or from this one.
-    fn replace(&mut self, name: &str, back: bool) {
-        eprintln!(
-            "{name} becomes one of {} release",
-            if back { "the former" } else { "this" }
+    /// Upgrades every server and raises the feature level, which is refused as long as one of them is old.
+    fn finish(&mut self) {
+        for name in ["c1", "m1", "m2"] {
+            self.replace(name, Build::New);
+        }
+        self.cluster.make_leader("m1");
+        self.finish_is_refused("m3");
+        for name in ["m3", "c2", "c3"] {
+            self.replace(name, Build::New);
+        }
+        self.finish_is_refused("c4");
+        self.await_versions();
+        self.replace("c4", Build::New);
+        self.await_versions();
+        assert_eq!(self.cluster.status().level, self.release.level);
+        released::finish_upgrade(&self.cluster);
+        self.await_work();
+    }
+
+    fn finish_is_refused(&self, old_server: &str) {
+        // During an election the refusal is another one.
+        until(
+            &format!("{old_server} prevents finishing the upgrade"),
+            DEADLINE,
+            || {
+                let finish = self.cluster.operator().args(["admin", "upgrade", "finish", "--apply"]);
+                let outcome = finish.run();
+                assert_ne!(outcome.code(), 0, "{old_server} is old: {outcome}");
+                outcome.unlike(4, &["CONFLICT", old_server]).is_none().then_some(())
+            },
         );
-        let is_master = name.starts_with('m');
-        if !is_master {
-            // One replica is away meanwhile: the others must be there.
-            self.cluster.await_whole(seconds(60));
-        }
-        let had = self.cluster.status().last_log;
-        self.cluster.stop(name);
-        if is_master {
-            until(
-                "the other masters have dropped the log that this one needs",
-                seconds(120),
-                || {
-                    let status = self.cluster.status_of(&self.cluster.leader()?)?;
-                    (status.snapshot.unwrap_or(0).saturating_sub(KEPT_LOG) > had + 1).then_some(())
-                },
-            );
-        }
-        self.work_goes_on();
-        self.cluster.use_programs(back.then_some(&*self.former));
-        self.cluster.start(name);
-        self.cluster.wait_ready();
-        self.work_goes_on();
-        for programs in [None, Some(&*self.former)] {
-            self.cluster.use_programs(programs);
-            self.cluster.verify().arg("masters").run().ok();
-        }
     }
 
-    fn work_goes_on(&self) {
-        self.load.await_progress(10, seconds(60));
-        self.clients.await_progress(1);
-    }
-}
-
-/// Somebody who uses the command line of the former release, and goes on using it.
-struct FormerClient {
-    stop: Arc<AtomicBool>,
-    rounds: Arc<AtomicU64>,
-    thread: JoinHandle<()>,
-}
-
-impl FormerClient {
-    fn start(access: &Access, programs: &Path) -> Self {
-        let (stop, rounds) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-        let (access, gabion) = (access.clone(), programs.join("gabion"));
-        let thread = {
-            let (stop, rounds) = (Arc::clone(&stop), Arc::clone(&rounds));
-            std::thread::spawn(move || work(&access, &gabion, &stop, &rounds))
-        };
-        Self { stop, rounds, thread }
-    }
-
-    fn await_progress(&self, more: u64) {
-        let target = self.rounds.load(Ordering::Relaxed) + more;
-        until("a client of the former release gets on", seconds(60), || {
-            assert!(!self.thread.is_finished(), "a client of the former release has failed");
-            (self.rounds.load(Ordering::Relaxed) >= target).then_some(())
+    /// Waits until the status shows this version, and an uptime, for exactly the chunkservers that were upgraded.
+    fn await_versions(&self) {
+        until("the status shows the chunkservers' versions", DEADLINE, || {
+            let status = self.cluster.operator().args(["admin", "status", "-o", "json"]);
+            let status = status.run().ok().json();
+            let is_right = |server: &Value| {
+                let is_new = server["version"] == env!("CARGO_PKG_VERSION") && server["uptime_ms"].is_u64();
+                is_new == self.upgraded.contains(server["name"].as_str().unwrap())
+            };
+            status["servers"].as_array().unwrap().iter().all(is_right).then_some(())
         });
     }
 
-    fn stop(self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread
-            .join()
-            .expect("clients of the former release notice nothing");
-    }
-}
-
-/// Writes, reads, lists, renames and removes, and finds at once what it did. Each command must succeed.
-fn work(access: &Access, gabion: &Path, stop: &AtomicBool, rounds: &AtomicU64) {
-    let run = |line: &str, input: &[u8]| {
-        let outcome = access.tool(gabion).args(line.split(' ')).run_with(input);
-        // While a chunkserver is away there are two replicas of three: no failure, and told. The released program says
-        // "copies".
-        let said_fewer = |said: &str| said.contains("fewer replicas") || said.contains("fewer copies");
-        let is_fine = outcome.code() == 0 || (outcome.code() == 8 && said_fewer(&outcome.stderr));
-        assert!(is_fine, "{outcome}");
-        outcome.stdout
-    };
-    run("mkdir /former", b"");
-    let (mut log, mut files) = (Vec::new(), VecDeque::new());
-    for round in 0_u64.. {
-        if stop.load(Ordering::Relaxed) {
-            break;
+    /// The release's tools for operators can read a cluster whose feature level they do not know.
+    fn old_tools_work(&mut self) {
+        self.with_old_programs(|cluster| {
+            let admin = |line: &str| {
+                cluster
+                    .operator()
+                    .arg("admin")
+                    .args(line.split(' '))
+                    .args(["-o", "json"])
+            };
+            assert_eq!(admin("status").run().ok().json()["level"], LEVEL_MAX);
+            for line in [
+                "raft status",
+                "server list",
+                "disk list",
+                "scrub status",
+                "inventory status",
+                "balance plan",
+            ] {
+                admin(line).run().ok();
+            }
+            cluster.verify().arg("masters").run().ok();
+        });
+        if self.release.level >= level2::LEVEL {
+            self.with_old_programs(|cluster| {
+                let admin = |line: &str| cluster.operator().arg("admin").args(line.split(' ')).run();
+                assert_eq!(admin("upgrade status -o json").ok().json()["level"], LEVEL_MAX);
+                admin("upgrade status").ok();
+                admin("events").ok();
+                // The exit code depends on the findings of the moment.
+                assert!(admin("health -o json").json()["findings"].is_array());
+            });
         }
-        let line = format!("round {round}\n");
-        run("append --create - /former/log", line.as_bytes());
-        log.extend_from_slice(line.as_bytes());
-
-        let bytes = content::bytes(round, if round % 3 == 0 { 300 * KIB } else { 300 });
-        run(&format!("upload - /former/new{round}"), &bytes);
-        run(&format!("mv /former/new{round} /former/f{round}"), b"");
-        files.push_back((format!("/former/f{round}"), bytes));
-        if files.len() > FILES {
-            let (path, bytes) = files.pop_front().expect("there are some");
-            assert!(
-                run(&format!("cat {path}"), b"") == bytes,
-                "{path} has other bytes than were stored"
-            );
-            run(&format!("rm --now {path}"), b"");
-        }
-        let listed = String::from_utf8(run("list -1 /former", b"")).unwrap();
-        assert_eq!(listed.lines().count(), files.len() + 1, "in round {round}: {listed}");
-        rounds.fetch_add(1, Ordering::Relaxed);
     }
-    assert!(run("cat /former/log", b"") == log, "a line is missing, or there twice");
+
+    /// After the upgrade is finished, an old master stops and an old chunkserver is refused. Neither harms its data.
+    fn old_servers_are_refused(&mut self) {
+        until("m3 has the new feature level", DEADLINE, || {
+            (self.cluster.status_of("m3")?.level == LEVEL_MAX).then_some(())
+        });
+        self.cluster.stop("m3");
+        let logged = self.log("m3").len();
+        self.with_old_programs(|cluster| cluster.start("m3"));
+        let (has_succeeded, log) = self.cluster.wait_ended("m3", DEADLINE);
+        let log = &log[logged..];
+        assert!(!has_succeeded, "an old master must fail:\n{log}");
+        // The first release has no feature levels, and fails at the first row or log entry that it cannot read.
+        let names_the_reason = log.contains("feature level") || self.release.level < level2::LEVEL;
+        assert!(names_the_reason, "the old master failed for another reason:\n{log}");
+        self.start("m3", Build::New);
+
+        self.cluster.await_whole(DEADLINE);
+        self.cluster.stop("c4");
+        let logged = self.log("c4").len();
+        self.with_old_programs(|cluster| cluster.start("c4"));
+        until("the old chunkserver is refused", DEADLINE, || {
+            self.log("c4")[logged..].contains("WRONG_VERSION").then_some(())
+        });
+        self.await_work();
+        // The server may keep trying, or give up.
+        if self.cluster.ended("c4") {
+            self.cluster.wait_ended("c4", DEADLINE);
+        } else {
+            self.cluster.kill("c4");
+        }
+        self.start("c4", Build::New);
+    }
+
+    fn log(&self, name: &str) -> String {
+        gabion_tests::process::read_log(&self.cluster.node(name).log)
+    }
+
+    fn with_old_programs(&mut self, work: impl FnOnce(&mut Cluster)) {
+        self.cluster.use_programs(Some(&self.old_programs));
+        work(&mut self.cluster);
+        self.cluster.use_programs(None);
+    }
+
+    /// Makes each of the masters the leader for a while.
+    fn lead_in_turns(&mut self, masters: [&str; 2]) {
+        for master in masters {
+            self.cluster.make_leader(master);
+            self.await_work();
+        }
+        self.verify_masters();
+    }
+
+    /// Stops a server gracefully, and starts it from `build`.
+    fn replace(&mut self, name: &str, build: Build) {
+        if name.starts_with('c') {
+            // The other replicas must be there while this one is away.
+            self.cluster.await_whole(DEADLINE);
+        }
+        self.cluster.stop(name);
+        self.await_work();
+        self.start(name, build);
+    }
+
+    /// Replaces a master, and keeps it away until the log that it needs is gone, so that it is sent a snapshot.
+    fn replace_with_snapshot(&mut self, name: &str, build: Build) {
+        // A master numbers its state directories, and starts a new one for each snapshot that it receives.
+        let pointer = self.cluster.node(name).dir.join("state/CURRENT");
+        let state_number = || std::fs::read_to_string(&pointer).unwrap();
+        let before = state_number();
+        // Masters drop their logs in the background and do not report it, so the first absence may be too short.
+        until(&format!("{name} installs a snapshot"), seconds(900), || {
+            self.cluster.stop(name);
+            self.outrun_log();
+            self.start(name, build);
+            (state_number() != before).then_some(())
+        });
+    }
+
+    /// Logs commands until every running master may drop all the entries that exist now.
+    fn outrun_log(&self) {
+        let cluster = &self.cluster;
+        let needed = cluster.status().last_log + DROPPED_AFTER;
+        let client = cluster.runtime().block_on(connect(&cluster.access()));
+        let path = fs_path("/load");
+        let is_behind = |master: &String| {
+            cluster
+                .status_of(master)
+                .is_some_and(|status| status.snapshot < Some(needed))
+        };
+        while cluster.status().last_log < needed || cluster.masters().iter().any(is_behind) {
+            let commands = (0..100).map(|_| client.set_attributes(&path, Some(0o755), None));
+            for result in cluster.runtime().block_on(futures_util::future::join_all(commands)) {
+                result.unwrap();
+            }
+        }
+    }
+
+    fn start(&mut self, name: &str, build: Build) {
+        eprintln!("{name} starts with the {build:?} programs");
+        match build {
+            Build::Old => {
+                self.upgraded.remove(name);
+                self.with_old_programs(|cluster| cluster.start(name));
+            }
+            Build::New => {
+                self.upgraded.insert(name.to_owned());
+                self.cluster.start(name);
+            }
+        }
+        self.cluster.wait_ready();
+        if name.starts_with('m') {
+            let logged = self.cluster.status().applied;
+            until(&format!("{name} catches up"), DEADLINE, || {
+                (self.cluster.status_of(name)?.applied >= logged).then_some(())
+            });
+            self.verify_masters();
+        }
+        self.await_work();
+    }
+
+    /// The tools of both builds find the masters' states equal.
+    fn verify_masters(&mut self) {
+        let verify = |cluster: &mut Cluster| drop(cluster.verify().arg("masters").run().ok());
+        verify(&mut self.cluster);
+        self.with_old_programs(verify);
+    }
+
+    /// Waits until every client has finished another round of work.
+    fn await_work(&self) {
+        let targets: Vec<_> = self.old_clients.iter().map(|client| client.rounds() + 1).collect();
+        self.load.await_progress(5, DEADLINE);
+        for (client, target) in self.old_clients.iter().zip(targets) {
+            client.await_rounds(target);
+        }
+    }
 }
