@@ -140,3 +140,27 @@ fn other_names_mean_the_same() {
         }
     }
 }
+
+/// Returns whether a line of help starts with a flag. The items of a list of possible values do not.
+fn starts_flag(line: &str) -> bool {
+    let line = line.trim_start();
+    line.starts_with('-') && !line.starts_with("- ")
+}
+
+/// A script that leaves a flag out relies on its default. The help shows the value that the program uses.
+#[test]
+fn flags_keep_their_defaults() {
+    for line in include_str!("defaults.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+    {
+        let (words, default) = line.split_once(" = ").expect("a flag has a default");
+        let (command, flag) = words.rsplit_once(' ').expect("a flag follows its command");
+        let command = Command::read(command, Vec::new());
+        let help = command.helps(command.names.first(), []).ok().text();
+        let description = help.split_once(&format!(" {flag} <")).map_or("", |(_, rest)| rest);
+        let mut lines = description.lines().take_while(|line| !starts_flag(line));
+        let shown = format!("[default: {default}]");
+        assert!(lines.any(|line| line.contains(&shown)), "{line} has changed:\n{help}");
+    }
+}

@@ -1,9 +1,9 @@
 //! What a user did with a cluster, done again: the same exit codes, the same data on standard output, the same fields in JSON
 //! documents.
 //!
-//! `session.txt` is read line by line. A command begins with `$ ` and is run by bash in a directory that looks like a
+//! Each release has a session file, which is read line by line. A command begins with `$ ` and is run by bash in a directory that looks like a
 //! checkout, so that `ops/cluster` is there and its cluster is made there. One after `$$ ` takes long, and is run with the full
-//! sizes only. Below it stands what it said:
+//! sizes only. One after `M$ ` is run only on a machine that can mount. Below a command stands what it answered:
 //!
 //! * `? 3`: its exit code, if it is another than 0;
 //! * a JSON document that says what each field holds: `"text"`, `"number"`, `"bool"`, `"null"`, or several of them
@@ -19,7 +19,7 @@ use std::process::{Child, Command, Stdio};
 
 use gabion_tests::binaries::binary;
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::long;
+use gabion_tests::{long, mount, own_host};
 use serde_json::{Map, Value};
 
 /// A command and what it said.
@@ -28,18 +28,20 @@ struct Step {
     line: usize,
     command: &'static str,
     takes_long: bool,
+    needs_mount: bool,
     code: i32,
     output: Vec<&'static str>,
 }
 
-fn steps() -> Vec<Step> {
+fn steps(session: &'static str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
-    for (number, line) in include_str!("session.txt").lines().enumerate() {
-        if let Some((prompt @ ("$" | "$$"), command)) = line.split_once(' ') {
+    for (number, line) in session.lines().enumerate() {
+        if let Some((prompt @ ("$" | "$$" | "M$"), command)) = line.split_once(' ') {
             steps.push(Step {
                 line: number + 1,
                 command,
                 takes_long: prompt == "$$",
+                needs_mount: prompt == "M$",
                 ..Step::default()
             });
         } else if !line.is_empty() && !line.starts_with('#') {
@@ -154,6 +156,7 @@ fn compare(path: &str, recorded: &Value, found: &Value, differences: &mut Vec<St
 struct Checkout {
     directory: tempfile::TempDir,
     base_port: u16,
+    host: String,
     cleaner: Child,
 }
 
@@ -165,6 +168,10 @@ fn free_ports() -> u16 {
     let nodes = [1, 2, 3, 101, 102, 103, 201, 202, 203, 204];
     let mut free = bases.filter(|base| nodes.iter().all(|node| is_free(base + node)));
     free.next().expect("some ports are free")
+}
+
+fn programs() -> PathBuf {
+    binary("gabion").parent().expect("programs are in a directory").into()
 }
 
 impl Checkout {
@@ -183,9 +190,10 @@ impl Checkout {
         let cleaner = Command::new("bash")
             .args([
                 "-c",
-                "read -r; for node in $(cat .gabion/nodes); do ops/cluster kill $node; done",
+                "read -r; umount -l mounted; for node in $(cat .gabion/nodes); do ops/cluster kill $node; done",
             ])
             .current_dir(directory.path())
+            .env("GABION_BIN", programs())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -195,20 +203,26 @@ impl Checkout {
         Self {
             directory,
             base_port: free_ports(),
+            host: own_host(),
             cleaner,
         }
     }
 
     /// Runs a command line. `settings` are read before it, so that one command can leave variables to the next.
     fn run(&self, command: &str) -> Outcome {
-        let programs: PathBuf = binary("gabion").parent().expect("programs lie in a directory").into();
         Tool::new(Path::new("/bin/bash"))
             .args(["-c", command])
             .directory(self.directory.path())
             .env("BASH_ENV", self.directory.path().join("settings"))
-            .env("GABION_BIN", programs)
+            .env("GABION_BIN", programs())
+            // A busy machine must not make a chunkserver look unresponsive. The first session sets `lost` to 30 s.
+            .env("GABION_MASTER_TIMING__SUSPECT", "30s")
+            .env("GABION_MASTER_TIMING__LOST", "10m")
             .env("HOME", self.directory.path())
             .without("XDG_CONFIG_HOME")
+            // Nor must a nearly full disk make the cluster look unhealthy.
+            .env("GABION_MASTER_HEALTH__FREE_PERCENT", "0")
+            .env("HOST", &self.host)
             .env("PORT", self.base_port.to_string())
             .run()
     }
@@ -223,13 +237,25 @@ impl Drop for Checkout {
 
 #[test]
 fn a_session_goes_as_it_went() {
+    replay("session.txt", include_str!("session.txt"));
+}
+
+#[test]
+fn a_session_of_fba1805_goes_as_it_went() {
+    replay("session-fba1805.txt", include_str!("session-fba1805.txt"));
+}
+
+fn replay(file: &str, session: &'static str) {
+    let mut steps = steps(session);
+    let can_mount = steps.iter().any(|step| step.needs_mount) && mount::is_possible(&[]);
+    steps.retain(|step| (long() || !step.takes_long) && (can_mount || !step.needs_mount));
     let checkout = Checkout::new();
     let mut wrong = Vec::new();
-    for step in steps().iter().filter(|step| long() || !step.takes_long) {
+    for step in &steps {
         let differences = step.differences(&checkout.run(step.command));
         if !differences.is_empty() {
             let Step { line, command, .. } = step;
-            wrong.push(format!("session.txt:{line}: {command}\n{}", differences.join("\n")));
+            wrong.push(format!("{file}:{line}: {command}\n{}", differences.join("\n")));
         }
         // Without a cluster each command waits in vain.
         if wrong.len() == 10 {
