@@ -195,7 +195,7 @@ fn a_tree_goes_on_where_it_was_killed() {
     for number in 0..12 {
         content::file(&local.join(format!("large{number}")), number, 5 * CHUNK + number);
     }
-    for number in 0..200 {
+    for number in 0..scaled(50, 200) {
         content::file(&local.join(format!("small/{number}")), 100 + number, 50 * number);
     }
     let jobs = ["-r", "--resume", "-j", "2", "-q"];
