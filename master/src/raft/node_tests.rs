@@ -154,7 +154,10 @@ impl Cluster {
         }
         // A master that restarts waits for its lease to end, and followers do not need a long one.
         self.tuning.timings = Timings::default();
-        self.fix_leader().await;
+        // A single master has no rival, and needs an election after each restart.
+        if self.members.len() > 1 {
+            self.fix_leader().await;
+        }
     }
 
     fn set_elections(&mut self, has_elections: bool) {
@@ -834,7 +837,7 @@ async fn a_leader_that_hands_over_reads_by_its_lease_no_more() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_master_alone_works_and_refuses_a_damaged_log() {
-    let mut cluster = Cluster::start_with_elections(1).await;
+    let mut cluster = Cluster::start(1).await;
     cluster.propose_many(0..20).await;
     cluster.kill(1).await;
     cluster.run(1).await.unwrap();
