@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use gabion_protocol::ChunkId;
 
 use crate::cluster::Cluster;
-use crate::{KIB, MIB, content, long};
+use crate::{KIB, MIB, content};
 
 /// Bytes that one command writes out: they are kept in memory.
 const AT_ONCE: usize = 32 << 20;
@@ -69,11 +69,7 @@ impl Files {
             files.push((format!("/d/f{seed}"), bytes));
         }
         let tool = cluster.gabion().args(["upload", "-r", "--chunk-size", chunk_size]);
-        let uploaded = tool.arg(dir.join(".")).arg("/d").run();
-        // Gigabytes on two cores make a server late whose masters wait for it a second only: its replicas are made afterwards.
-        if !(long() && uploaded.code() == 8) {
-            uploaded.ok();
-        }
+        cluster.assert_stored(tool.arg(dir.join(".")).arg("/d").run());
         Self(files)
     }
 

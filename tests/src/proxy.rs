@@ -479,44 +479,88 @@ async fn damage(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, every: u64, fli
     }
 }
 
-/// Forwards what comes to `listen` to `target`, each piece so long after it came, as over a long way.
+/// The bytes that are travelling on the connections of a [`far_away`] proxy.
+#[derive(Debug, Default)]
+pub struct InFlight {
+    bytes: AtomicU64,
+    peak: AtomicU64,
+}
+
+impl InFlight {
+    /// Returns the most bytes that were in flight at one time since the last call.
+    pub fn take_peak(&self) -> u64 {
+        self.peak.swap(0, Ordering::Relaxed)
+    }
+}
+
+/// Bytes that count as in flight until they are dropped.
+struct Piece<'a> {
+    bytes: Vec<u8>,
+    in_flight: &'a InFlight,
+}
+
+impl<'a> Piece<'a> {
+    fn new(bytes: &[u8], in_flight: &'a InFlight) -> Self {
+        let len = bytes.len() as u64;
+        let before = in_flight.bytes.fetch_add(len, Ordering::Relaxed);
+        in_flight.peak.fetch_max(before + len, Ordering::Relaxed);
+        Self {
+            bytes: bytes.to_vec(),
+            in_flight,
+        }
+    }
+}
+
+impl Drop for Piece<'_> {
+    fn drop(&mut self) {
+        self.in_flight
+            .bytes
+            .fetch_sub(self.bytes.len() as u64, Ordering::Relaxed);
+    }
+}
+
+/// Forwards what comes to `listen` to `target`, and delays it by `way` in each direction.
 ///
 /// # Panics
 /// If it cannot listen there.
-pub fn far_away(runtime: &Runtime, listen: &str, target: &str, way: Duration) {
-    stand_before(runtime, listen, target, move |client, server| async move {
-        // What waits here must not wait for more.
-        let _ = (client.set_nodelay(true), server.set_nodelay(true));
-        let (client_read, client_write) = client.into_split();
-        let (server_read, server_write) = server.into_split();
-        tokio::select! {
-            () = travel(client_read, server_write, way) => {}
-            () = travel(server_read, client_write, way) => {}
+#[must_use]
+pub fn far_away(runtime: &Runtime, listen: &str, target: &str, way: Duration) -> Arc<InFlight> {
+    let in_flight = Arc::new(InFlight::default());
+    let shared = Arc::clone(&in_flight);
+    stand_before(runtime, listen, target, move |client, server| {
+        let in_flight = Arc::clone(&shared);
+        async move {
+            // What waits here must not wait for more.
+            let _ = (client.set_nodelay(true), server.set_nodelay(true));
+            let (client_read, client_write) = client.into_split();
+            let (server_read, server_write) = server.into_split();
+            tokio::select! {
+                () = travel(client_read, server_write, way, &in_flight) => {}
+                () = travel(server_read, client_write, way, &in_flight) => {}
+            }
         }
     });
+    in_flight
 }
 
 /// Pieces on their way in one direction of a connection.
 const ON_THEIR_WAY: usize = 1024;
 
-async fn travel(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, way: Duration) {
-    let (leave, mut arrive) = mpsc::channel::<(Instant, Vec<u8>)>(ON_THEIR_WAY);
+async fn travel(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, way: Duration, in_flight: &InFlight) {
+    let (leave, mut arrive) = mpsc::channel::<(Instant, Piece<'_>)>(ON_THEIR_WAY);
     let leaving = async move {
         let mut buffer = vec![0; 64 << 10];
         while let Ok(read @ 1..) = from.read(&mut buffer).await {
-            if leave
-                .send((Instant::now() + way, buffer[..read].to_vec()))
-                .await
-                .is_err()
-            {
+            let piece = Piece::new(&buffer[..read], in_flight);
+            if leave.send((Instant::now() + way, piece)).await.is_err() {
                 return;
             }
         }
     };
     let arriving = async move {
-        while let Some((due, bytes)) = arrive.recv().await {
+        while let Some((due, piece)) = arrive.recv().await {
             tokio::time::sleep_until(due).await;
-            if to.write_all(&bytes).await.is_err() {
+            if to.write_all(&piece.bytes).await.is_err() {
                 return;
             }
         }

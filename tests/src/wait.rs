@@ -14,6 +14,9 @@ pub const DEADLINE: Duration = seconds(120);
 /// Between two polls: short against every time-out of the system.
 const POLL: Duration = Duration::from_millis(20);
 
+/// Longest pause between two polls. Polls cost processor time, so a long wait polls less often.
+const POLL_MAX: Duration = Duration::from_millis(200);
+
 /// Waits that last longer are told if they are asked for.
 const NOTICED: Duration = Duration::from_millis(100);
 
@@ -46,16 +49,21 @@ pub(crate) fn tell(what: &str, began: Instant) {
 
 /// Polls until `poll` gives something; `None` after `deadline`.
 pub fn try_until<T>(deadline: Duration, mut poll: impl FnMut() -> Option<T>) -> Option<T> {
-    let end = Instant::now() + deadline;
+    let began = Instant::now();
     loop {
         if let Some(value) = poll() {
             return Some(value);
         }
-        if Instant::now() >= end {
+        if began.elapsed() >= deadline {
             return None;
         }
-        std::thread::sleep(POLL);
+        pause(began);
     }
+}
+
+/// Sleeps between two polls of a wait that started at `began`.
+fn pause(began: Instant) {
+    std::thread::sleep((began.elapsed() / 10).clamp(POLL, POLL_MAX));
 }
 
 /// Lets `span` pass while watching: panics with `broken`'s words as soon as it gives any. For promises that something
@@ -70,7 +78,7 @@ pub fn watch(span: Duration, mut broken: impl FnMut() -> Option<String>) {
         if let Some(why) = broken() {
             panic!("{why}");
         }
-        std::thread::sleep(POLL);
+        pause(began);
     }
     tell("(watching that nothing happens)", began);
 }

@@ -8,11 +8,11 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use gabion_tests::cluster::{Cluster, fs_path};
-use gabion_tests::command::{Outcome, Running, Tool, left_in};
+use gabion_tests::cluster::{Cluster, Valves, fs_path};
+use gabion_tests::command::{Tool, left_in};
 use gabion_tests::load::connect;
 use gabion_tests::proxy::far_away;
-use gabion_tests::{MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, until};
 use rustix::process::Signal;
 
 /// From a client to a server, or back.
@@ -39,15 +39,16 @@ fn connections(process: u32) -> usize {
         .count()
 }
 
-/// Runs a tool to its end; most connections it was seen to have.
-fn watched(tool: Tool) -> (Outcome, usize) {
+/// Runs a transfer to its end, and returns the most connections that it was seen to have.
+fn watched(cluster: &Cluster, tool: Tool) -> usize {
     let mut running = tool.start();
     let mut most = 0;
-    until("it ends", seconds(120), || {
+    until("it ends", DEADLINE, || {
         most = most.max(connections(running.id()));
         (!running.is_running()).then_some(())
     });
-    (running.wait().ok(), most)
+    cluster.assert_stored(running.wait());
+    most
 }
 
 /// Many small files over a long way: each costs several journeys, so that one after the other they would take minutes.
@@ -56,39 +57,36 @@ fn watched(tool: Tool) -> (Outcome, usize) {
 fn many_small_files_go_side_by_side_over_few_connections() {
     let mut cluster = Cluster::plan().prepare();
     let servers: Vec<_> = cluster.masters().into_iter().chain(cluster.chunkservers()).collect();
+    let mut data_paths = Vec::new();
     for (number, server) in servers.iter().enumerate() {
         let listen = cluster.spare_address(number as u16);
         cluster.advertise(server, &listen);
-        far_away(cluster.runtime(), &listen, &cluster.node(server).address, WAY);
+        let in_flight = far_away(cluster.runtime(), &listen, &cluster.node(server).address, WAY);
+        if cluster.node(server).raft_address.is_none() {
+            data_paths.push(in_flight);
+        }
     }
     cluster.start_all();
     cluster.wait_ready();
-    let count = scaled(500, 5_000);
+    let count = scaled(300, 5_000);
     let here = cluster.scratch("here");
     for number in 0..count {
         let directory = here.join(format!("d{}", number % 10));
         std::fs::create_dir_all(&directory).unwrap();
         content::file(&directory.join(format!("f{number}")), number, 4096);
     }
-    // Two questions and their answers at the least: the bytes, and the name.
-    let one_by_one = WAY * 2 * 2 * count as u32;
-    let assert_shared = |what: &str, (outcome, most): (Outcome, usize)| {
-        eprintln!(
-            "{what}: {:?} over {most} connections, one by one {one_by_one:?}",
-            outcome.took
-        );
-        assert!(
-            outcome.took < one_by_one / 4,
-            "{what}: the files waited for one another: {outcome}"
-        );
+    let assert_shared = |what: &str, most: usize| {
+        let peak = data_paths.iter().map(|path| path.take_peak()).max().unwrap();
+        eprintln!("{what}: up to {peak} bytes in flight to one chunkserver, {most} connections");
+        assert!(peak >= 4 * 4096, "{what}: the files waited for one another");
         // One to each server, and another where one was given up or is dialed anew.
         assert!((2..=2 * servers.len()).contains(&most), "{what}: {most} connections");
     };
     let upload = cluster.gabion().args(["upload", "-r"]).arg(&here).arg("/t");
-    assert_shared("upload", watched(upload));
+    assert_shared("upload", watched(&cluster, upload));
     let back = cluster.scratch("back");
     let download = cluster.gabion().args(["download", "-r", "/t"]).arg(&back);
-    assert_shared("download", watched(download));
+    assert_shared("download", watched(&cluster, download));
     for number in 0..count {
         let name = format!("d{}/f{number}", number % 10);
         assert_eq!(std::fs::read(back.join(name)).unwrap(), content::bytes(number, 4096));
@@ -96,33 +94,30 @@ fn many_small_files_go_side_by_side_over_few_connections() {
     cluster.assert_clean();
 }
 
-/// Waits until a command has moved some of what it is to move.
-#[track_caller]
-fn in_the_middle(running: &mut Running, some: impl Fn(&Running) -> bool) {
-    until("it is in the middle", seconds(30), || {
-        assert!(running.is_running(), "it ended before the middle: void");
-        some(running).then_some(())
-    });
+/// Starts a cluster of one chunkserver behind a valve. A client has no other server to turn to, so it waits while the valve is
+/// closed.
+fn cluster_with_valve() -> (Cluster, Valves) {
+    let plan = Cluster::plan().masters(1).chunkservers(1);
+    let mut cluster = plan.master_tables("[cluster]\nreplicas = 1").prepare();
+    let valves = cluster.start_with_valves();
+    (cluster, valves)
 }
 
 /// A file that is written to while it is stored may be neither its old nor its new content, and that is told. One that only
 /// grows is stored as it was.
 #[test]
 fn a_source_that_changes_while_it_is_read_is_told() {
-    const LENGTH: u64 = 256 * MIB;
-    let cluster = Cluster::plan().start();
-    let stored = || {
-        let name = &cluster.chunkservers()[0];
-        gabion_tests::damage::chunk_files(&cluster.node(name).dir).len()
-    };
+    const LENGTH: u64 = 128 * MIB;
+    let (cluster, valves) = cluster_with_valve();
     let upload = |name: &str, change: fn(&File) -> std::io::Result<()>| {
         let local = cluster.scratch(name);
         content::file(&local, 1, LENGTH);
-        let before = stored();
+        valves.close_after(2 * MIB);
         let tool = cluster.gabion().args(["upload", "--chunk-size", "1MiB"]).arg(&local);
-        let mut running = tool.arg(format!("/{name}")).start();
-        in_the_middle(&mut running, |_| stored() > before);
+        let running = tool.arg(format!("/{name}")).start();
+        valves.await_closed();
         change(&File::options().write(true).open(&local).unwrap()).unwrap();
+        valves.open();
         (running.wait(), local)
     };
     let (grown, local) = upload("log", |file| file.write_all_at(b"more", LENGTH));
@@ -147,14 +142,14 @@ fn a_source_that_changes_while_it_is_read_is_told() {
         .fails(8, &[]);
 
     let (cut, _) = upload("short", |file| file.set_len(MIB));
-    cut.fails(4, &["short", "became shorter", "1048576 bytes instead of 268435456"]);
+    cut.fails(4, &["short", "became shorter", "1048576 bytes instead of 134217728"]);
     assert!(cluster.stat("/short").is_none());
 }
 
 /// A file of the cluster that changes while it is fetched is fetched as it was, or not at all.
 #[test]
 fn a_file_that_changes_while_it_is_fetched_is_never_mixed() {
-    let cluster = Cluster::plan().start();
+    let (cluster, valves) = cluster_with_valve();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let length = 96 * MIB;
     let local = cluster.scratch("source");
@@ -163,14 +158,16 @@ fn a_file_that_changes_while_it_is_fetched_is_never_mixed() {
     let downloads = cluster.scratch("downloads");
     std::fs::create_dir(&downloads).unwrap();
     let mut told = 0;
-    for round in 0..scaled(4, 20) {
+    for round in 0..scaled(2, 20) {
         let upload = cluster.gabion().args(["upload", "--force", "--chunk-size", "1MiB"]);
         upload.arg(&local).arg("/f").run().ok();
         let file = cluster.runtime().block_on(client.open_file(&fs_path("/f"))).unwrap();
         let target = downloads.join("f");
+        valves.close_after(4 * MIB);
         let mut running = cluster.gabion().args(["download", "/f"]).arg(&target).start();
-        in_the_middle(&mut running, |running| running.written_in(&downloads) > MIB);
+        valves.await_closed();
         running.signal(Signal::STOP);
+        valves.open();
         // Its beginning and its end.
         let mut new = old.clone();
         for offset in [0, length - 3 * MIB] {
@@ -193,5 +190,5 @@ fn a_file_that_changes_while_it_is_fetched_is_never_mixed() {
         let fetched = cluster.gabion().args(["cat", "/f"]).run().ok();
         assert!(fetched.stdout == new, "the next reader sees all of it");
     }
-    assert!(told > 0, "no change came before the end of a download: void");
+    assert!(told > 0, "no download noticed the change");
 }

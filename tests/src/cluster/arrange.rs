@@ -1,12 +1,48 @@
-//! Arranges preconditions: where replicas are placed, and which master leads.
+//! Arranges preconditions: where replicas are placed, which master leads, and how far a transfer gets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::ReplicaState;
+use gabion_protocol::{ChunkId, ServerId};
 
 use super::{Cluster, in_state};
+use crate::command::Outcome;
+use crate::proxy::Valve;
+use crate::scaled;
 use crate::wait::{DEADLINE, until};
+
+/// The valves in front of a cluster's chunkservers.
+#[derive(Debug)]
+pub struct Valves(BTreeMap<String, Arc<Valve>>);
+
+impl Valves {
+    /// Lets about `bytes` more pass through each valve, and holds up the rest.
+    pub fn close_after(&self, bytes: u64) {
+        self.0.values().for_each(|valve| valve.close_after(bytes));
+    }
+
+    /// Lets everything pass.
+    pub fn open(&self) {
+        self.0.values().for_each(|valve| valve.open());
+    }
+
+    /// Returns the names of the chunkservers whose valves have closed.
+    #[must_use]
+    pub fn closed(&self) -> Vec<String> {
+        let closed = self.0.iter().filter(|(_, valve)| valve.is_closed());
+        closed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Waits until a valve has closed, which means that a transfer is held in its middle.
+    ///
+    /// # Panics
+    /// After [`DEADLINE`].
+    #[track_caller]
+    pub fn await_closed(&self) {
+        until("a valve closes", DEADLINE, || self.closed().pop());
+    }
+}
 
 impl Cluster {
     /// Runs `write` while only the chunkservers named in `servers` receive new replicas. If you name as many servers as a file
@@ -20,16 +56,97 @@ impl Cluster {
     pub fn placing_on<T>(&self, servers: &[&str], write: impl FnOnce() -> T) -> T {
         let registered = self.status().servers.into_iter().map(|server| server.name);
         let others: BTreeSet<String> = registered.filter(|name| !servers.contains(&name.as_str())).collect();
-        let maintenance = |options: &[&str]| {
-            for name in &others {
-                let command = ["admin", "server", "maintenance", name, "--apply"];
-                self.operator().args(command).args(options).run().ok();
-            }
-        };
-        maintenance(&["--for", "1h", "--force"]);
+        let others: Vec<&str> = others.iter().map(String::as_str).collect();
+        self.begin_maintenance(&others);
         let written = write();
-        maintenance(&["--end"]);
+        self.end_maintenance(&others);
         written
+    }
+
+    /// Puts chunkservers into maintenance. They receive no new replicas, and their replicas still count if they are suspected by
+    /// accident.
+    ///
+    /// # Panics
+    /// If the masters refuse.
+    #[track_caller]
+    pub fn begin_maintenance(&self, servers: &[&str]) {
+        self.maintenance(servers, &["--for", "1h", "--force"]);
+    }
+
+    /// Returns chunkservers from maintenance to service.
+    ///
+    /// # Panics
+    /// If the masters refuse.
+    #[track_caller]
+    pub fn end_maintenance(&self, servers: &[&str]) {
+        self.maintenance(servers, &["--end"]);
+    }
+
+    #[track_caller]
+    fn maintenance(&self, servers: &[&str], options: &[&str]) {
+        for name in servers {
+            let command = ["admin", "server", "maintenance", name, "--apply"];
+            self.operator().args(command).args(options).run().ok();
+        }
+    }
+
+    /// Asserts that an upload stored its data, and waits for any replica that it left out.
+    ///
+    /// A client leaves out a chunkserver that does not answer a probe within 0.7 s, which happens on a busy machine. Use this
+    /// instead of [`Outcome::ok`] where the upload only prepares a test.
+    ///
+    /// # Panics
+    /// If the upload failed, or the missing replicas are not created within [`DEADLINE`].
+    #[track_caller]
+    pub fn assert_stored(&self, upload: Outcome) {
+        if upload.unlike(8, &["fewer replicas than asked for"]).is_none() {
+            self.await_whole(scaled(DEADLINE, 10 * DEADLINE));
+        } else {
+            upload.ok();
+        }
+    }
+
+    /// Puts a [`Valve`] in front of each chunkserver, and starts the prepared cluster. With the valves you can hold a transfer
+    /// or a copy in its middle. Heartbeats do not pass through them.
+    ///
+    /// # Panics
+    /// If the cluster does not start.
+    pub fn start_with_valves(&mut self) -> Valves {
+        let valves = self.add_valves();
+        self.start_all();
+        self.wait_ready();
+        valves
+    }
+
+    /// Puts a [`Valve`] in front of each chunkserver of a prepared cluster.
+    ///
+    /// # Panics
+    /// If a valve cannot listen.
+    pub fn add_valves(&mut self) -> Valves {
+        let mut valves = BTreeMap::new();
+        for (number, name) in (0..).zip(self.chunkservers()) {
+            let listen = self.spare_address(number);
+            self.advertise(&name, &listen);
+            let valve = Valve::new(self.runtime(), &listen, &self.node(&name).address);
+            valves.insert(name, valve);
+        }
+        Valves(valves)
+    }
+
+    /// Returns the name of the chunkserver that has the most live replicas of `chunks`.
+    ///
+    /// # Panics
+    /// If there is no replica.
+    #[track_caller]
+    pub fn fullest(&self, chunks: &BTreeSet<ChunkId>) -> String {
+        let mut held = BTreeMap::<ServerId, usize>::new();
+        for chunk in chunks {
+            for server in in_state(&self.chunk_row(*chunk), ReplicaState::Live) {
+                *held.entry(server).or_default() += 1;
+            }
+        }
+        let fullest = held.into_iter().max_by_key(|(_, count)| *count);
+        self.name_of(fullest.expect("the chunks have replicas").0)
     }
 
     /// Returns the names of the chunkservers that have a live replica of `chunk`.

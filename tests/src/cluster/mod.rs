@@ -26,6 +26,7 @@ use gabion_protocol::keys::{Identity, KeyFile, KeyOwner, Role};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+pub use arrange::Valves;
 pub use chunks::in_state;
 pub use lend::Borrowed;
 pub use settings::Detect;

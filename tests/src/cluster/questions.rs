@@ -21,15 +21,6 @@ use crate::wait::{DEADLINE, tell, try_until, until};
 /// Once one master has answered a poll, how long the poll waits for the others, which may hang. A later poll asks them again.
 const STRAGGLERS: Duration = Duration::from_millis(500);
 
-/// Closes a connection even if the request on it is abandoned.
-struct CloseOnDrop(Connection);
-
-impl Drop for CloseOnDrop {
-    fn drop(&mut self) {
-        self.0.close();
-    }
-}
-
 impl Cluster {
     /// How an operator dials a master.
     #[must_use]
@@ -92,16 +83,20 @@ impl Cluster {
     /// # Errors
     /// As [`Self::call`].
     pub fn ask(&self, master: &str, request: &Request) -> Result<Response, WireError> {
-        self.runtime.block_on(self.request(master, request))
+        self.runtime.block_on(self.request(master, request.clone()))
     }
 
-    async fn request(&self, master: &str, request: &Request) -> Result<Response, WireError> {
-        let connection = dial(&self.node(master).address, &self.dialer(), DEADLINE).await?;
-        let connection = CloseOnDrop(connection);
-        let call = connection
-            .0
-            .call(Kind::MasterRequest, request, bytes::Bytes::new(), DEADLINE);
-        call.await.map(|(answer, _)| answer)
+    /// Returns a future that sends `request` to `master` on a connection of its own.
+    fn request(&self, master: &str, request: Request) -> impl Future<Output = Result<Response, WireError>> + use<> {
+        let (address, dialer) = (self.node(master).address.clone(), self.dialer());
+        async move {
+            let connection = dial(&address, &dialer, DEADLINE).await?;
+            let answer = connection
+                .call(Kind::MasterRequest, &request, bytes::Bytes::new(), DEADLINE)
+                .await;
+            connection.close();
+            answer.map(|(answer, _)| answer)
+        }
     }
 
     /// The runtime on which this cluster's own questions run.
@@ -116,17 +111,17 @@ impl Cluster {
         self.runtime.block_on(self.request_status(master))
     }
 
-    async fn request_status(&self, master: &str) -> Option<Status> {
-        if !self.is_reachable(master) {
-            return None;
-        }
+    fn request_status(&self, master: &str) -> impl Future<Output = Option<Status>> + use<> {
         let request = Request::Query {
             query: Query::Status,
             freshness: Freshness::Stale,
         };
-        match self.request(master, &request).await {
-            Ok(Response::Status(status)) => Some(*status),
-            Ok(_) | Err(_) => None,
+        let answer = self.is_reachable(master).then(|| self.request(master, request));
+        async move {
+            match answer?.await {
+                Ok(Response::Status(status)) => Some(*status),
+                Ok(_) | Err(_) => None,
+            }
         }
     }
 
@@ -146,11 +141,12 @@ impl Cluster {
             claims.max_by_key(|status| status.term).cloned()
         };
         self.runtime.block_on(async {
-            let requests = masters.iter().map(|name| self.request_status(name));
+            // As tasks, requests end in an orderly way even if they are not awaited. Masters log broken handshakes.
+            let requests = masters.iter().map(|name| tokio::spawn(self.request_status(name)));
             let mut pending: FuturesUnordered<_> = requests.collect();
             let (mut answers, mut timeout) = (Vec::new(), DEADLINE);
             while let Ok(Some(answer)) = tokio::time::timeout(timeout, pending.next()).await {
-                let Some(status) = answer else { continue };
+                let Ok(Some(status)) = answer else { continue };
                 answers.push(status);
                 timeout = STRAGGLERS;
                 let has_majority = |leader: &Status| {
@@ -264,6 +260,21 @@ impl Cluster {
             let status = self.leader_status()?;
             let server = status.servers.iter().find(|server| server.name == name)?;
             ((server.health == Health::Alive) == alive).then_some(())
+        });
+    }
+
+    /// Waits until the leader counts the chunkserver `name` as lost. This needs
+    /// [`Plan::short_timeouts`](super::Plan::short_timeouts).
+    ///
+    /// # Panics
+    /// If that takes longer than [`DEADLINE`].
+    #[track_caller]
+    pub fn wait_lost(&self, name: &str) {
+        until(&format!("{name} is lost"), DEADLINE, || {
+            let mut servers = self.leader_status()?.servers.into_iter();
+            servers
+                .rfind(|server| server.name == name)
+                .filter(|server| server.health == Health::Lost)
         });
     }
 

@@ -5,8 +5,9 @@ use toml::{Table, Value};
 use super::Plan;
 
 /// Failure detection that a busy machine does not trigger by accident. A silent chunkserver is never suspected within a test,
-/// so a test that needs this and does not ask for it fails every time.
-const LONG_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"5m\"\nlost = \"10m\"";
+/// so a test that needs this and does not ask for it fails every time. Without suspicion, `repair.urgent` only says how soon a
+/// surplus replica may be dropped.
+const LONG_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"5m\"\nlost = \"10m\"\n[repair]\nurgent = \"500ms\"";
 /// The longest heartbeat interval that masters accept. A leader keeps its lease through a stall of two seconds, and a dead
 /// leader is replaced after four to five.
 const LONG_LEADER_TIMEOUTS: &str = "[raft]\nheartbeat = \"500ms\"";
@@ -36,6 +37,12 @@ impl Plan {
     pub fn short_timeouts(mut self, detect: Detect) -> Self {
         self.detects.push(detect);
         self
+    }
+
+    /// Makes tokens expire after two seconds, so that garbage leaves the disks while the test waits.
+    #[must_use]
+    pub fn short_tokens(self) -> Self {
+        self.master_tables("[timing]\ntoken = \"2s\"")
     }
 
     /// Adds tables to every master's configuration. Each key replaces the harness's default for that key, and any value from an
