@@ -12,11 +12,10 @@ use gabion_tests::cluster::Cluster;
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::skip::skip;
 use gabion_tests::wait::{try_until, watch};
-use gabion_tests::{MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, seconds, until};
 
-/// Steady soon, and a few replicas at a time, so that there is a middle to strike in.
-const SETTINGS: &str =
-    "[repair]\nurgent = \"500ms\"\n[balance]\nbudget = \"12MiB\"\n[cluster]\nchunk_size = \"1MiB\"\n";
+/// A few small replicas are moved at a time.
+const SETTINGS: &str = "[balance]\nbudget = \"12MiB\"\n[cluster]\nchunk_size = \"1MiB\"\n";
 
 fn plan(cluster: &Cluster) -> BalancePlan {
     match cluster.query(&Query::BalancePlan).unwrap() {
@@ -35,16 +34,16 @@ fn deviations(plan: &BalancePlan) -> Vec<(String, i64)> {
     off.collect()
 }
 
-fn row(cluster: &Cluster, chunk: ChunkId) -> ChunkInfo {
-    match cluster.query(&Query::Chunk { chunk }).unwrap() {
-        Response::Chunk(info) => info,
-        other => panic!("{other:?}"),
-    }
-}
-
 /// The servers that have a replica of each chunk, or are getting or removing one.
 fn placement(cluster: &Cluster, chunks: &BTreeSet<ChunkId>) -> Vec<BTreeSet<ServerId>> {
-    let servers = |id: &ChunkId| row(cluster, *id).replicas.iter().map(|(server, ..)| *server).collect();
+    let servers = |id: &ChunkId| {
+        cluster
+            .chunk_row(*id)
+            .replicas
+            .iter()
+            .map(|(server, ..)| *server)
+            .collect()
+    };
     chunks.iter().map(servers).collect()
 }
 
@@ -53,37 +52,12 @@ fn live(info: &ChunkInfo) -> usize {
     copies.filter(|(_, _, state)| *state == ReplicaState::Live).count()
 }
 
-/// Chunks that a server holds, as it says itself.
-fn held(cluster: &Cluster, name: &str) -> u64 {
-    let servers = cluster.status().servers;
-    servers
-        .into_iter()
-        .find(|server| server.name == name)
-        .map_or(0, |server| server.load.chunks)
-}
-
 /// Says whether replicas may be moved, as an operator does.
 fn switch(cluster: &Cluster, verb: &str) {
     let tool = || cluster.operator().args(["admin", "balance", verb]);
     let shown = tool().run().ok();
     assert!(shown.stderr.contains("--apply"), "{shown}");
     tool().arg("--apply").run().ok();
-}
-
-/// Waits until the fourth server holds `least` chunks and replicas are under way, then kills the leader. Gives its name.
-fn kill_leader_in_the_middle(cluster: &mut Cluster, least: u64) -> String {
-    until("replicas are moved", seconds(60), || {
-        (held(cluster, "c4") >= least && plan(cluster).moving > 0).then_some(())
-    });
-    let leader = cluster.wait_leader();
-    let before = plan(cluster);
-    assert!(
-        deviations(&before).iter().any(|(_, off)| off.abs() > 50_000),
-        "it was over before the kill: void"
-    );
-    cluster.kill(&leader);
-    cluster.wait_leader_other_than(&leader);
-    leader
 }
 
 #[test]
@@ -100,11 +74,13 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
     let mut cluster = Cluster::plan()
         .chunkservers(4)
         .master_tables(SETTINGS)
+        .short_tokens()
         .chunkserver_lines("reserve = \"8MiB\"\n");
     for (number, disk) in (1..).zip(&disks) {
         cluster = cluster.dir(&format!("c{number}"), &disk.path().join("data"));
     }
     let mut cluster = cluster.prepare();
+    let valves = cluster.add_valves();
     for name in ["m1", "m2", "m3", "c1", "c2", "c3"] {
         cluster.start(name);
     }
@@ -126,8 +102,7 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
         .arg(dir.join("."))
         .arg("/d")
         .run();
-    // On a busy machine a disk may be too slow for a moment: repair tops up what it missed.
-    assert!([0, 8].contains(&outcome.code()), "{outcome}");
+    cluster.assert_stored(outcome);
     let files: Vec<String> = cluster.names("/d");
     let chunks: BTreeSet<ChunkId> = files
         .iter()
@@ -135,26 +110,21 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
         .map(|extent| extent.chunk)
         .collect();
     assert_eq!(chunks.len() as u64, large * 8 + 16);
-    until("every chunk has three replicas", seconds(60), || {
-        chunks.iter().all(|id| live(&row(&cluster, *id)) == 3).then_some(())
-    });
-    // Servers count their replicas with each heartbeat, so the last ones may be missing for a moment. And what a writer gave up
-    // on a slow disk may have left a replica there that no row names: inventory's to find.
-    let wanted = 3 * chunks.len() as u64;
-    let counted = until("the servers tell of all replicas", seconds(20), || {
-        Some(cluster.chunks_held()).filter(|held| *held >= wanted)
-    });
-    let stored = wanted..=counted;
+    // A replica that the writer abandoned may still be on a disk.
+    let counted = cluster.settled().servers.iter().map(|server| server.load.chunks).sum();
+    let stored = 3 * chunks.len() as u64..=counted;
     let alone = plan(&cluster);
     assert!(
         alone.moves.is_empty() && alone.moving == 0,
         "three servers hold all: {alone:?}"
     );
 
+    // Nothing moves until the plan has been looked at.
+    switch(&cluster, "stop");
     cluster.start("c4");
     cluster.wait_server("c4", true);
     let began = Instant::now();
-    until("there is something to move to c4", seconds(20), || {
+    until("there is something to move to c4", DEADLINE, || {
         let shown = cluster
             .operator()
             .args(["admin", "balance", "plan", "-o", "json"])
@@ -169,16 +139,17 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
     });
 
     // An operator stops it, and it stays stopped when the leader dies.
-    until("replicas are moved", seconds(60), || {
-        (held(&cluster, "c4") >= 8).then_some(())
-    });
+    valves.close_after(8 * MIB);
+    switch(&cluster, "start");
+    valves.await_closed();
     cluster
         .gabion()
         .args(["admin", "balance", "stop", "--apply"])
         .run()
         .fails(6, &["cannot stop balance"]);
     switch(&cluster, "stop");
-    until("what was under way has ended", seconds(30), || {
+    valves.open();
+    until("what was under way has ended", DEADLINE, || {
         let plan = plan(&cluster);
         (!plan.runs && plan.moving == 0).then_some(())
     });
@@ -187,30 +158,34 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
     cluster.wait_leader_other_than(&leader);
     cluster.start(&leader);
     cluster.wait_ready();
-    until("orders have ended", seconds(30), || {
+    until("orders have ended", DEADLINE, || {
         chunks
             .iter()
-            .all(|id| row(&cluster, *id).replicas.len() == 3)
+            .all(|id| cluster.chunk_row(*id).replicas.len() == 3)
             .then_some(())
     });
     // Rows say where replicas are. The plan's moves do not: they are a forecast from the servers' heartbeats, and change
     // while these catch up with the last removals.
     let stopped = placement(&cluster, &chunks);
-    watch(seconds(4), || {
+    watch(seconds(3), || {
         let now = plan(&cluster);
         let same = !now.runs && now.moving == 0 && placement(&cluster, &chunks) == stopped;
         (!same).then(|| format!("replicas are moved though it was stopped: {now:?}"))
     });
-    until("much is left to move, or the stop proves nothing", seconds(20), || {
+    until("much is left to move, or the stop proves nothing", DEADLINE, || {
         plan(&cluster).moves.iter().any(|one| one.copies > 10).then_some(())
     });
 
     // On again, and the leader dies in the middle.
+    valves.close_after(4 * MIB);
     switch(&cluster, "start");
-    let so_far = held(&cluster, "c4");
-    let leader = kill_leader_in_the_middle(&mut cluster, so_far + 8);
+    valves.await_closed();
+    let leader = cluster.wait_leader();
+    cluster.kill(&leader);
+    valves.open();
+    cluster.wait_leader_other_than(&leader);
     eprintln!("killed {leader} after {:?}", began.elapsed());
-    let even = try_until(seconds(90), || {
+    let even = try_until(DEADLINE, || {
         let plan = plan(&cluster);
         let near = deviations(&plan);
         let is_even = near.len() == 4 && near.iter().all(|(_, off)| off.abs() <= 50_000);
@@ -222,9 +197,9 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
     eprintln!("even after {:?}: {:?}", began.elapsed(), deviations(&even));
 
     // Exactly as many replicas as wanted, no order left, and all bytes are what they were.
-    until("every chunk has exactly its replicas", seconds(30), || {
+    until("every chunk has exactly its replicas", DEADLINE, || {
         let exact = |id: &ChunkId| {
-            let info = row(&cluster, *id);
+            let info = cluster.chunk_row(*id);
             assert!(live(&info) >= 3, "a chunk is short of replicas: {info:?}");
             info.replicas.len() == 3
         };
@@ -232,7 +207,7 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
     });
     cluster.start(&leader);
     cluster.wait_ready();
-    let as_rows = try_until(seconds(20), || stored.contains(&cluster.chunks_held()).then_some(()));
+    let as_rows = try_until(DEADLINE, || stored.contains(&cluster.chunks_held()).then_some(()));
     assert!(
         as_rows.is_some(),
         "the disks hold {} replicas, not {stored:?}",

@@ -11,12 +11,10 @@ use gabion_tests::disk::SmallDisk;
 use gabion_tests::files::assert_right;
 use gabion_tests::skip::skip;
 use gabion_tests::syscalls::{self, FailingCalls};
-use gabion_tests::{MIB, content, damage, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, damage, until};
 
 /// The server whose disk fails.
 const VICTIM: &str = "c1";
-/// Short tokens, so that given-up replicas go while the test waits.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"10s\"\n";
 
 /// Skips a test that needs failing system calls where there are none.
 macro_rules! strace_or_skip {
@@ -41,6 +39,13 @@ fn upload(cluster: &Cluster, prefix: &str, count: u64) -> Files {
         assert!([0, 8].contains(&outcome.code()), "{outcome}");
         files.push((remote, bytes));
     }
+    files
+}
+
+/// Uploads files as [`upload`] does, and waits until they have all their replicas.
+fn upload_whole(cluster: &Cluster, prefix: &str, count: u64) -> Files {
+    let files = upload(cluster, prefix, count);
+    cluster.await_whole(DEADLINE);
     files
 }
 
@@ -89,27 +94,27 @@ fn name_of(path: &str) -> String {
 #[test]
 fn a_chunk_whose_sync_failed_is_never_acknowledged() {
     strace_or_skip!("a_chunk_whose_sync_failed_is_never_acknowledged");
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
-    let mut files = upload(&cluster, "before", 4);
+    let mut cluster = Cluster::plan().chunkservers(4).short_tokens().start();
+    let mut files = cluster.placing_on(&[VICTIM, "c2", "c3"], || upload_whole(&cluster, "before", 4));
     let mut acknowledged = counted_on_victim(&cluster, &files);
-    assert!(!acknowledged.is_empty(), "nothing lies there: void");
     let log = cluster.scratch("strace");
     let failing = FailingCalls::begin(victim(&cluster), "disk-write", "fdatasync", "1", &[], &log);
-    for round in 0..4 {
+    let mut round = 0;
+    let failed = until("a sync fails", DEADLINE, || {
         let new = upload(&cluster, &format!("during-{round}"), 2);
+        round += 1;
         // At once: replicas leave a failing disk as soon as there are others.
         acknowledged.extend(counted_on_victim(&cluster, &new));
         files.extend(new);
-    }
-    let failed = failing.failed_on();
-    assert!(!failed.is_empty(), "no sync failed: void");
+        Some(failing.failed_on()).filter(|failed| !failed.is_empty() && round >= 2)
+    });
     for path in &failed {
         let tried = failing.calls().into_iter().filter(|call| call.path == *path).count();
         assert_eq!(tried, 1, "{path} was synced again");
         assert!(!acknowledged.contains(&name_of(path)), "{path} counts as a replica");
     }
     failing.end();
-    until("the disk is reported failed", seconds(10), || {
+    until("the disk is reported failed", DEADLINE, || {
         (load(&cluster).disks_failed == 1).then_some(())
     });
     let before = damage::chunk_files(&cluster.node(VICTIM).dir);
@@ -120,24 +125,23 @@ fn a_chunk_whose_sync_failed_is_never_acknowledged() {
     cluster.assert_all_run();
     assert_right(&cluster, &files);
     // The given-up replicas go by order, and what is left is what was promised.
-    until("the given-up replicas are dropped", seconds(60), || {
+    until("the given-up replicas are dropped", DEADLINE, || {
         failed.iter().all(|path| !PathBuf::from(path).exists()).then_some(())
     });
-    let listed = cluster
-        .operator()
-        .args(["admin", "disk", "list", "-o", "json", "--server", VICTIM])
-        .run();
-    let listed = listed.ok().json();
-    assert_eq!(listed["disks"][0]["state"], "failing", "{listed}");
+    let listed = until("the disk is listed as failing", DEADLINE, || {
+        let list = ["admin", "disk", "list", "-o", "json", "--server", VICTIM];
+        let listed = cluster.operator().args(list).run().ok().json();
+        (listed["disks"][0]["state"] == "failing").then_some(listed)
+    });
     assert_eq!(
         listed["disks"][0]["directory"],
         cluster.node(VICTIM).dir.to_str().unwrap()
     );
-    until("the failing disk is empty", seconds(60), || {
+    until("the failing disk is empty", DEADLINE, || {
         assert_right(&cluster, &files);
         (load(&cluster).chunks == 0).then_some(())
     });
-    cluster.await_whole(seconds(30));
+    cluster.await_whole(DEADLINE);
     cluster.assert_undamaged();
     assert_whole_after_restart(&mut cluster, &files);
 }
@@ -147,18 +151,20 @@ fn a_chunk_whose_sync_failed_is_never_acknowledged() {
 #[test]
 fn an_index_whose_sync_failed_ends_its_disk() {
     strace_or_skip!("an_index_whose_sync_failed_ends_its_disk");
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
-    let mut files = upload(&cluster, "before", 4);
+    let mut cluster = Cluster::plan().chunkservers(4).short_tokens().start();
+    // Without c4, the victim gets a replica of every chunk, and no other server can replace it.
+    cluster.begin_maintenance(&["c4"]);
+    let mut files = upload_whole(&cluster, "before", 4);
     let log = cluster.scratch("strace");
     let failing = FailingCalls::begin(victim(&cluster), "index-writer", "fdatasync,fsync", "3", &[], &log);
     files.extend(upload(&cluster, "during", 8));
     let calls = failing.calls();
     let first = calls.iter().position(|call| call.injected);
-    let first = first.unwrap_or_else(|| panic!("no sync failed: void: {calls:?}"));
+    let first = first.unwrap_or_else(|| panic!("no sync failed: {calls:?}"));
     assert!(calls[first].path.contains("/log/"), "{:?}", calls[first]);
     assert_eq!(calls[first + 1..], [], "synced again after a failure");
     failing.end();
-    until("the disk is reported failed", seconds(10), || {
+    until("the disk is reported failed", DEADLINE, || {
         let load = load(&cluster);
         ((load.disks_ok, load.disks_failed) == (0, 1)).then_some(())
     });
@@ -169,6 +175,7 @@ fn an_index_whose_sync_failed_ends_its_disk() {
         outcome.code() != 0 && outcome.text().contains(VICTIM),
         "replicas cannot be read: {outcome}"
     );
+    cluster.end_maintenance(&["c4"]);
     assert_whole_after_restart(&mut cluster, &files);
 }
 
@@ -178,7 +185,7 @@ fn an_index_whose_sync_failed_ends_its_disk() {
 fn a_file_that_cannot_be_read_is_set_aside() {
     strace_or_skip!("a_file_that_cannot_be_read_is_set_aside");
     let cluster = Cluster::plan().start();
-    let files = upload(&cluster, "f", 4);
+    let files = upload_whole(&cluster, "f", 4);
     let paths: Vec<_> = damage::chunk_files(&cluster.node(VICTIM).dir)
         .into_iter()
         .map(|(path, _)| path.canonicalize().unwrap())
@@ -190,14 +197,14 @@ fn a_file_that_cannot_be_read_is_set_aside() {
     }
     let log = cluster.scratch("strace");
     let failing = FailingCalls::begin(victim(&cluster), "disk-read", "sendfile", "1+", &paths, &log);
-    until("a read fails", seconds(30), || {
+    until("a read fails", DEADLINE, || {
         assert_right(&cluster, &files);
         (!failing.failed_on().is_empty()).then_some(())
     });
     let failed = name_of(&failing.failed_on()[0]);
     failing.end();
     // Not what they count now: a good replica may be on its way before anybody looks.
-    until("the masters are told of the damaged replica", seconds(10), || {
+    until("the masters are told of the damaged replica", DEADLINE, || {
         let told = |name: &String| {
             let log = cluster.node(name).process().log();
             let line =
@@ -211,7 +218,7 @@ fn a_file_that_cannot_be_read_is_set_aside() {
     let set_aside = |line: &str| line.contains("chunk set aside") && line.contains(&format!("chunk={failed} "));
     assert!(said.lines().any(set_aside), "{failed}: {said}");
     assert_right(&cluster, &files);
-    until("good replicas take their place", seconds(30), || {
+    until("good replicas take their place", DEADLINE, || {
         (cluster.verify().arg("replicas").run().code() == 0).then_some(())
     });
     assert_right(&cluster, &files);
@@ -221,12 +228,12 @@ fn a_file_that_cannot_be_read_is_set_aside() {
 /// the other disk serves. Mounted again, it is as if nothing had happened.
 #[test]
 fn a_disk_that_is_not_mounted_is_not_a_new_one() {
-    let plan = Cluster::plan().master_tables(SHORT);
+    let plan = Cluster::plan().short_tokens();
     let base = tempfile::tempdir().unwrap();
     let second = base.path().join("second");
     let mut cluster = plan.second_dir(VICTIM, &second).start();
     let first = cluster.node(VICTIM).dir.clone();
-    let mut files = upload(&cluster, "before", 8);
+    let mut files = upload_whole(&cluster, "before", 8);
     let on_second = damage::chunk_files(&second).len();
     let on_first = damage::chunk_files(&first).len();
     assert!(on_first + on_second > 0);
@@ -280,7 +287,7 @@ fn a_disk_that_does_not_tell_its_room_stops_nothing_else() {
     let _hanging = FailingCalls::begin(victim(&cluster), "", "statfs", when, &[second], &log);
     files.extend(upload(&cluster, "during", 4));
     let disks = || (load(&cluster).disks_ok, load(&cluster).disks_failed);
-    until("the disk is out of service", seconds(60), || {
+    until("the disk is out of service", DEADLINE, || {
         (disks() == (1, 1)).then_some(())
     });
     assert_right(&cluster, &files);
@@ -297,7 +304,7 @@ fn a_server_that_must_not_start_again_says_so() {
     for (node, part) in [("m1", "boot"), ("c1", "disk.id")] {
         cluster.stop(node);
         std::fs::remove_file(cluster.node(node).dir.join(part)).unwrap();
-        let outcome = cluster.server_tool(node).deadline(seconds(30)).run();
+        let outcome = cluster.server_tool(node).run();
         assert_eq!(outcome.code(), 4, "{outcome}");
         assert!(outcome.stderr.contains("STALE_DIRECTORY"), "{outcome}");
     }
@@ -316,7 +323,7 @@ fn a_dead_disk_takes_its_chunks_along_but_not_its_server() {
     if let Some(why) = SmallDisk::cannot_cut_power() {
         return skip(test, &why);
     }
-    let plan = Cluster::plan().chunkservers(4).master_tables(SHORT);
+    let plan = Cluster::plan().chunkservers(4).short_tokens();
     let plan = plan.chunkserver_lines("reserve = \"8MiB\"");
     let plan = plan.dir(VICTIM, &one.path().join("data"));
     let mut cluster = plan.second_dir(VICTIM, &other.path().join("data")).prepare();
@@ -325,7 +332,7 @@ fn a_dead_disk_takes_its_chunks_along_but_not_its_server() {
         cluster.start(name);
     }
     cluster.wait_ready();
-    let mut files = upload(&cluster, "before", 10);
+    let mut files = upload_whole(&cluster, "before", 10);
     cluster.start("c4");
     cluster.wait_ready();
 
@@ -344,12 +351,12 @@ fn a_dead_disk_takes_its_chunks_along_but_not_its_server() {
     let lost: Vec<_> = chunks.iter().filter(|id| lost.contains(&id.to_string())).collect();
     dead.cut_power();
     files.extend(upload(&cluster, "during", 6));
-    until("the disk is out of service", seconds(10), || {
+    until("the disk is out of service", DEADLINE, || {
         let load = load(&cluster);
         ((load.disks_ok, load.disks_failed) == (1, 1)).then_some(())
     });
     assert_right(&cluster, &files);
-    until("what it held is made anew", seconds(60), || {
+    until("what it held is made anew", DEADLINE, || {
         let copies = |id: &&_| in_state(&cluster.chunk_row(**id), ReplicaState::Live).len();
         let is_whole = lost.iter().all(|id| copies(id) == 3);
         (is_whole && cluster.verify().arg("replicas").run().code() == 0).then_some(())

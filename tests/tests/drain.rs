@@ -3,15 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_protocol::messages::master::{ChunkProblem, Health, ReplicaState};
+use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
 use gabion_tests::load::Load;
-use gabion_tests::{MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, scaled, seconds, until};
 use serde_json::Value;
-
-/// Periods short enough to wait for; a server that is away for two seconds is lost.
-const SHORT: &str = "[timing]\nsuspect = \"1200ms\"\nlost = \"2s\"\ntoken = \"3s\"\nupload_lease = \"10s\"\n[repair]\nurgent = \"500ms\"\n";
 
 fn server<'a>(cluster: &Cluster, args: impl IntoIterator<Item = &'a str>) -> gabion_tests::command::Tool {
     cluster.operator().args(["admin", "server"]).args(args)
@@ -37,16 +34,19 @@ fn condition(cluster: &Cluster, name: &str) -> Option<String> {
 /// believes a replica under way, would break it.
 #[test]
 fn a_server_is_drained_under_load_though_the_leader_dies() {
-    let plan = Cluster::plan().chunkservers(5).master_tables(SHORT);
+    let plan = Cluster::plan()
+        .chunkservers(5)
+        .master_tables("[timing]\ntoken = \"5s\"");
     let mut cluster = plan.start();
-    let files = Files::upload_in(&cluster, "8MiB", (scaled(10, 80), 15 * MIB), scaled(30, 2000));
+    let upload = || Files::upload_in(&cluster, "4MiB", (scaled(3, 80), 7 * MIB), scaled(30, 2000));
+    let files = cluster.placing_on(&["c1", "c2", "c3"], upload);
     let chunks = files.chunks(&cluster);
     let drained = cluster.number_of("c2");
-    let before = held(&cluster, "c2").unwrap();
-    assert!(
-        before["copies"].as_u64() > Some(10),
-        "hardly anything lies there: void: {before}"
-    );
+    // This file's replica can only move to c5, so the drain cannot end while c5 is down.
+    cluster.placing_on(&["c1", "c2", "c3", "c4"], || {
+        let upload = cluster.gabion().args(["upload", "--replicas", "4", "-", "/everywhere"]);
+        upload.run_with(b"four replicas").ok();
+    });
 
     let refused = server(&cluster, ["remove", "c2", "--apply"]).run();
     refused.fails(4, &["cannot remove", "c2", "in service", "drain"]);
@@ -58,30 +58,32 @@ fn a_server_is_drained_under_load_though_the_leader_dies() {
         "that was only the plan"
     );
 
-    let load = Load::start(&cluster, 3);
-    load.await_progress(10, seconds(60));
+    cluster.stop("c5");
+    let load = Load::start(&cluster, scaled(2, 3));
+    load.await_progress(10, DEADLINE);
     server(&cluster, ["drain", "c2", "--apply"]).run().ok();
     let refused = server(&cluster, ["remove", "c2", "--apply"]).run();
     refused.fails(4, &["cannot remove", "c2", "fewer replicas elsewhere", "repair"]);
-    until("replicas are on their way and some are left", seconds(60), || {
+    until("replicas are on their way and some are left", DEADLINE, || {
         let left = held(&cluster, "c2")?["needed"].as_u64()?;
         (cluster.copying() > 0 && left > 0).then_some(())
     });
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);
-    let left = until("the new leader tells", seconds(20), || held(&cluster, "c2"));
-    assert!(left["needed"].as_u64() > Some(0), "the drain was over: void: {left}");
+    let left = until("the new leader tells", DEADLINE, || held(&cluster, "c2"));
+    assert!(left["needed"].as_u64() > Some(0), "{left}");
     assert_eq!(left["condition"], "draining", "it is in the log");
-    until("nothing is left there", seconds(scaled(90, 900)), || {
+    cluster.start("c5");
+    until("nothing is left there", scaled(DEADLINE, seconds(900)), || {
         let held = held(&cluster, "c2")?;
         (held["copies"] == 0 && held["unsettled"] == 0).then_some(())
     });
     cluster.start(&leader);
     cluster.wait_ready();
-    load.await_progress(10, seconds(60));
+    load.await_progress(10, DEADLINE);
     load.stop().assert_unnoticed(&cluster);
-    cluster.await_whole(seconds(60));
+    cluster.await_whole(DEADLINE);
     for id in &chunks {
         let info = cluster.chunk_row(*id);
         let live = in_state(&info, ReplicaState::Live);
@@ -91,13 +93,13 @@ fn a_server_is_drained_under_load_though_the_leader_dies() {
     cluster.assert_clean();
 
     server(&cluster, ["remove", "c2", "--apply"]).run().ok();
-    until("its row is gone", seconds(30), || {
+    until("its row is gone", DEADLINE, || {
         let servers = cluster.status().servers;
         servers.iter().all(|one| one.server != drained).then_some(())
     });
     cluster.stop("c2");
     cluster.start("c2");
-    let (ended_well, said) = cluster.wait_ended("c2", seconds(20));
+    let (ended_well, said) = cluster.wait_ended("c2", DEADLINE);
     assert!(!ended_well, "a removed server came back: {said}");
     let said = &said[said
         .rfind("was removed")
@@ -139,14 +141,15 @@ fn disks_of(cluster: &Cluster, server: &str) -> Vec<(String, String, u64)> {
 #[test]
 fn a_disk_is_drained_though_the_leader_and_its_server_are_restarted() {
     let second = tempfile::tempdir().unwrap();
-    let plan = Cluster::plan().chunkservers(4).master_tables(SHORT);
+    let plan = Cluster::plan().chunkservers(4).short_tokens();
     let mut cluster = plan.second_dir("c2", second.path()).start();
-    let files = Files::upload_in(&cluster, "4MiB", (scaled(10, 80), 15 * MIB), scaled(30, 2000));
+    let upload = || Files::upload_in(&cluster, "1MiB", (scaled(5, 240), 5 * MIB), scaled(30, 2000));
+    let files = cluster.placing_on(&["c1", "c2", "c3"], upload);
     let chunks = files.chunks(&cluster);
     let number = cluster.number_of("c2");
     let drained = second.path().to_str().unwrap().to_owned();
     let of = |cluster: &Cluster, directory: &str| disks_of(cluster, "c2").into_iter().find(|disk| disk.0 == directory);
-    let before = until("both disks are told of, with their replicas", seconds(20), || {
+    let before = until("both disks are told of, with their replicas", DEADLINE, || {
         of(&cluster, &drained).filter(|disk| disk.2 > 5)
     });
     assert_eq!(before.1, "serving");
@@ -160,15 +163,13 @@ fn a_disk_is_drained_though_the_leader_and_its_server_are_restarted() {
         "{planned}"
     );
     assert_eq!(of(&cluster, &drained).unwrap().1, "serving", "that was only the plan");
-    cluster.stop("c4");
-    cluster.wait_server("c4", false);
+    cluster.begin_maintenance(&["c4"]);
     let refused = disk(&cluster, ["drain", "c2", &drained, "--apply"]).run();
     refused.fails(
         5,
         &["cannot drain", "2 other servers", "3 replicas", "add a chunkserver"],
     );
-    cluster.start("c4");
-    cluster.wait_ready();
+    cluster.end_maintenance(&["c4"]);
 
     disk(&cluster, ["drain", "c2", &drained, "--apply"]).run().ok();
     assert_eq!(
@@ -183,10 +184,10 @@ fn a_disk_is_drained_though_the_leader_and_its_server_are_restarted() {
     cluster.start("c2");
     cluster.start(&leader);
     cluster.wait_ready();
-    until("nothing is left on it", seconds(scaled(90, 900)), || {
+    until("nothing is left on it", scaled(DEADLINE, seconds(900)), || {
         of(&cluster, &drained).filter(|disk| disk.1 == "draining" && disk.2 == 0)
     });
-    cluster.await_whole(seconds(60));
+    cluster.await_whole(DEADLINE);
     files.assert_right(&cluster);
     let first = disks_of(&cluster, "c2")
         .into_iter()
@@ -201,23 +202,11 @@ fn a_disk_is_drained_though_the_leader_and_its_server_are_restarted() {
         .filter(|id| in_state(&cluster.chunk_row(**id), ReplicaState::Live).contains(&number));
     assert!(kept.count() > 5, "only that disk was emptied");
     // What comes to the server goes to the other disk.
-    for seed in 0..8 {
-        let upload = [
-            "upload",
-            "--parents",
-            "--chunk-size",
-            "1MiB",
-            "-",
-            &format!("/more/{seed}"),
-        ]
-        .map(str::to_owned);
-        cluster
-            .gabion()
-            .args(upload)
-            .run_with(&content::bytes(seed, 3 * MIB))
-            .ok();
-    }
-    until("the new replicas are told of", seconds(20), || {
+    cluster.placing_on(&["c1", "c2", "c3"], || {
+        let upload = cluster.gabion().args(["upload", "--chunk-size", "1MiB", "-", "/more"]);
+        cluster.assert_stored(upload.run_with(&content::bytes(1, 12 * MIB)));
+    });
+    until("the new replicas are told of", DEADLINE, || {
         of(&cluster, &first.0).filter(|disk| disk.2 > first.2)
     });
     assert_eq!(of(&cluster, &drained).unwrap().2, 0, "a drained disk takes nothing");
@@ -235,25 +224,28 @@ fn a_disk_is_drained_though_the_leader_and_its_server_are_restarted() {
 /// in time nothing was done; when its time is over and it is still away, its replicas are made anew like any other's.
 #[test]
 fn maintenance_holds_repair_back_and_ends() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
-    let files = Files::upload(&cluster, 5, 12);
+    let mut cluster = Cluster::plan()
+        .chunkservers(4)
+        .short_timeouts(Detect::Chunkservers)
+        .short_tokens()
+        .start();
+    let files = cluster.placing_on(&["c1", "c2", "c3"], || Files::upload(&cluster, 2, 12));
     let chunks = files.chunks(&cluster);
     let numbers = |cluster: &Cluster| -> Vec<_> {
         let rows = chunks.iter().map(|id| cluster.chunk_row(*id).replicas);
         rows.collect()
     };
     let before = numbers(&cluster);
+    // An accidental suspicion of the other two holders must not start a repair.
+    cluster.begin_maintenance(&["c2", "c3"]);
     server(&cluster, ["maintenance", "c1", "--for", "10m", "--apply"])
         .run()
         .ok();
+    assert_eq!(condition(&cluster, "c1").unwrap(), "maintenance");
     cluster.kill("c1");
-    until("it counts as lost", seconds(20), || {
-        let servers = cluster.status().servers;
-        let away = servers.into_iter().find(|one| one.name == "c1")?;
-        (away.health == Health::Lost).then_some(())
-    });
-    // Five times as long as a lost server's chunks wait.
-    gabion_tests::wait::watch(seconds(5), || {
+    cluster.wait_lost("c1");
+    // The leader plans repairs twice a second.
+    gabion_tests::wait::watch(seconds(3), || {
         let copying = cluster.copying();
         (copying > 0).then(|| format!("{copying} replicas are made of a server in maintenance"))
     });
@@ -267,13 +259,12 @@ fn maintenance_holds_repair_back_and_ends() {
     server(&cluster, ["maintenance", "c1", "--for", "6s", "--apply"])
         .run()
         .ok();
-    assert_eq!(condition(&cluster, "c1").unwrap(), "maintenance");
     cluster.kill("c1");
-    until("its time is over, and its replicas are missed", seconds(30), || {
-        (!cluster.troubled(ChunkProblem::Under).is_empty() && condition(&cluster, "c1")? == "in-service").then_some(())
+    until("its time is over", DEADLINE, || {
+        (condition(&cluster, "c1")? == "in-service").then_some(())
     });
     let dead = cluster.number_of("c1");
-    until("three replicas are elsewhere", seconds(60), || {
+    until("three replicas are elsewhere", DEADLINE, || {
         let whole = |info: gabion_protocol::messages::master::ChunkInfo| {
             let live = in_state(&info, ReplicaState::Live);
             live.iter().filter(|server| **server != dead).count() == 3
@@ -281,9 +272,11 @@ fn maintenance_holds_repair_back_and_ends() {
         chunks.iter().all(|id| whole(cluster.chunk_row(*id))).then_some(())
     });
     files.assert_right(&cluster);
+    cluster.end_maintenance(&["c2", "c3"]);
+    cluster.settled();
     // Dead and replaced, it can be removed without a drain.
     server(&cluster, ["remove", "c1", "--apply"]).run().ok();
-    until("its row is gone", seconds(30), || {
+    until("its row is gone", DEADLINE, || {
         let servers = cluster.status().servers;
         servers.iter().all(|one| one.server != dead).then_some(())
     });

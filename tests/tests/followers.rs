@@ -5,7 +5,7 @@
 use gabion_protocol::messages::master::Status;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::load::Load;
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, until};
 
 /// Snapshots soon, and a log kept so short that a follower must fall off it.
 const SHORT_LOG: &str = "[raft]\nsnapshot_every = 200\nkeep_log = 20\n";
@@ -22,39 +22,30 @@ fn purged(status: &Status) -> u64 {
 fn a_follower_catches_up_by_snapshot_while_writes_go_on() {
     let mut cluster = Cluster::plan().master_tables(SHORT_LOG).start();
     let load = Load::start(&cluster, 4);
-    load.await_progress(30, seconds(60));
+    load.await_progress(30, DEADLINE);
     let follower = cluster.follower();
     let had = cluster.status_of(&follower).unwrap().last_log;
     cluster.kill(&follower);
     until(
         "the leader's log no longer reaches back to what the follower has",
-        seconds(120),
+        DEADLINE,
         || {
             let status = cluster.status_of(&cluster.leader()?)?;
             (purged(&status) > had + 1).then_some(())
         },
     );
-    load.await_progress(10, seconds(60));
+    load.await_progress(10, DEADLINE);
     cluster.start(&follower);
-    until("the follower has a snapshot newer than its log", seconds(60), || {
+    until("the follower has a snapshot newer than its log", DEADLINE, || {
         (cluster.status_of(&follower)?.applied > had + 200).then_some(())
     });
-    load.await_progress(30, seconds(60));
+    load.await_progress(30, DEADLINE);
     cluster.wait_ready();
     load.stop().assert_unnoticed(&cluster);
     cluster.assert_clean();
 
     // It can lead with what it got.
-    let leader = cluster.wait_leader();
-    let number = follower.trim_start_matches('m');
-    cluster
-        .operator()
-        .args(["admin", "raft", "transfer-leader", "--to", number])
-        .run()
-        .ok();
-    until(&format!("{follower} leads instead of {leader}"), seconds(15), || {
-        (cluster.leader()? == follower).then_some(())
-    });
+    cluster.make_leader(&follower);
     cluster
         .gabion()
         .args(["mkdir", "/made-by-the-former-follower"])
@@ -70,7 +61,7 @@ fn a_follower_catches_up_by_snapshot_while_writes_go_on() {
 fn an_emptied_master_is_refused_and_joins_under_a_new_id() {
     let mut cluster = Cluster::plan().start();
     let load = Load::start(&cluster, 2);
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     let victim = cluster.follower();
     cluster.kill(&victim);
     std::fs::remove_dir_all(&cluster.node(&victim).dir).unwrap();
@@ -81,7 +72,7 @@ fn an_emptied_master_is_refused_and_joins_under_a_new_id() {
     };
     until(
         "somebody says that the emptied master may not come back",
-        seconds(30),
+        DEADLINE,
         || {
             let logs = cluster
                 .masters()
@@ -93,13 +84,13 @@ fn an_emptied_master_is_refused_and_joins_under_a_new_id() {
     // It counts for nothing: it does not vote, does not follow, does not lead.
     let status = cluster.status();
     assert_ne!(format!("m{}", status.leader.unwrap().0), victim);
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     let held = cluster.status_of(&victim).map_or(0, |seen| seen.applied);
     assert_eq!(held, 0, "an emptied master must not be given state under its old id");
     assert_eq!(cluster.await_finding("MASTER_REFUSED", 5)["subjects"][0], victim);
     // It ends by itself, or waits for a person; either way it is stopped now.
     if cluster.ended(&victim) {
-        let _ = cluster.wait_ended(&victim, seconds(1));
+        let _ = cluster.wait_ended(&victim, DEADLINE);
     } else {
         cluster.kill(&victim);
     }
@@ -123,8 +114,8 @@ fn an_emptied_master_is_refused_and_joins_under_a_new_id() {
     };
     add(false).run().ok();
     assert_eq!(cluster.status().masters.len(), 3, "a plan changes nothing");
-    add(true).deadline(seconds(60)).run().ok();
-    until("the new master votes and the old one is gone", seconds(30), || {
+    add(true).run().ok();
+    until("the new master votes and the old one is gone", DEADLINE, || {
         let masters = cluster.status_of(&cluster.leader()?)?.masters;
         let mut voters: Vec<_> = masters
             .iter()
@@ -134,19 +125,16 @@ fn an_emptied_master_is_refused_and_joins_under_a_new_id() {
         voters.sort();
         (voters.len() == 3 && voters.contains(&new) && !voters.contains(&victim)).then_some(())
     });
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     // The leader dies: the new master's vote is then needed for every write, and it may have to lead, which the
     // configuration of no chunkserver says.
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     cluster.start(&leader);
-    if cluster.wait_leader() != new {
-        let transfer = ["admin", "raft", "transfer-leader", "--to", &number];
-        cluster.operator().args(transfer).run().ok();
-    }
-    load.await_progress(20, seconds(60));
-    until("all three masters of the new group follow", seconds(30), || {
+    cluster.make_leader(&new);
+    load.await_progress(20, DEADLINE);
+    until("all three masters of the new group follow", DEADLINE, || {
         let leader = cluster.status_of(&cluster.leader()?)?.leader;
         let follows = |name: &String| *name == victim || cluster.status_of(name).is_some_and(|s| s.leader == leader);
         cluster.masters().iter().all(follows).then_some(())
@@ -176,7 +164,7 @@ fn an_older_copy_of_a_running_master_is_refused() {
             .ok();
     }
     let wanted = cluster.status().applied;
-    until("the victim has it all", seconds(20), || {
+    until("the victim has it all", DEADLINE, || {
         (cluster.status_of(&victim)?.applied >= wanted).then_some(())
     });
     let leader = cluster.wait_leader();
@@ -185,7 +173,7 @@ fn an_older_copy_of_a_running_master_is_refused() {
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::rename(&copy, &dir).unwrap();
     cluster.start(&victim);
-    let (success, log) = cluster.wait_ended(&victim, seconds(20));
+    let (success, log) = cluster.wait_ended(&victim, DEADLINE);
     assert!(!success, "{victim} must not start from an older copy");
     for part in ["STALE_DIRECTORY", "is not the one its peers know", "under a new id"] {
         assert!(log.contains(part), "{part:?} is not in {log}");

@@ -7,10 +7,11 @@ use gabion_protocol::messages::master::ServerInfo;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::left_in;
 use gabion_tests::disk::SmallDisk;
+use gabion_tests::files::assert_right;
 use gabion_tests::load::Load;
 use gabion_tests::skip::skip;
 use gabion_tests::syscalls::{self, FailingCalls};
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, until};
 
 /// A small disk, or the test is skipped.
 macro_rules! disk_or_skip {
@@ -25,9 +26,9 @@ macro_rules! disk_or_skip {
     };
 }
 
-/// Small reserves and short tokens, so that room comes back while the test waits.
+/// Reserves and chunks that suit the small disks.
 const SMALL_RESERVE: &str = "reserve = \"8MiB\"\n";
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"10s\"\n[cluster]\nchunk_size = \"4MiB\"\n";
+const SMALL_CHUNKS: &str = "[cluster]\nchunk_size = \"4MiB\"\n";
 
 /// One chunkserver of four is full, in the middle of an upload: the upload succeeds on the others, the full one serves
 /// reads on and takes removals.
@@ -36,13 +37,14 @@ fn one_full_chunkserver_is_not_noticed() {
     let disk = disk_or_skip!(96 * MIB, "one_full_chunkserver_is_not_noticed");
     let plan = Cluster::plan()
         .chunkservers(4)
-        .master_tables(SHORT)
+        .short_tokens()
+        .master_tables(SMALL_CHUNKS)
         .chunkserver_lines(SMALL_RESERVE);
     let mut cluster = plan.dir("c1", &disk.path().join("data")).start();
     let local = cluster.scratch("big");
     // Far more than the small disk holds if it were in every chain.
     for round in 0..3 {
-        let crc = content::file(&local, round, 100 * MIB);
+        let crc = content::file(&local, round, scaled(50, 100) * MIB);
         let remote = format!("/big-{round}");
         let outcome = cluster.gabion().arg("upload").arg(&local).arg(&remote).run();
         assert!([0, 8].contains(&outcome.code()), "{outcome}");
@@ -78,19 +80,20 @@ fn two_full_chunkservers_leave_two_copies() {
     ];
     let mut plan = Cluster::plan()
         .chunkservers(4)
-        .master_tables(SHORT)
+        .short_tokens()
+        .master_tables(SMALL_CHUNKS)
         .chunkserver_lines(SMALL_RESERVE);
     for (number, disk) in (1..).zip(&disks) {
         plan = plan.dir(&format!("c{number}"), &disk.path().join("data"));
     }
     let mut cluster = plan.start();
     let before = content::bytes(1, 20 * MIB);
-    cluster.gabion().args(["upload", "-", "/before"]).run_with(&before).ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/before"]).run_with(&before));
     let gone = content::bytes(3, 3 * MIB);
     let upload = cluster.gabion().args(["upload", "--replicas", "4", "-", "/gone"]);
     upload.run_with(&gone).ok();
     disks.iter().for_each(SmallDisk::fill);
-    until("the masters know that they are full", seconds(20), || {
+    until("the masters know that they are full", DEADLINE, || {
         let full = |server: &&ServerInfo| server.load.bytes_free == 0;
         (cluster.status().servers.iter().filter(full).count() == 2).then_some(())
     });
@@ -98,8 +101,10 @@ fn two_full_chunkservers_leave_two_copies() {
     let during = content::bytes(2, 20 * MIB);
     let outcome = cluster.gabion().args(["upload", "-", "/during"]).run_with(&during);
     outcome.fails(8, &["2 of 3 replicas"]);
-    let listed = cluster.operator().args(["admin", "disk", "list"]).run().ok().text();
-    assert_eq!(listed.matches(" full ").count(), 2, "{listed}");
+    until("both disks are listed as full", DEADLINE, || {
+        let listed = cluster.operator().args(["admin", "disk", "list"]).run().ok().text();
+        (listed.matches(" full ").count() == 2).then_some(())
+    });
     let right = |cluster: &Cluster| {
         for (path, bytes) in [("/before", &before), ("/during", &during)] {
             assert!(
@@ -111,15 +116,15 @@ fn two_full_chunkservers_leave_two_copies() {
     right(&cluster);
     let chunks = cluster.chunks_of([&"/gone".to_owned()]);
     let on_full = |server: &str| chunks.iter().any(|chunk| cluster.chunk_file(server, *chunk).is_some());
-    assert!(on_full("c1") && on_full("c2"), "void");
+    assert!(on_full("c1") && on_full("c2"), "four replicas are on all four servers");
     cluster.gabion().args(["rm", "--now", "/gone"]).run().ok();
-    until("what was removed leaves the full disks, too", seconds(40), || {
+    until("what was removed leaves the full disks, too", DEADLINE, || {
         (!on_full("c1") && !on_full("c2")).then_some(())
     });
     right(&cluster);
     cluster.assert_all_run();
     disks.iter().for_each(SmallDisk::relieve);
-    until("the third replicas are made", seconds(60), || {
+    until("the third replicas are made", DEADLINE, || {
         (!cluster.stat("/during")?.degraded).then_some(())
     });
     right(&cluster);
@@ -135,15 +140,18 @@ fn when_all_chunkservers_are_full_removing_helps() {
         disk_or_skip!(96 * MIB, "when_all_chunkservers_are_full_removing_helps"),
         disk_or_skip!(96 * MIB, "when_all_chunkservers_are_full_removing_helps"),
     ];
-    let mut plan = Cluster::plan().master_tables(SHORT).chunkserver_lines(SMALL_RESERVE);
+    let mut plan = Cluster::plan()
+        .short_tokens()
+        .master_tables(SMALL_CHUNKS)
+        .chunkserver_lines(SMALL_RESERVE);
     for (number, disk) in (1..).zip(&disks) {
         plan = plan.dir(&format!("c{number}"), &disk.path().join("data"));
     }
     let mut cluster = plan.start();
     let bytes = content::bytes(1, 30 * MIB);
-    cluster.gabion().args(["upload", "-", "/before"]).run_with(&bytes).ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/before"]).run_with(&bytes));
     let local = cluster.scratch("big");
-    content::file(&local, 2, 200 * MIB);
+    content::file(&local, 2, 100 * MIB);
     let failed = cluster
         .gabion()
         .args(["--wait", "10s", "upload"])
@@ -161,7 +169,7 @@ fn when_all_chunkservers_are_full_removing_helps() {
     assert!(cluster.gabion().args(["cat", "/before"]).run().ok().stdout == bytes);
     cluster.gabion().args(["rm", "--now", "/before"]).run().ok();
     // Both the aborted upload's chunks and the removed file's.
-    until("all chunks are gone", seconds(60), || {
+    until("all chunks are gone", DEADLINE, || {
         let empty = |server: &ServerInfo| server.load.chunks == 0;
         cluster.status().servers.iter().all(empty).then_some(())
     });
@@ -187,14 +195,15 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     ];
     // No reserve, which is there to prevent just this.
     let mut plan = Cluster::plan()
-        .master_tables(SHORT)
+        .short_tokens()
+        .master_tables(SMALL_CHUNKS)
         .chunkserver_lines("reserve = \"0\"\n");
     for (number, disk) in (1..).zip(&disks) {
         plan = plan.dir(&format!("c{number}"), &disk.path().join("data"));
     }
     let mut cluster = plan.start();
     let bytes = content::bytes(1, 100_000);
-    cluster.gabion().args(["upload", "-", "/before"]).run_with(&bytes).ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/before"]).run_with(&bytes));
     // Some chunks seem to fit.
     for disk in &disks {
         disk.fill();
@@ -211,17 +220,10 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     };
     let failed = upload(&cluster, "/tree");
     assert!([8, 9].contains(&failed.code()), "30 MB fit: {failed}");
-    for name in cluster.names("/tree") {
-        let got = cluster.gabion().args(["cat", &format!("/tree/{name}")]).run().ok();
-        assert!(
-            got.stdout == std::fs::read(tree.join(&name)).unwrap(),
-            "{name} is there and wrong"
-        );
-    }
-    assert!(
-        !cluster.names("/tree").is_empty(),
-        "void: nothing is there to be removed"
-    );
+    let original = |name: String| (format!("/tree/{name}"), std::fs::read(tree.join(&name)).unwrap());
+    let stored: Vec<_> = cluster.names("/tree").into_iter().map(original).collect();
+    assert!(!stored.is_empty(), "no file was stored in 6 MiB of free space");
+    assert_right(&cluster, &stored);
     disks.iter().for_each(SmallDisk::fill);
     cluster.await_finding("SPACE_FULL", 9);
     cluster.gabion().args(["rm", "--now", "-r", "/tree"]).run().ok();
@@ -230,7 +232,7 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
         let names = cluster.chunkservers();
         names.iter().map(|name| cluster.node(name).process().log()).collect()
     };
-    let full = until("replicas are dropped", seconds(30), || {
+    let full = until("replicas are dropped", DEADLINE, || {
         logs(&cluster).contains("replica dropped").then(|| logs(&cluster))
     });
     assert!(!full.contains("out of service"), "{full}");
@@ -238,13 +240,13 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     disks.iter().for_each(SmallDisk::relieve);
     let mut tries = 0;
     // One file at a time: without room a whole tree would take minutes to fail.
-    until("an upload succeeds again", seconds(60), || {
+    until("an upload succeeds again", DEADLINE, || {
         tries += 1;
         let remote = format!("/again-{tries}");
         let tool = cluster.gabion().args(["--wait", "5s", "upload", "-", &remote]);
         (tool.run_with(&bytes).code() == 0).then_some(())
     });
-    upload(&cluster, "/tree").ok();
+    cluster.assert_stored(upload(&cluster, "/tree"));
     cluster.assert_all_run();
     cluster.assert_undamaged();
     cluster.await_no_finding("SPACE_FULL");
@@ -265,14 +267,14 @@ fn a_full_master_is_not_noticed() {
     }
     let mut cluster = plan.start();
     let load = Load::start(&cluster, 4);
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     let leader = cluster.wait_leader();
     let number: usize = leader[1..].parse().unwrap();
     disks[number - 1].fill();
-    load.await_progress(200, seconds(90));
+    load.await_progress(200, DEADLINE);
     disks[number - 1].relieve();
     if cluster.ended(&leader) {
-        let (_, log) = cluster.wait_ended(&leader, seconds(1));
+        let (_, log) = cluster.wait_ended(&leader, DEADLINE);
         assert!(
             log.to_lowercase().contains("space"),
             "{leader} ended without saying that its disk is full:\n{log}"
@@ -280,7 +282,7 @@ fn a_full_master_is_not_noticed() {
         cluster.start(&leader);
     }
     cluster.wait_ready();
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     load.stop().assert_unnoticed(&cluster);
     cluster.assert_clean();
 }
@@ -295,7 +297,7 @@ fn masters_go_on_after_the_end_of_their_quota() {
     }
     let mut cluster = Cluster::plan().start();
     let load = Load::start(&cluster, 4);
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     let failing = cluster.masters().into_iter().map(|name| {
         let node = cluster.node(&name);
         // Its log's newest file: after a new start there is another.
@@ -310,12 +312,15 @@ fn masters_go_on_after_the_end_of_their_quota() {
     });
     let failing: Vec<_> = failing.collect();
     let anew = |name: &String| cluster.node(name).process().log().contains("begins anew");
-    until("all masters have begun anew", seconds(60), || {
+    until("all masters have begun anew", DEADLINE, || {
         cluster.masters().iter().all(anew).then_some(())
     });
-    assert!(failing.iter().all(|calls| !calls.failed_on().is_empty()), "void");
+    assert!(
+        failing.iter().all(|calls| !calls.failed_on().is_empty()),
+        "no write failed"
+    );
     drop(failing);
-    load.await_progress(20, seconds(60));
+    load.await_progress(20, DEADLINE);
     cluster.wait_ready();
     cluster.assert_all_run();
     load.stop().assert_unnoticed(&cluster);
@@ -338,10 +343,10 @@ fn three_full_masters_are_no_outage() {
         plan = plan.dir(&format!("m{number}"), &disk.path().join("data"));
     }
     let mut cluster = plan.start();
-    let bytes = content::bytes(1, 5 * MIB);
+    let bytes = content::bytes(1, MIB);
     let upload = |cluster: &Cluster, path: &str| cluster.gabion().args(["upload", "-", path]).run_with(&bytes);
     for path in ["/kept", "/a", "/b", "/c"] {
-        upload(&cluster, path).ok();
+        cluster.assert_stored(upload(&cluster, path));
     }
     let reserves = || {
         disks
@@ -352,7 +357,7 @@ fn three_full_masters_are_no_outage() {
     assert_eq!(reserves(), 3);
     disks.iter().for_each(SmallDisk::fill);
     let serves = |cluster: &mut Cluster, gone: &str| {
-        let refused = until("uploads are refused", seconds(60), || {
+        let refused = until("uploads are refused", DEADLINE, || {
             // One may still be taken before the leader has heard of all disks; the next replaces it.
             let late = cluster.gabion().args(["upload", "--force", "-", "/late"]);
             let outcome = late.run_with(&bytes);
@@ -362,7 +367,7 @@ fn three_full_masters_are_no_outage() {
         refused.fails(9, &["/late", "m1", &where_room_is_needed, "make room"]);
         cluster.gabion().args(["mkdir", "/dir"]).run().fails(9, &["/dir"]);
         cluster.await_finding("MASTERS_FULL", 9);
-        until("the status shows it", seconds(30), || {
+        until("the status shows it", DEADLINE, || {
             let status = cluster.operator().args(["admin", "status"]).run().ok();
             status.text().contains("error MASTERS_FULL").then_some(())
         });
@@ -377,7 +382,7 @@ fn three_full_masters_are_no_outage() {
         assert_eq!(cluster.stat(gone), None);
         cluster.assert_all_run();
     };
-    until("the disks get their reserves", seconds(30), || {
+    until("the disks get their reserves", DEADLINE, || {
         (reserves() == 0).then_some(())
     });
     serves(&mut cluster, "/a");
@@ -389,10 +394,10 @@ fn three_full_masters_are_no_outage() {
     serves(&mut cluster, "/b");
 
     disks.iter().for_each(SmallDisk::relieve);
-    until("uploads are taken again", seconds(60), || {
+    until("uploads are taken again", DEADLINE, || {
         (upload(&cluster, "/again").code() == 0).then_some(())
     });
-    until("the reserves are there again", seconds(60), || {
+    until("the reserves are there again", DEADLINE, || {
         (reserves() == 3).then_some(())
     });
     cluster.assert_all_run();
@@ -407,7 +412,7 @@ fn three_full_masters_are_no_outage() {
     assert_eq!(reserves(), 0);
     serves(&mut cluster, "/c");
     disks.iter().for_each(SmallDisk::relieve);
-    until("uploads are taken again", seconds(60), || {
+    until("uploads are taken again", DEADLINE, || {
         (upload(&cluster, "/at-last").code() == 0).then_some(())
     });
     cluster.assert_all_run();
@@ -425,20 +430,22 @@ fn a_master_that_finds_its_disk_full_goes_on() {
     cluster.gabion().args(["mkdir", "/a"]).run().ok();
     let before = cluster.status();
     assert_eq!(before.snapshot, None);
-    assert!(data.join("reserve").exists());
+    until("it has its reserve", DEADLINE, || {
+        data.join("reserve").exists().then_some(())
+    });
     disk.fill();
     // Writes out all rows: more than the disk takes.
     cluster.operator().args(["admin", "raft", "snapshot"]).run().ok();
-    until("the master notices", seconds(20), || {
+    until("the master notices", DEADLINE, || {
         let log = cluster.node("m1").process().log();
         log.contains("the disk was full; trying again").then_some(())
     });
-    until("the snapshot is there", seconds(40), || {
+    until("the snapshot is there", DEADLINE, || {
         (cluster.status_of("m1")?.snapshot >= Some(before.applied)).then_some(())
     });
     // It looks at its disk from time to time, and takes what needs room until it knows.
     let mut round = 0;
-    let refused = until("what needs room is refused", seconds(20), || {
+    let refused = until("what needs room is refused", DEADLINE, || {
         round += 1;
         let made = cluster.gabion().args(["mkdir", &format!("/b{round}")]).run();
         (made.code() != 0).then_some(made)
@@ -450,7 +457,7 @@ fn a_master_that_finds_its_disk_full_goes_on() {
     cluster.wait_ready();
     assert_eq!(cluster.stat("/a"), None);
     disk.relieve();
-    until("directories are made again", seconds(30), || {
+    until("directories are made again", DEADLINE, || {
         (cluster.gabion().args(["mkdir", "/b"]).run().code() == 0).then_some(())
     });
     cluster.assert_all_run();

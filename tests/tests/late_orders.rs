@@ -5,10 +5,8 @@
 use gabion_tests::cluster::Cluster;
 use gabion_tests::files::Files;
 use gabion_tests::proxy::LateOrders;
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, until};
 
-/// Short tokens, so that what is too much goes soon.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\n";
 /// What a server says of a leader whose time is over.
 const REFUSED: &str = "orders of an overruled leader are not obeyed";
 
@@ -19,7 +17,7 @@ const REFUSED: &str = "orders of an overruled leader are not obeyed";
 /// having heard the next, would break it.
 #[test]
 fn a_late_drop_takes_no_copy_that_is_wanted_again() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).prepare();
+    let mut cluster = Cluster::plan().short_tokens().prepare();
     let late = LateOrders::default();
     for (number, master) in cluster.masters().iter().enumerate() {
         let listen = cluster.spare_address(number as u16);
@@ -28,7 +26,7 @@ fn a_late_drop_takes_no_copy_that_is_wanted_again() {
     }
     cluster.start_all();
     cluster.wait_ready();
-    let files = Files::upload(&cluster, 3, 20);
+    let files = Files::upload(&cluster, 2, 12);
     let chunks = files.chunks(&cluster);
     for copies in [2, 3] {
         let wanted = copies.to_string();
@@ -36,11 +34,11 @@ fn a_late_drop_takes_no_copy_that_is_wanted_again() {
         cluster.await_exact(&chunks, copies);
     }
     let dropped = late.drops().len();
-    assert!(dropped >= chunks.len(), "only {dropped} drops were ordered: void");
+    assert!(dropped >= chunks.len(), "only {dropped} drops were ordered");
 
     let leader = cluster.wait_leader();
     late.repeat();
-    until("every order was heard again", seconds(60), || {
+    until("every order was heard again", DEADLINE, || {
         late.were_repeated(2).then_some(())
     });
     assert_eq!(cluster.wait_leader(), leader, "another leads: void");
@@ -48,7 +46,7 @@ fn a_late_drop_takes_no_copy_that_is_wanted_again() {
 
     cluster.kill(&leader);
     let next = cluster.wait_leader_other_than(&leader);
-    until("old orders were refused", seconds(20), || {
+    until("old orders were refused", DEADLINE, || {
         let refused = |name: &String| cluster.node(name).process().log().contains(REFUSED);
         cluster.chunkservers().iter().any(refused).then_some(())
     });

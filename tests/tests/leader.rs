@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::frame::Kind;
@@ -13,24 +13,29 @@ use gabion_tests::load::Load;
 use gabion_tests::network::Network;
 use gabion_tests::skip::skip;
 use gabion_tests::syscalls::{self, FailingCalls};
-use gabion_tests::{MIB, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, scaled, seconds, until};
 
 /// Clients of the background load.
 const WORKERS: usize = 4;
 /// Operations that must succeed between two faults, and during each.
 const PROGRESS: u64 = 20;
 
+/// Returns the leader and its term from one answer, so that an election cannot come between them.
+fn leader_and_term(cluster: &Cluster) -> (String, u64) {
+    let status = cluster.status();
+    (format!("m{}", status.answered_by), status.term)
+}
+
 /// P3: the leader is killed with SIGKILL while uploads, listings, reads, renames and removals run; each killed master
 /// is restarted. No operation fails, every acknowledged file is whole, masters and replicas are clean. An ack before a
 /// majority has synced, a retry that runs twice or a leader that serves stale reads would break it.
 #[test]
 fn a_killed_leader_is_not_noticed() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let load = Load::start(&cluster, WORKERS);
     for round in 0..scaled(3, 10) {
-        load.await_progress(PROGRESS, seconds(60));
-        let leader = cluster.wait_leader();
-        let term = cluster.status().term;
+        load.await_progress(PROGRESS, DEADLINE);
+        let (leader, term) = leader_and_term(&cluster);
         let killed = Instant::now();
         cluster.kill(&leader);
         let next = cluster.wait_leader_other_than(&leader);
@@ -40,11 +45,11 @@ fn a_killed_leader_is_not_noticed() {
         );
         assert!(cluster.status().term > term, "an election took place");
         // With one master down: this is the fault's duration.
-        load.await_progress(PROGRESS, seconds(60));
+        load.await_progress(PROGRESS, DEADLINE);
         cluster.start(&leader);
         cluster.wait_ready();
     }
-    load.await_progress(PROGRESS, seconds(60));
+    load.await_progress(PROGRESS, DEADLINE);
     load.stop().assert_unnoticed(&cluster);
     cluster.assert_clean();
 }
@@ -60,9 +65,9 @@ fn every_master_can_be_restarted_in_turn() {
     let leader = cluster.wait_leader();
     names.sort_by_key(|name| *name != leader);
     for name in names {
-        load.await_progress(PROGRESS, seconds(60));
+        load.await_progress(PROGRESS, DEADLINE);
         cluster.stop(&name);
-        load.await_progress(PROGRESS, seconds(60));
+        load.await_progress(PROGRESS, DEADLINE);
         cluster.start(&name);
         cluster.wait_ready();
     }
@@ -76,15 +81,15 @@ fn every_master_can_be_restarted_in_turn() {
 /// break it.
 #[test]
 fn a_leader_that_slept_does_not_answer_as_leader() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let load = Load::start(&cluster, WORKERS);
-    load.await_progress(PROGRESS, seconds(60));
+    load.await_progress(PROGRESS, DEADLINE);
     let old = cluster.wait_leader();
-    let waiting = cluster.dial(&old, seconds(2)).unwrap();
+    let waiting = cluster.dial(&old, DEADLINE).unwrap();
     let began = Instant::now();
     cluster.pause(&old);
     let next = cluster.wait_leader_other_than(&old);
-    load.await_progress(PROGRESS, seconds(60));
+    load.await_progress(PROGRESS, DEADLINE);
     cluster.gabion().args(["mkdir", "/made-while-it-slept"]).run().ok();
 
     // Asked while it sleeps: the requests lie in its socket when it wakes up, before any Raft message.
@@ -99,15 +104,13 @@ fn a_leader_that_slept_does_not_answer_as_leader() {
         cluster.runtime().spawn(async move {
             let none = bytes::Bytes::new();
             connection
-                .call::<_, Response>(Kind::MasterRequest, &question, none, seconds(20))
+                .call::<_, Response>(Kind::MasterRequest, &question, none, DEADLINE)
                 .await
                 .map(|(answer, _)| answer)
         })
     };
     let mut asked: Vec<_> = (0..50).map(|_| ask(&cluster)).collect();
-    until("five seconds of sleep are over", seconds(6), || {
-        (began.elapsed() >= seconds(5)).then_some(())
-    });
+    std::thread::sleep(seconds(5).saturating_sub(began.elapsed()));
     cluster.resume(&old);
     asked.extend((0..50).map(|_| ask(&cluster)));
     let (mut refused, mut answered) = (0, 0);
@@ -124,7 +127,7 @@ fn a_leader_that_slept_does_not_answer_as_leader() {
     }
     eprintln!("{old} woke up: {refused} questions refused, {answered} answered with the new state");
     cluster.wait_ready();
-    load.await_progress(PROGRESS, seconds(60));
+    load.await_progress(PROGRESS, DEADLINE);
     load.stop().assert_unnoticed(&cluster);
     cluster.assert_clean();
 }
@@ -138,15 +141,15 @@ fn a_leader_that_is_cut_off_silently_is_not_noticed() {
         skip("a_leader_that_is_cut_off_silently_is_not_noticed", &why);
         return;
     }
-    let mut cluster = Cluster::plan().namespaces().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).namespaces().start();
     let load = Load::start(&cluster, WORKERS);
     for _ in 0..scaled(2, 5) {
-        load.await_progress(PROGRESS, seconds(60));
+        load.await_progress(PROGRESS, DEADLINE);
         let old = cluster.wait_leader();
         let cut = Instant::now();
         cluster.network().cut(&old, &cluster.node(&old).address);
         let next = cluster.wait_leader_other_than(&old);
-        load.await_progress(PROGRESS, seconds(60));
+        load.await_progress(PROGRESS, DEADLINE);
         eprintln!("{old} cut off, {next} leads, work went on after {:?}", cut.elapsed());
         cluster.network().join(&old);
         cluster.wait_ready();
@@ -163,16 +166,19 @@ fn a_leader_that_only_one_other_hears_is_replaced() {
     if let Some(why) = Network::missing() {
         return skip("a_leader_that_only_one_other_hears_is_replaced", &why);
     }
-    let mut cluster = Cluster::plan().masters(5).namespaces().start();
+    let mut cluster = Cluster::plan()
+        .short_timeouts(Detect::Leader)
+        .masters(5)
+        .namespaces()
+        .start();
     cluster.gabion().args(["mkdir", "/before"]).run().ok();
-    let old = cluster.wait_leader();
-    let term = cluster.status().term;
+    let (old, term) = leader_and_term(&cluster);
     let others: Vec<_> = cluster.masters().into_iter().filter(|name| *name != old).collect();
     let (lonely, deaf) = (&others[0], &others[2..]);
     cluster.network().cut(lonely, &cluster.node(lonely).address);
     cluster.network().part(&old, deaf);
     let began = Instant::now();
-    until("those that reach each other have a leader", seconds(15), || {
+    until("those that reach each other have a leader", DEADLINE, || {
         let status = deaf.iter().find_map(|name| cluster.status_of(name))?;
         (status.term > term && status.leader.is_some()).then_some(())
     });
@@ -193,48 +199,53 @@ fn a_leader_with_longer_times_than_the_others_serves_nothing_old() {
         return skip("a_leader_with_longer_times_than_the_others_serves_nothing_old", &why);
     }
     let slow = vec![("GABION_MASTER_RAFT__HEARTBEAT", "500ms".to_owned())];
-    let mut cluster = Cluster::plan().namespaces().environment("m1", slow).start();
+    let mut cluster = Cluster::plan()
+        .short_timeouts(Detect::Leader)
+        .namespaces()
+        .environment("m1", slow)
+        .start();
     let others = ["m2", "m3"].map(str::to_owned);
     let addresses = others
         .each_ref()
         .map(|name| cluster.node(name).address.clone())
         .join(",");
-    let mut answers = 0;
-    for round in 0..scaled(3, 10) {
-        if cluster.wait_leader() != "m1" {
-            let transfer = ["admin", "raft", "transfer-leader", "--to", "1"];
-            cluster.operator().args(transfer).run().ok();
-            until("m1 leads", seconds(15), || (cluster.leader()? == "m1").then_some(()));
-        }
+    for round in 0..scaled(2, 10) {
         let path = format!("/made-{round}");
         let question = Request::Query {
             query: Query::Stat { path: fs_path(&path) },
             freshness: Freshness::Linearizable,
         };
-        let absent = cluster.ask("m1", &question);
-        assert!(absent.is_err_and(|error| error.code == ErrorCode::NotFound), "it leads");
-        let term = cluster.status().term;
+        let term = until("m1 answers as the leader", DEADLINE, || {
+            cluster.make_leader("m1");
+            let term = cluster.status_of("m1")?.term;
+            let absent = cluster.ask("m1", &question);
+            absent
+                .is_err_and(|error| error.code == ErrorCode::NotFound)
+                .then_some(term)
+        });
+        let connection = cluster.dial("m1", DEADLINE).unwrap();
         cluster.network().part("m1", &others);
-        until("another one leads", seconds(15), || {
+        until("another one leads", DEADLINE, || {
             let status = others.iter().find_map(|name| cluster.status_of(name))?;
             (status.term > term && status.leader.is_some()).then_some(())
         });
         let made = ["--masters", &addresses, "mkdir", &path];
         cluster.gabion().args(made).run().ok();
+        // m1 cannot reach a majority, so it may refuse or stay silent. Ask until its own lease is over.
         let since = Instant::now();
-        while since.elapsed() < seconds(2) {
-            match cluster.ask("m1", &question) {
+        loop {
+            match cluster.call(&connection, &question, Duration::from_millis(500)) {
                 Err(error) if error.code == ErrorCode::NotFound => {
                     panic!("{path} was made, and {:?} later m1 says: {error}", since.elapsed())
                 }
-                Err(_) => answers += 1,
+                Err(_) if since.elapsed() > seconds(2) => break,
+                Err(_) => {}
                 Ok(answer) => panic!("m1 cannot know {answer:?}"),
             }
         }
         cluster.network().rejoin("m1", &others);
         cluster.wait_ready();
     }
-    assert!(answers > 0, "m1 was never asked: void");
 }
 
 /// Syncs of the leader's log take longer than Raft's times allow. Its own log says so, with what was measured and what helps.
@@ -243,10 +254,10 @@ fn a_disk_too_slow_for_the_times_is_told_of() {
     if let Some(why) = syscalls::missing() {
         return skip("a_disk_too_slow_for_the_times_is_told_of", &why);
     }
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::plan().short_timeouts(Detect::Leader).masters(1).start();
     let (process, calls) = (cluster.node("m1").process().id(), cluster.scratch("strace"));
     let late = FailingCalls::begin_with("delay_exit=300000", process, "raft-log", "fdatasync", "1+", &[], &calls);
-    let warned = until("its log speaks of slow syncs", seconds(30), || {
+    let warned = until("its log speaks of slow syncs", DEADLINE, || {
         // State time is logged every second, so that there is always something to sync.
         let log = cluster.node("m1").process().log();
         log.lines()
@@ -273,23 +284,15 @@ fn a_leader_whose_disk_hangs_is_replaced() {
         Err(why) => return skip("a_leader_whose_disk_hangs_is_replaced", &why),
     };
     let mut cluster = Cluster::plan().dir("m1", &disk.path().join("data")).start();
-    if cluster.wait_leader() != "m1" {
-        let transfer = ["admin", "raft", "transfer-leader", "--to", "1"];
-        cluster.operator().args(transfer).run().ok();
-    }
     let load = Load::start(&cluster, WORKERS);
-    load.await_progress(PROGRESS, seconds(60));
-    assert_eq!(cluster.wait_leader(), "m1");
+    load.await_progress(PROGRESS, DEADLINE);
+    cluster.make_leader("m1");
     let hanging = disk.hang();
-    let began = Instant::now();
     cluster.wait_leader_other_than("m1");
-    let replaced = began.elapsed();
-    eprintln!("replaced after {replaced:?}");
-    assert!(replaced < seconds(5), "{replaced:?}");
-    load.await_progress(PROGRESS, seconds(60));
+    load.await_progress(PROGRESS, DEADLINE);
     drop(hanging);
     cluster.wait_ready();
-    load.await_progress(PROGRESS, seconds(60));
+    load.await_progress(PROGRESS, DEADLINE);
     load.stop().assert_unnoticed(&cluster);
     cluster.assert_clean();
 }

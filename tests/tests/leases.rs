@@ -14,7 +14,7 @@ use gabion_tests::command::Running;
 use gabion_tests::content::{self, Content};
 use gabion_tests::load::{connect, get};
 use gabion_tests::wait::watch;
-use gabion_tests::{seconds, until};
+use gabion_tests::{DEADLINE, Detect, seconds, until};
 use rustix::process::Signal;
 
 /// How long a client's lease lasts when nobody renews it, and how often it does.
@@ -39,7 +39,7 @@ fn feed(mut stdin: ChildStdin, seed: u64) {
         if stdin.write_all(&piece).is_err() {
             return;
         }
-        std::thread::sleep(Duration::from_millis(5));
+        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
@@ -54,7 +54,7 @@ impl Writer {
             process,
             feeding: std::thread::spawn(move || feed(stdin, seed)),
         };
-        until("it writes", seconds(20), || {
+        until("it writes", DEADLINE, || {
             cluster.stat(path).filter(|entry| entry.length > 0)
         });
         writer
@@ -84,7 +84,7 @@ fn let_in(cluster: &Cluster, file: &File) -> Option<String> {
 /// carried out would break it.
 #[test]
 fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let mut writers =
         [("/killed", 1), ("/overtaken", 2), ("/late", 3)].map(|(path, seed)| Writer::start(&cluster, path, seed));
@@ -103,11 +103,13 @@ fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
         };
         let before = length();
         watch(LEASE * 2 / 3, || files.iter().find_map(|file| let_in(cluster, file)));
-        let after = length();
-        assert!(
-            before.iter().zip(after).all(|(before, after)| *before < after),
-            "they write on"
-        );
+        until("they write on", DEADLINE, || {
+            before
+                .iter()
+                .zip(length())
+                .all(|(before, after)| *before < after)
+                .then_some(())
+        });
     };
     kept(&cluster);
     let leader = cluster.wait_leader();
@@ -121,8 +123,9 @@ fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
     writers[0].process.signal(Signal::KILL);
     writers[1].process.signal(Signal::STOP);
     writers[2].process.signal(Signal::STOP);
+    let stopped_at = cluster.status().now;
     for (writer, file) in writers.iter().zip(&files).take(2) {
-        until("the lease ends", 2 * LEASE, || {
+        until("the lease ends", DEADLINE, || {
             cluster.runtime().block_on(file.append(OTHER)).ok()
         });
         let took = end.elapsed();
@@ -132,8 +135,10 @@ fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
             "a lease that was renewed {RENEW:?} ago ended after {took:?}"
         );
     }
-    until("the third one's time is over too", 2 * LEASE, || {
-        (end.elapsed() > LEASE + RENEW).then_some(())
+    until("the third one's time is over too", DEADLINE, || {
+        // Leases are measured in state time, which may lag behind the clock of this test.
+        let passed = Duration::from_millis(cluster.status().now.0.saturating_sub(stopped_at.0));
+        (passed > LEASE + RENEW).then_some(())
     });
 
     // Lost for good.

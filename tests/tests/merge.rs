@@ -7,10 +7,11 @@ use gabion_client::{Client, CreateOptions};
 use gabion_protocol::messages::master::{Query, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get};
-use gabion_tests::{content, seconds, until};
+use gabion_tests::{DEADLINE, content, scaled, until};
 
-/// Tokens short enough to wait for: what is merged away goes when they have expired.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\n";
+/// Merged chunks leave the disks when their tokens have expired. With shorter tokens, an appender on a busy machine spends its
+/// time replacing pooled chunks that expired before it could use them.
+const TOKENS: &str = "[timing]\ntoken = \"10s\"";
 const LOG: &str = "/d/log";
 /// What a file that rests may be left in: each merge leaves at most seven that are alike.
 const FEW: u64 = 24;
@@ -27,8 +28,16 @@ fn merges(cluster: &Cluster) -> (u64, u64, u64) {
     }
 }
 
+/// Waits for a merge to begin. Pause one of its builders first, so that it cannot end.
+fn await_merge_under_way(cluster: &Cluster) {
+    until("a merge is under way", DEADLINE, || {
+        let (_, under_way, _) = merges(cluster);
+        (under_way > 0).then_some(())
+    });
+}
+
 fn await_merged(cluster: &Cluster) {
-    until("all is merged", seconds(60), || {
+    until("all is merged", DEADLINE, || {
         let (_, under_way, waiting) = merges(cluster);
         (under_way + waiting == 0).then_some(())
     });
@@ -79,7 +88,7 @@ fn create(cluster: &Cluster, client: &Client, path: &str) {
 /// small chunks leave the disks when nobody needs them.
 #[test]
 fn a_file_of_little_pieces_becomes_one_of_few() {
-    let cluster = &mut Cluster::plan().master_tables(SHORT).start();
+    let cluster = &mut Cluster::plan().master_tables(TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     create(cluster, &client, LOG);
     let mut expected = Vec::new();
@@ -91,23 +100,22 @@ fn a_file_of_little_pieces_becomes_one_of_few() {
         overwrite(&client, LOG, 250..400, &mut expected).await;
         append(&client, LOG, 400..450, &mut expected).await;
     });
+    cluster.pause("c3");
     let before = cluster.stat(LOG).unwrap();
     let reader = cluster.runtime().block_on(client.open(&fs_path(LOG))).unwrap();
     let whole = expected.len() as u64;
     let read = cluster.runtime().block_on(reader.read_at(0, whole)).unwrap();
     assert!(read == expected, "before it is merged");
 
-    until("a merge is under way", seconds(30), || {
-        let (_, under_way, _) = merges(cluster);
-        (under_way > 0).then_some(())
-    });
+    await_merge_under_way(cluster);
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);
+    cluster.resume("c3");
     await_merged(cluster);
     let after = cluster.stat(LOG).unwrap();
     eprintln!("{} extents became {}", before.children, after.children);
-    assert!(before.children > 100, "{} extents to begin with: void", before.children);
+    assert!(before.children > 100, "{} extents to begin with", before.children);
     assert!(
         after.children <= FEW,
         "{} extents are left of {}",
@@ -138,7 +146,7 @@ fn a_file_of_little_pieces_becomes_one_of_few() {
     cluster.start(&leader);
     cluster.wait_ready();
     cluster.gabion().args(["snapshot", "rm", "/d@then"]).run().ok();
-    until("what is merged away leaves the disks", seconds(60), || {
+    until("what is merged away leaves the disks", DEADLINE, || {
         (cluster.chunks_held() == 3 * chunks(cluster, LOG)).then_some(())
     });
     // Who has known where the bytes were asks where they are.
@@ -151,21 +159,27 @@ fn a_file_of_little_pieces_becomes_one_of_few() {
 /// Servers that build chunks die in the middle: what is left of it is made elsewhere, or later, and nothing is lost.
 #[test]
 fn who_builds_a_chunk_may_die() {
-    let cluster = &mut Cluster::plan().chunkservers(4).master_tables(SHORT).start();
+    let cluster = &mut Cluster::plan().chunkservers(4).master_tables(TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     create(cluster, &client, LOG);
     let mut expected = Vec::new();
-    for round in 0..3 {
-        let seeds = round * 100..(round + 1) * 100;
-        cluster.runtime().block_on(append(&client, LOG, seeds, &mut expected));
+    for round in 0..scaled(2, 3) {
+        // The first pieces are spread over all four servers. Without c4, the other three must each build the large chunk.
+        let first = round * 100;
+        cluster
+            .runtime()
+            .block_on(append(&client, LOG, first..first + 70, &mut expected));
+        cluster.begin_maintenance(&["c4"]);
+        cluster
+            .runtime()
+            .block_on(append(&client, LOG, first + 70..first + 100, &mut expected));
         let victim = format!("c{}", round + 1);
-        until("a merge is under way", seconds(30), || {
-            let (_, under_way, _) = merges(cluster);
-            (under_way > 0).then_some(())
-        });
+        cluster.pause(&victim);
+        await_merge_under_way(cluster);
         cluster.kill(&victim);
         let now = cluster.runtime().block_on(get(&client, LOG)).unwrap();
         assert!(now == expected, "while {victim} is dead");
+        cluster.end_maintenance(&["c4"]);
         cluster.start(&victim);
         cluster.wait_ready();
     }
@@ -177,8 +191,8 @@ fn who_builds_a_chunk_may_die() {
     );
     let now = cluster.runtime().block_on(get(&client, LOG)).unwrap();
     assert!(now == expected, "at the end");
-    cluster.await_whole(seconds(60));
-    until("nothing is left over on the disks", seconds(60), || {
+    cluster.await_whole(DEADLINE);
+    until("nothing is left over on the disks", DEADLINE, || {
         (cluster.chunks_held() == 3 * chunks(cluster, LOG)).then_some(())
     });
     cluster.assert_clean();
@@ -187,12 +201,12 @@ fn who_builds_a_chunk_may_die() {
 /// A file that somebody appends to without a pause does not grow in pieces for ever, and loses none.
 #[test]
 fn an_appender_need_not_pause() {
-    let cluster = &mut Cluster::plan().master_tables(SHORT).start();
+    let cluster = &mut Cluster::plan().master_tables(TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     create(cluster, &client, LOG);
     let mut expected = Vec::new();
     let mut seed = 0;
-    until("its beginning is merged while it grows", seconds(60), || {
+    until("its beginning is merged while it grows", DEADLINE, || {
         let seeds = seed..seed + 50;
         seed += 50;
         cluster.runtime().block_on(append(&client, LOG, seeds, &mut expected));
@@ -202,6 +216,7 @@ fn an_appender_need_not_pause() {
     assert!(left < seed, "{seed} appends left {left} extents");
     let now = cluster.runtime().block_on(get(&client, LOG)).unwrap();
     assert!(now == expected, "{seed} appends");
+    cluster.fresh_status();
     let status = cluster
         .operator()
         .args(["admin", "status", "-o", "json"])

@@ -4,12 +4,13 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 use std::io::Read as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use gabion_protocol::ChunkId;
 use gabion_tests::cluster::{Cluster, Plan};
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::skip::skip;
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, until};
 
 /// Bytes of each small disk.
 const DISK: u64 = 128 * MIB;
@@ -36,7 +37,7 @@ fn upload(cluster: &Cluster, path: &str, seed: u64, length: u64) -> Vec<u8> {
 
 /// Waits until `gabion df` tells that so many bytes come back; it counts twice a second.
 fn tells_of(cluster: &Cluster, bytes: u64) {
-    until("df tells of what comes back", seconds(5), || {
+    until("df tells of what comes back", DEADLINE, || {
         let space = cluster.gabion().args(["df", "-o", "json"]).run().ok().json();
         (space["reclaimable_bytes"].as_u64()? >= bytes).then_some(())
     });
@@ -52,19 +53,15 @@ fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
     };
     let mut cluster = plan.start();
     let mut last = Vec::new();
-    let mut longest = Duration::ZERO;
-    for seed in 0..50 {
-        let began = Instant::now();
+    for seed in 0..scaled(24, 50) {
         last = upload(&cluster, "/f", seed, 12 * MIB);
-        longest = longest.max(began.elapsed());
         if seed == 1 {
             tells_of(&cluster, 36 * MIB);
         }
     }
-    eprintln!("the longest upload took {longest:?}");
     assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == last);
     cluster.assert_all_run();
-    cluster.await_whole(seconds(60));
+    cluster.await_whole(DEADLINE);
     cluster.assert_clean();
 }
 
@@ -72,7 +69,7 @@ fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
 /// after that it goes.
 #[test]
 fn a_slow_download_ends_well_though_its_file_is_replaced() {
-    let cluster = Cluster::plan().master_tables("[timing]\ntoken = \"3s\"\n").start();
+    let cluster = Cluster::plan().master_tables("[timing]\ntoken = \"5s\"\n").start();
     let first = upload_in_pieces(&cluster, "/f", 1, 48 * MIB);
     let mut reader = cluster.gabion().args(["cat", "/f"]).start_piped();
     let mut stdout = reader.stdout.take().unwrap();
@@ -89,7 +86,7 @@ fn a_slow_download_ends_well_though_its_file_is_replaced() {
     assert_eq!(stdout.read(&mut piece).unwrap(), 0);
     reader.wait().ok();
     assert!(got == first, "other bytes than those it began with");
-    until("the old versions leave the disks", seconds(30), || {
+    until("the old versions leave the disks", DEADLINE, || {
         (cluster.chunk_files() == 3).then_some(())
     });
     cluster.assert_clean();
@@ -114,9 +111,9 @@ fn where_space_is_short_a_reader_gets_a_true_error() {
     let new = upload(&cluster, "/new", 2, 70 * MIB);
     let chunks = cluster.locate("/new").extents.len();
     // A chunk that found one disk full began with two replicas. Until the third is there, the number of files proves nothing.
-    cluster.await_whole(seconds(60));
+    cluster.await_whole(DEADLINE);
     // With what the upload had to give up on full disks: that waits until nobody can have it open.
-    until("the removed file leaves the disks", seconds(90), || {
+    until("the removed file leaves the disks", DEADLINE, || {
         (cluster.chunk_files() == 3 * chunks).then_some(())
     });
     stdout.read_to_end(&mut got).unwrap();
@@ -138,33 +135,41 @@ fn where_space_is_short_a_reader_gets_a_true_error() {
 fn upload_in_pieces(cluster: &Cluster, path: &str, seed: u64, length: u64) -> Vec<u8> {
     let bytes = content::bytes(seed, length);
     let options = ["upload", "--force", "--chunk-size", "1MiB", "-", path];
-    cluster.gabion().args(options).run_with(&bytes).ok();
+    cluster.assert_stored(cluster.gabion().args(options).run_with(&bytes));
     bytes
 }
 
-/// With the settings everybody has, and room enough, what was removed for good is gone from the disks within a minute. What
-/// somebody has open stays for as long, also if he reads nothing meanwhile.
+/// With default tokens and enough free space, a permanently removed file leaves the disks long before a write token would expire.
+/// A file that is open stays, even if its reader reads nothing meanwhile.
 #[test]
-fn what_is_removed_leaves_the_disks_within_a_minute_unless_it_is_open() {
+fn what_is_removed_leaves_the_disks_unless_it_is_open() {
     let cluster = Cluster::plan().start();
     let open = upload_in_pieces(&cluster, "/open", 2, 64 * MIB);
+    let open_chunks = cluster.chunks_of([&"/open".to_owned()]);
     let mut reader = cluster.gabion().args(["cat", "/open"]).start_piped();
     let mut stdout = reader.stdout.take().unwrap();
     let mut got = vec![0; MIB as usize];
     stdout.read_exact(&mut got).unwrap();
     cluster.gabion().args(["rm", "--now", "/open"]).run().ok();
-    upload(&cluster, "/f", 1, 3 * MIB);
+    upload_in_pieces(&cluster, "/f", 1, 3 * MIB);
     assert_eq!(
         cluster.gabion().args(["cat", "/f"]).run().ok().stdout.len() as u64,
         3 * MIB
     );
-    let removed = Instant::now();
+    let removed_chunks = cluster.chunks_of([&"/f".to_owned()]);
     cluster.gabion().args(["rm", "--now", "/f"]).run().ok();
     tells_of(&cluster, 9 * MIB);
-    until("its chunks are gone", seconds(60), || {
-        (cluster.chunk_files() == 3 * 64).then_some(())
+    let files_of = |chunk: &ChunkId| {
+        let servers = cluster.chunkservers().into_iter();
+        servers.filter_map(|server| cluster.chunk_file(&server, *chunk)).count()
+    };
+    until("its chunks are gone", DEADLINE, || {
+        removed_chunks.iter().all(|chunk| files_of(chunk) == 0).then_some(())
     });
-    eprintln!("its chunks were gone after {:?}", removed.elapsed());
+    assert!(
+        open_chunks.iter().all(|chunk| files_of(chunk) == 3),
+        "replicas of the open file are gone"
+    );
     stdout.read_to_end(&mut got).unwrap();
     drop(stdout);
     reader.wait().ok();

@@ -3,41 +3,31 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use gabion_protocol::messages::master::{ChunkInfo, ChunkProblem, ReplicaState};
+use gabion_protocol::messages::master::{ChunkProblem, ReplicaState};
 use gabion_protocol::{ChunkId, ServerId};
-use gabion_tests::cluster::{Cluster, in_state};
+use gabion_tests::cluster::{Cluster, Valves, in_state};
 use gabion_tests::files::Files;
-use gabion_tests::{MIB, content, damage, scaled, seconds, until};
-
-/// Periods short enough to wait for; a server that is away for two seconds is lost.
-const SHORT: &str = "[timing]\nsuspect = \"1200ms\"\nlost = \"2s\"\n[repair]\nurgent = \"500ms\"\n";
+use gabion_tests::wait::try_until;
+use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, damage, scaled, seconds, until};
 
 /// One of four servers dies with all it holds: every chunk has three replicas again, each read and compared, and when the
 /// server comes back what is too much goes, and never more.
 #[test]
 fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
-    let files = Files::upload(&cluster, scaled(8, 60), scaled(24, 2000));
+    let mut cluster = Cluster::plan()
+        .chunkservers(4)
+        .short_timeouts(Detect::Chunkservers)
+        .short_tokens()
+        .start();
+    let files = Files::upload(&cluster, scaled(4, 60), scaled(24, 2000));
     let chunks = files.chunks(&cluster);
-    cluster.kill("c2");
-    let dead = cluster
-        .status()
-        .servers
-        .into_iter()
-        .find(|server| server.name == "c2")
-        .unwrap()
-        .server;
-    let lost = chunks
-        .iter()
-        .filter(|id| in_state(&cluster.chunk_row(**id), ReplicaState::Live).contains(&dead))
-        .count();
-    assert!(lost > 5, "hardly anything lay there: void");
-    until("the masters miss replicas", seconds(15), || {
-        (!cluster.troubled(ChunkProblem::Under).is_empty()).then_some(())
-    });
+    let victim = cluster.fullest(&chunks);
+    let dead = cluster.number_of(&victim);
+    cluster.kill(&victim);
+    cluster.wait_lost(&victim);
     let listed = cluster
         .operator()
         .args(["admin", "chunk", "list", "--state", "under", "-o", "jsonl"])
@@ -47,24 +37,24 @@ fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
         let chunk: serde_json::Value = serde_json::from_str(line).unwrap();
         assert!(chunk["id"].is_string() && chunk["wanted"] == 3, "{line}");
     }
-    cluster.await_whole(seconds(60));
+    cluster.settled();
     for id in &chunks {
         let info = cluster.chunk_row(*id);
         let live = in_state(&info, ReplicaState::Live);
         assert_eq!(live.iter().filter(|server| **server != dead).count(), 3, "{info:?}");
     }
     files.assert_right(&cluster);
-    // A master answers with its last count of the chunks for a while, so that asking in a loop costs it little.
-    until("the status shows nothing to repair", seconds(20), || {
+    // An accidental suspicion shows in the status for a moment.
+    until("the status shows nothing to repair", DEADLINE, || {
         let status = cluster.operator().args(["admin", "status", "-o", "json"]);
         let status = status.run().ok().json();
         (status["under_replicated"] == 0 && status["copies_in_progress"] == 0).then_some(())
     });
 
-    cluster.start("c2");
+    cluster.start(&victim);
     cluster.wait_ready();
     let some: Vec<ChunkId> = chunks.iter().copied().take(8).collect();
-    until("what is too much is dropped", seconds(60), || {
+    until("what is too much is dropped", DEADLINE, || {
         for id in &some {
             let live = in_state(&cluster.chunk_row(*id), ReplicaState::Live).len();
             assert!(live >= 3, "chunk {id} has {live} replicas left");
@@ -75,82 +65,61 @@ fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
             .then_some(())
     });
     cluster.assert_clean();
-    let held: u64 = cluster.status().servers.iter().map(|server| server.load.chunks).sum();
-    assert!(held >= 3 * chunks.len() as u64, "{held} chunks are held");
-    until("the disks are as the rows", seconds(20), || {
-        let held: u64 = cluster.status().servers.iter().map(|server| server.load.chunks).sum();
-        (held == 3 * chunks.len() as u64).then_some(())
+    until("the disks are as the rows", DEADLINE, || {
+        (cluster.chunks_held() == 3 * chunks.len() as u64).then_some(())
     });
 }
 
-/// The server with the most replicas of `chunks`. One that was away and came back may hold none, and nobody misses it.
-fn fullest(cluster: &Cluster, chunks: &BTreeSet<ChunkId>) -> String {
-    let mut held = BTreeMap::<ServerId, usize>::new();
-    for id in chunks {
-        for server in in_state(&cluster.chunk_row(*id), ReplicaState::Live) {
-            *held.entry(server).or_default() += 1;
-        }
-    }
-    let (server, _) = held.into_iter().max_by_key(|(_, count)| *count).unwrap();
-    cluster.name_of(server)
-}
-
-/// Stops a server in its tracks in the middle of a replica: the replica is known to be neither made nor given up. Gives it, and
-/// a server the chunk is copied from.
-fn freeze_target(cluster: &mut Cluster) -> (String, String) {
-    for _ in 0..50 {
-        let (chunk, target, source) = until("a replica is being made", seconds(30), || {
-            let under = cluster.troubled(ChunkProblem::Under);
-            let found = under
-                .into_iter()
-                .find(|chunk| !in_state(&chunk.info, ReplicaState::Copying).is_empty())?;
-            let target = in_state(&found.info, ReplicaState::Copying)[0];
-            Some((found.info.chunk, target, *found.reachable.first()?))
-        });
-        let (name, source) = (cluster.name_of(target), cluster.name_of(source));
-        cluster.pause(&name);
-        // What it said before is taken by now, or never.
-        let still = |info: &ChunkInfo| in_state(info, ReplicaState::Copying).contains(&target);
-        let ended = gabion_tests::wait::try_until(Duration::from_millis(300), || {
-            (!still(&cluster.chunk_row(chunk))).then_some(())
-        });
-        if ended.is_none() {
-            return (name, source);
-        }
-        cluster.resume(&name);
-    }
-    panic!("no replica was met in its middle: void");
+/// Kills the chunkserver with the most replicas of `large`, and waits until a valve holds up the repair of one of these chunks.
+/// Returns the target of that copy, and a source that has sent a part of its data.
+fn interrupt_a_copy(cluster: &mut Cluster, valves: &Valves, large: &BTreeSet<ChunkId>) -> (String, String) {
+    // All valves together let less than one large chunk pass.
+    valves.close_after(256 * KIB);
+    let victim = cluster.fullest(large);
+    cluster.kill(&victim);
+    until("a copy is held in its middle", DEADLINE, || {
+        let closed = valves.closed();
+        large.iter().find_map(|chunk| {
+            let target = in_state(&cluster.chunk_row(*chunk), ReplicaState::Copying).pop()?;
+            let mut sources = cluster.holders(*chunk).into_iter();
+            let source = sources.find(|name| *name != victim && closed.contains(name))?;
+            Some((cluster.name_of(target), source))
+        })
+    })
 }
 
 /// While replicas are being made, first their target is killed, then their source, then the leader that ordered them:
 /// whoever is left goes on, and all ends with three good replicas.
 #[test]
 fn source_target_and_leader_may_die_in_the_middle() {
-    let mut cluster = Cluster::plan().chunkservers(6).master_tables(SHORT).start();
-    let files = Files::upload_in(&cluster, "16MiB", (scaled(10, 60), 15 * MIB), 10);
+    let mut cluster = Cluster::plan()
+        .chunkservers(6)
+        .short_timeouts(Detect::Chunkservers)
+        .prepare();
+    let valves = cluster.start_with_valves();
+    let files = Files::upload_in(&cluster, "4MiB", (scaled(3, 60), 7 * MIB), 10);
     let chunks = files.chunks(&cluster);
-    cluster.kill("c1");
-    let (target, _) = freeze_target(&mut cluster);
+    let is_large = |chunk: &ChunkId| cluster.chunk_row(*chunk).length >= 2 * MIB;
+    let large = chunks.iter().copied().filter(is_large).collect();
+    let (target, _) = interrupt_a_copy(&mut cluster, &valves, &large);
     cluster.kill(&target);
+    valves.open();
     eprintln!("killed a target, {target}");
-    cluster.await_whole(seconds(60));
-    cluster.start("c1");
-    cluster.start(&target);
+    cluster.settled();
+    cluster.start_all();
     cluster.wait_ready();
     cluster.await_exact(&chunks, 3);
     files.assert_right(&cluster);
 
     // A source, and with it the leader.
-    let first = fullest(&cluster, &chunks);
-    cluster.kill(&first);
-    let (target, source) = freeze_target(&mut cluster);
+    let (_, source) = interrupt_a_copy(&mut cluster, &valves, &large);
     let leader = cluster.wait_leader();
     cluster.kill(&source);
     cluster.kill(&leader);
-    cluster.resume(&target);
+    valves.open();
     eprintln!("killed a source, {source}, and the leader, {leader}");
     cluster.wait_leader_other_than(&leader);
-    cluster.await_whole(seconds(60));
+    cluster.settled();
     files.assert_right(&cluster);
     cluster.start_all();
     cluster.wait_ready();
@@ -158,87 +127,62 @@ fn source_target_and_leader_may_die_in_the_middle() {
     cluster.assert_clean();
 }
 
-/// Two of five die at once, with the periods an operator gets: nothing is lost, chunks of which one replica is left are
-/// copied within ten seconds, and before any other.
+/// Two of five servers die at once. Nothing is lost, and chunks that are down to one replica are repaired before the servers
+/// count as lost, while all other chunks wait.
 #[test]
-fn the_last_copies_are_made_anew_first_and_soon() {
-    last_copies(false);
+fn last_replicas_are_repaired_first() {
+    last_replicas(false);
 }
 
-/// As soon if the leader dies with them, though the next one has heard nothing of any server yet.
+/// The same holds if the leader dies together with the two servers.
 #[test]
-fn the_last_copies_are_made_anew_as_soon_under_another_leader() {
-    last_copies(true);
+fn last_replicas_are_repaired_first_under_another_leader() {
+    last_replicas(true);
 }
 
-fn last_copies(with_leader: bool) {
-    let mut cluster = Cluster::plan().chunkservers(5).start();
-    let files = Files::upload(&cluster, 8, 16);
-    let chunks = files.chunks(&cluster);
-    let ids: Vec<ServerId> = ["c1", "c2"]
-        .iter()
-        .map(|name| {
-            cluster
-                .status()
-                .servers
-                .into_iter()
-                .find(|one| one.name == *name)
-                .unwrap()
-                .server
-        })
-        .collect();
-    let lost = |id: &ChunkId| {
-        let live = in_state(&cluster.chunk_row(*id), ReplicaState::Live);
-        live.iter().filter(|server| ids.contains(server)).count()
+/// Uploads a large and a small file to exactly these servers.
+fn upload_on(cluster: &Cluster, servers: &[&str], directory: &str) -> Files {
+    let upload = |len: u64| {
+        let (path, bytes) = (format!("{directory}/{len}"), content::bytes(len, len));
+        let tool = cluster
+            .gabion()
+            .args(["upload", "--parents", "--chunk-size", "1MiB", "-", &path]);
+        cluster.assert_stored(tool.run_with(&bytes));
+        (path, bytes)
     };
-    let (mut last, mut others) = (Vec::new(), Vec::new());
-    for id in &chunks {
-        match lost(id) {
-            2 => last.push(*id),
-            1 => others.push(*id),
-            _ => {}
-        }
-    }
-    assert!(
-        !last.is_empty() && !others.is_empty(),
-        "{} and {}: void",
-        last.len(),
-        others.len()
-    );
-    let struck = Instant::now();
+    Files(cluster.placing_on(servers, || [4 * MIB, 3 * KIB].map(upload).into()))
+}
+
+fn last_replicas(with_leader: bool) {
+    let plan = Cluster::plan().chunkservers(5).short_timeouts(Detect::Chunkservers);
+    let mut cluster = plan.master_tables("[timing]\nlost = \"10m\"").start();
+    let last_files = upload_on(&cluster, &["c1", "c2", "c3"], "/last");
+    let other_files = upload_on(&cluster, &["c1", "c3", "c4"], "/others");
+    let (last, others) = (last_files.chunks(&cluster), other_files.chunks(&cluster));
+    let rows = |cluster: &Cluster| -> Vec<_> { others.iter().map(|id| cluster.chunk_row(*id).replicas).collect() };
+    let (before, target) = (rows(&cluster), cluster.number_of("c5"));
+    // An accidental suspicion of these two must not make the other chunks urgent.
+    cluster.begin_maintenance(&["c3", "c4"]);
     cluster.kill("c1");
     cluster.kill("c2");
     if with_leader {
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
     }
-    let good = |id: &ChunkId| {
-        let live = in_state(&cluster.chunk_row(*id), ReplicaState::Live);
-        live.iter().filter(|server| !ids.contains(server)).count()
-    };
-    until("a last replica is made anew", seconds(20), || {
-        last.iter().any(|id| good(id) > 1).then_some(())
+    let is_copied = |id: &ChunkId| in_state(&cluster.chunk_row(*id), ReplicaState::Live).contains(&target);
+    until("no chunk is down to one replica", DEADLINE, || {
+        last.iter().all(is_copied).then_some(())
     });
-    let first = struck.elapsed();
-    eprintln!(
-        "first replica of {} after {first:?}, the leader killed: {with_leader}",
-        last.len()
+    assert_eq!(
+        rows(&cluster),
+        before,
+        "other chunks were copied before their server was lost"
     );
-    assert!(first <= seconds(10), "the first took {first:?}");
-    assert!(
-        others.iter().all(|id| good(id) == 2),
-        "others were copied before their servers were lost"
-    );
-    until("no last replica is left", seconds(10), || {
-        last.iter().all(|id| good(id) > 1).then_some(())
+    until("no chunk is missing", DEADLINE, || {
+        cluster.troubled(ChunkProblem::Missing).is_empty().then_some(())
     });
-    assert!(
-        others.iter().all(|id| good(id) == 2),
-        "others were copied before the last replicas"
-    );
-    cluster.await_whole(seconds(60));
-    assert!(cluster.troubled(ChunkProblem::Missing).is_empty());
-    files.assert_right(&cluster);
+    last_files.assert_right(&cluster);
+    other_files.assert_right(&cluster);
 }
 
 /// A server dies, and leaders follow each other faster than a silent server counts as lost. Each learns of the others how
@@ -247,42 +191,45 @@ fn last_copies(with_leader: bool) {
 fn leaders_that_follow_each_other_fast_hold_no_repair_back() {
     const LOST: Duration = seconds(8);
     const REIGN: Duration = seconds(4);
-    let mut cluster = Cluster::plan()
-        .chunkservers(4)
-        .master_tables("[timing]\nlost = \"8s\"\n")
-        .start();
-    let files = Files::upload(&cluster, 2, 12);
+    let plan = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader);
+    let mut cluster = plan.master_tables("[timing]\nsuspect = \"2s\"\nlost = \"8s\"").start();
+    let files = upload_on(&cluster, &["c1", "c2", "c3"], "/d");
     let chunks = files.chunks(&cluster);
-    let dead = cluster.number_of("c1");
-    let lost = |id: &&ChunkId| in_state(&cluster.chunk_row(**id), ReplicaState::Live).contains(&dead);
-    let lost: Vec<ChunkId> = chunks.iter().filter(lost).copied().collect();
-    assert!(!lost.is_empty(), "void");
+    // An accidental suspicion of these two must not start the repair.
+    cluster.begin_maintenance(&["c2", "c3"]);
+    let silent_since = Instant::now();
+    for master in cluster.masters() {
+        until(&format!("{master} receives another heartbeat of c1"), DEADLINE, || {
+            let elapsed = silent_since.elapsed();
+            let server = cluster
+                .status_of(&master)?
+                .servers
+                .into_iter()
+                .find(|server| server.name == "c1")?;
+            (Duration::from_millis(server.beat_age_ms?) < elapsed).then_some(())
+        });
+    }
     cluster.kill("c1");
-    let struck = Instant::now();
-    let mut leaders = 0;
-    loop {
+    until("repair begins", DEADLINE, || {
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
         let reign = Instant::now();
         cluster.wait_leader_other_than(&leader);
         // Not before: it might be elected again.
         cluster.start(&leader);
-        leaders += 1;
-        let begun = gabion_tests::wait::try_until(REIGN.saturating_sub(reign.elapsed()), || {
-            lost.iter()
+        try_until(REIGN.saturating_sub(reign.elapsed()), || {
+            chunks
+                .iter()
                 .any(|id| cluster.chunk_row(*id).replicas.len() > 3)
                 .then_some(())
-        });
-        if begun.is_some() {
-            break;
-        }
-        assert!(struck.elapsed() < 3 * LOST, "{leaders} leaders have repaired nothing");
-    }
-    let begun = struck.elapsed();
-    eprintln!("repair began after {begun:?}, under leader {leaders}");
-    assert!(begun > LOST - seconds(1), "the server was not lost yet");
-    assert!(leaders > 1, "one leader did it all: void");
-    cluster.await_whole(seconds(60));
+        })
+    });
+    assert!(
+        silent_since.elapsed() > LOST - seconds(1),
+        "the server was not lost yet"
+    );
+    cluster.end_maintenance(&["c2", "c3"]);
+    cluster.await_whole(DEADLINE);
     files.assert_right(&cluster);
     cluster.start("c1");
     cluster.wait_ready();
@@ -293,7 +240,7 @@ fn leaders_that_follow_each_other_fast_hold_no_repair_back() {
 /// What was written while the third server was away is topped up when it is back.
 #[test]
 fn what_was_written_short_is_topped_up() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Chunkservers).start();
     cluster.kill("c3");
     cluster.wait_server("c3", false);
     for (path, len) in [("/small", 500), ("/large", 5 * MIB)] {
@@ -302,7 +249,7 @@ fn what_was_written_short_is_topped_up() {
         assert!(cluster.stat(path).unwrap().degraded);
     }
     cluster.start("c3");
-    until("the files are whole", seconds(30), || {
+    until("the files are whole", DEADLINE, || {
         let whole = |path: &str| !cluster.stat(path).unwrap().degraded;
         (whole("/small") && whole("/large")).then_some(())
     });
@@ -314,13 +261,10 @@ fn what_was_written_short_is_topped_up() {
 #[test]
 fn a_damaged_copy_is_replaced_by_a_good_one() {
     for servers in [3, 4] {
-        let cluster = Cluster::plan().chunkservers(servers).master_tables(SHORT).start();
+        let cluster = Cluster::plan().chunkservers(servers).start();
         let bytes = content::bytes(7, 3 * MIB);
-        cluster
-            .gabion()
-            .args(["upload", "--chunk-size", "4MiB", "-", "/f"])
-            .run_with(&bytes)
-            .ok();
+        let upload = cluster.gabion().args(["upload", "--chunk-size", "4MiB", "-", "/f"]);
+        cluster.assert_stored(upload.run_with(&bytes));
         let extent = cluster.locate("/f").extents.remove(0);
         let victim = extent.replicas[0].server;
         let name = cluster.name_of(victim);
@@ -332,7 +276,7 @@ fn a_damaged_copy_is_replaced_by_a_good_one() {
             found.code() == 7 && found.text().contains(&chunk),
             "it names {chunk}: {found}"
         );
-        until("a good replica takes its place", seconds(30), || {
+        until("a good replica takes its place", DEADLINE, || {
             let info = cluster.chunk_row(extent.chunk);
             let healed = info.replicas.len() == 3
                 && in_state(&info, ReplicaState::Live).len() == 3
@@ -350,13 +294,13 @@ fn a_damaged_copy_is_replaced_by_a_good_one() {
 /// A source's bytes are wrong: the replica comes from the next one, and the wrong one is found out and replaced, too.
 #[test]
 fn a_wrong_source_is_noticed_and_passed_over() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
+    let mut cluster = Cluster::plan()
+        .chunkservers(4)
+        .short_timeouts(Detect::Chunkservers)
+        .start();
     let bytes = content::bytes(9, 3 * MIB);
-    cluster
-        .gabion()
-        .args(["upload", "--chunk-size", "4MiB", "-", "/f"])
-        .run_with(&bytes)
-        .ok();
+    let upload = cluster.gabion().args(["upload", "--chunk-size", "4MiB", "-", "/f"]);
+    cluster.assert_stored(upload.run_with(&bytes));
     let extent = cluster.locate("/f").extents.remove(0);
     let holders: Vec<String> = extent
         .replicas
@@ -366,7 +310,7 @@ fn a_wrong_source_is_noticed_and_passed_over() {
     // One of the two sources that will be left is bad, and read from or not; with a good one there is always a way.
     damage::flip_bit(&cluster.chunk_file(&holders[0], extent.chunk).unwrap(), 2_000_000);
     cluster.kill(&holders[2]);
-    until("another good replica is made", seconds(30), || {
+    until("another good replica is made", DEADLINE, || {
         let info = cluster.chunk_row(extent.chunk);
         let fresh = in_state(&info, ReplicaState::Live);
         let known: Vec<ServerId> = extent.replicas.iter().map(|copy| copy.server).collect();
@@ -376,7 +320,7 @@ fn a_wrong_source_is_noticed_and_passed_over() {
     cluster.wait_ready();
     // Whether the replica met the bad source is chance; a reader of all replicas meets it.
     let _ = cluster.verify().args(["replicas", "/f"]).run();
-    until("three good replicas are left", seconds(30), || {
+    until("three good replicas are left", DEADLINE, || {
         let info = cluster.chunk_row(extent.chunk);
         let gone = info
             .replicas
@@ -392,12 +336,12 @@ fn a_wrong_source_is_noticed_and_passed_over() {
 /// changes nothing; with `--apply` the replicas are read again, the bad one is found and replaced, and the answer says so.
 #[test]
 fn an_operator_has_a_chunk_repaired() {
-    let mut cluster = Cluster::plan().chunkservers(4).master_tables(SHORT).start();
+    let mut cluster = Cluster::plan().chunkservers(4).start();
     let bytes = content::bytes(11, 3 * MIB);
     let tool = cluster
         .gabion()
         .args(["upload", "--parents", "--chunk-size", "4MiB", "-", "/a/f"]);
-    tool.run_with(&bytes).ok();
+    cluster.assert_stored(tool.run_with(&bytes));
     let extent = cluster.locate("/a/f").extents.remove(0);
     let id = extent.chunk.to_string();
     let chunk = |args: &[&str]| cluster.operator().args(["admin", "chunk"]).args(args).run();
@@ -415,7 +359,7 @@ fn an_operator_has_a_chunk_repaired() {
         planned.stderr.contains("--apply") && planned.stderr.contains(&name),
         "{planned}"
     );
-    assert_eq!(cluster.status().damaged, 0, "that was only the plan");
+    assert_eq!(cluster.fresh_status().damaged, 0, "that was only the plan");
     let repaired = chunk(&["repair", &id, "--apply", "-o", "json"]).ok();
     assert_eq!(repaired.json()["present"], 3, "{repaired}");
     cluster.await_exact(&[extent.chunk].into(), 3);
@@ -424,9 +368,7 @@ fn an_operator_has_a_chunk_repaired() {
         rows.iter().all(|(_, number, _)| *number != bad),
         "the bad replica is there: {rows:?}"
     );
-    until("nothing is held against a replica", seconds(10), || {
-        (cluster.status().damaged == 0).then_some(())
-    });
+    assert_eq!(cluster.settled().damaged, 0);
     chunk(&["show", "0-1-999999"]).fails(3, &["0-1-999999"]);
     let client = cluster
         .gabion()

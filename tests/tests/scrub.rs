@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use gabion_protocol::ChunkId;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::files::assert_right;
-use gabion_tests::{MIB, content, damage, scaled, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, damage, scaled, until};
 use serde_json::Value;
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -17,7 +17,7 @@ type Files = Vec<(String, Vec<u8>)>;
 fn upload(cluster: &Cluster, path: &str, seed: u64, len: u64) -> (String, Vec<u8>) {
     let bytes = content::bytes(seed, len);
     let tool = cluster.gabion().args(["upload", "--chunk-size", "1MiB", "-", path]);
-    tool.run_with(&bytes).ok();
+    cluster.assert_stored(tool.run_with(&bytes));
     (path.to_owned(), bytes)
 }
 
@@ -45,7 +45,7 @@ type Passes = BTreeMap<String, Value>;
 fn start(cluster: &Cluster) -> Passes {
     let servers = cluster.chunkservers().into_iter();
     let before = servers.map(|name| {
-        let last = until(&format!("{name} has completed a pass"), seconds(20), || {
+        let last = until(&format!("{name} has completed a pass"), DEADLINE, || {
             let last = scrub_of(cluster, &name)?["last"].clone();
             (!last.is_null()).then_some(last)
         });
@@ -58,7 +58,7 @@ fn start(cluster: &Cluster) -> Passes {
 
 /// Waits until the pass after these is over on a server; what it found.
 fn wait_pass(cluster: &Cluster, name: &str, before: &Passes) -> Value {
-    until(&format!("the pass of {name} is over"), seconds(60), || {
+    until(&format!("the pass of {name} is over"), DEADLINE, || {
         let last = scrub_of(cluster, name)?["last"].clone();
         (!last.is_null() && last != before[name]).then_some(last)
     })
@@ -140,7 +140,7 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
         assert_eq!(number(&last["copies"]), 40, "{server}: {last}");
         assert_eq!(set_aside(&cluster, server), *bad, "{server}");
     }
-    until("the masters know of all of it", seconds(20), || {
+    until("the masters know of all of it", DEADLINE, || {
         let logs: String = cluster
             .masters()
             .iter()
@@ -163,20 +163,22 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
 fn one_pass_finds_and_mends_a_bit_in_each_of_many_copies() {
     let cluster = Cluster::plan().chunkservers(4).start();
     let count = scaled(40, 200);
-    let local = cluster.scratch("many");
-    std::fs::create_dir(&local).unwrap();
-    let files: Files = (0..count)
-        .map(|seed| (format!("/many/f{seed:04}"), content::bytes(seed, 150_000 + seed)))
-        .collect();
-    for (path, bytes) in &files {
-        std::fs::write(local.join(path.rsplit('/').next().unwrap()), bytes).unwrap();
+    let mut files = Files::new();
+    for (half, servers) in (0..).zip([["c1", "c2", "c3"], ["c2", "c3", "c4"]]) {
+        let local = cluster.scratch(&format!("half-{half}"));
+        std::fs::create_dir(&local).unwrap();
+        for seed in half * count / 2..(half + 1) * count / 2 {
+            let bytes = content::bytes(seed, 150_000 + seed);
+            std::fs::write(local.join(format!("f{seed}")), &bytes).unwrap();
+            files.push((format!("/half-{half}/f{seed}"), bytes));
+        }
+        let tool = cluster.gabion().args(["upload", "-r", "-j", "8"]).arg(&local).arg("/");
+        cluster.placing_on(&servers, || cluster.assert_stored(tool.run()));
     }
-    let tool = cluster.gabion().args(["upload", "-r", "-j", "8"]);
-    tool.arg(&local).arg("/").run().ok();
     let mut bad: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (nth, (path, _)) in files.iter().enumerate() {
         let extent = cluster.locate(path).extents.remove(0);
-        let server = cluster.name_of(extent.replicas[nth % 3].server);
+        let server = cluster.holders(extent.chunk).remove(nth % 3);
         let file = cluster.chunk_file(&server, extent.chunk).unwrap();
         damage::flip_bit(&file, nth as u64 * 3_701 % 150_000);
         bad.entry(server).or_default().insert(extent.chunk.to_string());
@@ -188,9 +190,7 @@ fn one_pass_finds_and_mends_a_bit_in_each_of_many_copies() {
         assert_eq!(number(&last["damaged"]), bad.len() as u64, "{server}: {last}");
     }
     let chunks = cluster.chunks_of(files.iter().map(|(path, _)| path));
-    until("no damaged replica is left", seconds(60), || {
-        (cluster.status().damaged == 0).then_some(())
-    });
+    assert_eq!(cluster.settled().damaged, 0);
     cluster.await_exact(&chunks, 3);
     for (server, bad) in &bad {
         assert_eq!(set_aside(&cluster, server), *bad, "{server}");
@@ -203,8 +203,10 @@ fn one_pass_finds_and_mends_a_bit_in_each_of_many_copies() {
 /// to read it reads.
 #[test]
 fn a_killed_server_goes_on_where_it_was() {
-    let mut cluster = Cluster::plan().chunkserver_lines("scrub_rate = \"2MiB\"").start();
-    let megabytes = scaled(28, 120);
+    const SLOW: &str = "scrub_rate = \"1MiB\"";
+    let mut cluster = Cluster::plan().chunkserver_lines(SLOW).start();
+    // At this rate, most of a minute of the pass is left when the server is killed.
+    let megabytes = scaled(56, 120);
     let files: Files = (0..megabytes / 4)
         .map(|seed| upload(&cluster, &format!("/f{seed}"), seed + 1, 4 * MIB))
         .collect();
@@ -212,16 +214,14 @@ fn a_killed_server_goes_on_where_it_was() {
     let (chunk, file) = chunk_files(&cluster, "c1", &last).into_iter().max().unwrap();
     damage::flip_bit(&file, 500_000);
     let before = start(&cluster);
-    let half = megabytes * MIB / 2;
-    let done = until("half of the pass is done", seconds(60), || {
+    let done = until("the pass is well under way", DEADLINE, || {
         let done = number(&scrub_of(&cluster, "c1")?["bytes_done"]);
-        (done >= half).then_some(done)
+        (done >= 9 * MIB).then_some(done)
     });
-    assert!(done < megabytes * MIB, "it was over before it was killed: void");
     cluster.kill("c1");
     cluster.start("c1");
     cluster.wait_ready();
-    let again = until("the killed server tells how far it is", seconds(20), || {
+    let again = until("the killed server tells how far it is", DEADLINE, || {
         let told = scrub_of(&cluster, "c1")?;
         let fresh = told["report_age_ms"].as_u64()? < cluster.node("c1").process().age().as_millis() as u64;
         fresh.then_some(told)
@@ -229,16 +229,22 @@ fn a_killed_server_goes_on_where_it_was() {
     let resumed = number(&again["bytes_done"]);
     // What was not saved is five seconds' reading at most, and what was read since the start comes on top.
     assert!(
-        resumed + 12 * MIB >= done && resumed >= 2 * MIB,
+        resumed + 6 * MIB >= done && resumed >= 2 * MIB,
         "{done} bytes, then {again}"
     );
     assert_eq!(again["state"], "asked", "the operator's pass goes on: {again}");
+    // The rest of the pass runs at full speed.
+    cluster.stop("c1");
+    let config = &cluster.node("c1").config;
+    std::fs::write(config, std::fs::read_to_string(config).unwrap().replace(SLOW, "")).unwrap();
+    cluster.start("c1");
+    cluster.wait_ready();
     let told = wait_pass(&cluster, "c1", &before);
     assert_eq!(number(&told["damaged"]), 1, "{told}");
     assert_eq!(set_aside(&cluster, "c1"), BTreeSet::from([chunk.to_string()]));
     let copies = number(&told["copies"]);
     assert!(
-        copies >= megabytes && copies <= megabytes + 12,
+        copies >= megabytes && copies <= megabytes + 6,
         "hardly any is read twice: {told}"
     );
     assert_right(&cluster, &files);
@@ -256,7 +262,9 @@ fn scrub_gives_way_to_users() {
     };
     let before = start(&cluster);
     let mut seed = 2;
-    let waited = until("the scrub waited for users", seconds(40), || {
+    let waited = until("the scrub waited for users", DEADLINE, || {
+        // The pass may have ended before the last upload began.
+        cluster.operator().args(["admin", "scrub", "start"]).run().ok();
         files.push(upload(&cluster, &format!("/b{seed}"), seed, 16 * MIB));
         seed += 1;
         waits(&cluster).filter(|waits| *waits > 0)
@@ -297,7 +305,7 @@ fn good_copies_that_readers_report_are_cleared() {
     };
     until(
         "a reader reported a replica and its server cleared it",
-        seconds(60),
+        DEADLINE,
         || {
             // One connection to each server, so that enough bytes pass.
             let got = cluster.gabion().arg("cat").args(&paths).run().ok();
@@ -306,8 +314,8 @@ fn good_copies_that_readers_report_are_cleared() {
         },
     );
     assert!(flipped.load(std::sync::atomic::Ordering::Relaxed) > 0);
-    until("nothing is held against it", seconds(30), || {
-        (cluster.status().damaged == 0).then_some(())
+    until("nothing is held against it", DEADLINE, || {
+        (cluster.fresh_status().damaged == 0).then_some(())
     });
     assert_eq!(set_aside(&cluster, "c2"), BTreeSet::new());
     cluster.assert_all_run();
@@ -329,14 +337,13 @@ fn an_operator_scrubs_a_path_or_a_server() {
     scrub(&["--server", "c9"]).fails(3, &["c9"]);
     scrub(&["--server", "c1"]).ok();
     cluster.stop("c2");
-    cluster.wait_server("c2", false);
     let outcome = cluster.operator().args(["admin", "scrub", "start"]).run();
     assert_eq!(outcome.code(), 8, "{outcome}");
     assert!(outcome.stderr.contains("not begun yet: c2"), "{outcome}");
     // The order is repeated: a server that comes back obeys it.
     cluster.start("c2");
     cluster.wait_ready();
-    until("c2 has begun", seconds(20), || {
+    until("c2 has begun", DEADLINE, || {
         let told = scrub_of(&cluster, "c2")?;
         (told["state"] != "waiting" && told["last"]["copies"].as_u64()? > 0).then_some(())
     });

@@ -9,10 +9,7 @@ use std::path::Path;
 use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
-use gabion_tests::{damage, scaled, seconds, until};
-
-/// Periods short enough to wait for.
-const SHORT: &str = "[timing]\nsuspect = \"1200ms\"\nlost = \"2s\"\ntoken = \"2s\"\nupload_lease = \"5s\"\n[repair]\nurgent = \"500ms\"\n";
+use gabion_tests::{DEADLINE, damage, scaled, until};
 
 fn swap(one: &Path, other: &Path) {
     let aside = one.with_extension("aside");
@@ -25,8 +22,8 @@ fn swap(one: &Path, other: &Path) {
 /// itself, and its old number counts no more.
 #[test]
 fn an_emptied_server_is_filled_again() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
-    let files = Files::upload(&cluster, scaled(5, 40), 12);
+    let mut cluster = Cluster::plan().short_tokens().start();
+    let files = Files::upload(&cluster, scaled(2, 40), 12);
     let chunks = files.chunks(&cluster);
     let old = cluster.number_of("c1");
     cluster.kill("c1");
@@ -36,7 +33,7 @@ fn an_emptied_server_is_filled_again() {
     let new = cluster.number_of("c1");
     assert!(new > old, "it has nothing of what the old one had");
     files.assert_right(&cluster);
-    until("all of it has three replicas again", seconds(60), || {
+    until("all of it has three replicas again", DEADLINE, || {
         let whole = |id| {
             let live = in_state(&cluster.chunk_row(id), ReplicaState::Live);
             live.iter().filter(|server| **server != old).count() == 3
@@ -48,7 +45,7 @@ fn an_emptied_server_is_filled_again() {
         .args(["admin", "server", "remove", &old.to_string(), "--apply"])
         .run();
     outcome.ok();
-    until("its old number is gone", seconds(30), || {
+    until("its old number is gone", DEADLINE, || {
         let servers = cluster.status().servers;
         servers.iter().all(|one| one.server != old).then_some(())
     });
@@ -60,17 +57,17 @@ fn an_emptied_server_is_filled_again() {
 /// back, all is as it was.
 #[test]
 fn disks_of_two_servers_in_each_others_place_are_refused() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
-    let files = Files::upload(&cluster, 4, 8);
+    let mut cluster = Cluster::plan().start();
+    let files = Files::upload(&cluster, 2, 8);
     let (one, other) = (cluster.node("c1").dir.clone(), cluster.node("c2").dir.clone());
-    let held = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
-    assert!(held > 0);
     cluster.stop("c1");
     cluster.stop("c2");
+    let held = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
+    assert!(held > 0);
     swap(&one, &other);
     for name in ["c1", "c2"] {
         cluster.start(name);
-        let (ended_well, said) = cluster.wait_ended(name, seconds(20));
+        let (ended_well, said) = cluster.wait_ended(name, DEADLINE);
         assert!(!ended_well, "{name} serves another's disk: {said}");
         assert!(said.contains("another"), "{name} says why: {said}");
         let now = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
@@ -88,8 +85,8 @@ fn disks_of_two_servers_in_each_others_place_are_refused() {
 /// A disk of another cluster is refused before anything is read from it, and nothing on it changes.
 #[test]
 fn a_disk_of_another_cluster_is_refused() {
-    let mut ours = Cluster::plan().masters(1).master_tables(SHORT).start();
-    let mut theirs = Cluster::plan().masters(1).master_tables(SHORT).start();
+    let mut ours = Cluster::plan().masters(1).start();
+    let mut theirs = Cluster::plan().masters(1).start();
     let files = [Files::upload(&ours, 2, 4), Files::upload(&theirs, 2, 4)];
     ours.stop("c1");
     theirs.stop("c1");
@@ -100,7 +97,7 @@ fn a_disk_of_another_cluster_is_refused() {
     std::fs::rename(&our_dir, &keep).unwrap();
     std::fs::rename(&their_dir, &our_dir).unwrap();
     ours.start("c1");
-    let (ended_well, said) = ours.wait_ended("c1", seconds(20));
+    let (ended_well, said) = ours.wait_ended("c1", DEADLINE);
     assert!(!ended_well && said.contains("belongs to cluster"), "{said}");
     std::fs::rename(&our_dir, &their_dir).unwrap();
     std::fs::rename(&keep, &our_dir).unwrap();

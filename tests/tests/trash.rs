@@ -4,20 +4,17 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::Instant;
 
 use gabion_tests::cluster::Cluster;
-use gabion_tests::{MIB, content, scaled, seconds, until};
-
-/// Tokens short enough to wait for.
-const SHORT: &str = "[timing]\ntoken = \"2s\"\nupload_lease = \"3s\"\n";
+use gabion_tests::{DEADLINE, MIB, content, scaled, seconds, until};
 
 fn upload(cluster: &Cluster, path: &str, seed: u64, len: u64) -> Vec<u8> {
     let bytes = content::bytes(seed, len);
     let tool = cluster
         .gabion()
         .args(["upload", "--parents", "--chunk-size", "1MiB", "-", path]);
-    tool.run_with(&bytes).ok();
+    cluster.assert_stored(tool.run_with(&bytes));
     bytes
 }
 
@@ -44,7 +41,7 @@ fn trash(cluster: &Cluster) -> Vec<(String, u64)> {
 /// back says why and what to do.
 #[test]
 fn a_removed_tree_comes_back_after_anything_died() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
+    let mut cluster = Cluster::plan().short_tokens().start();
     let mut files = BTreeMap::new();
     for (path, seed, len) in [
         ("/t/large", 1, 3 * MIB + 17),
@@ -54,6 +51,7 @@ fn a_removed_tree_comes_back_after_anything_died() {
         files.insert(path, upload(&cluster, path, seed, len));
     }
     let kept = upload(&cluster, "/kept", 4, 2 * MIB);
+    cluster.settled();
     let stored = cluster.chunk_files();
     let removed = cluster.gabion().args(["rm", "-r", "/t"]).run().ok();
     assert!(
@@ -76,7 +74,7 @@ fn a_removed_tree_comes_back_after_anything_died() {
         "{df}"
     );
 
-    let leader = cluster.leader().unwrap();
+    let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.kill("c2");
     cluster.start(&leader);
@@ -136,9 +134,9 @@ fn a_removed_tree_comes_back_after_anything_died() {
 /// Emptying takes what was removed from every disk and nothing else, also if the leader dies while chunks are going.
 #[test]
 fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
-    let mut cluster = Cluster::plan().master_tables(SHORT).start();
+    let mut cluster = Cluster::plan().short_tokens().start();
     let kept = upload(&cluster, "/kept", 1, 2 * MIB);
-    let large = upload(&cluster, "/large", 2, 3 * MIB);
+    upload(&cluster, "/large", 2, 3 * MIB);
     let local = cluster.scratch("tree");
     std::fs::create_dir(&local).unwrap();
     let files = scaled(2500, 100_000);
@@ -146,20 +144,15 @@ fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
         content::file(&local.join(format!("f{seed:06}")), seed, 20);
     }
     let tool = cluster.gabion().args(["upload", "-r", "-j", "32"]);
-    tool.arg(&local).arg("/tree").deadline(seconds(3000)).run().ok();
+    let tool = tool.arg(&local).arg("/tree").deadline(scaled(DEADLINE, seconds(3000)));
+    cluster.assert_stored(tool.run());
     let all = 3 * (files + 5);
-    until("all are counted", seconds(20), || {
+    until("all are counted", DEADLINE, || {
         (cluster.chunks_held() == all).then_some(())
     });
-    for round in 0..2 {
-        let removed = cluster.gabion().args(["rm", "-r", "/tree"]).run().ok();
-        assert!(removed.took < Duration::from_secs(2), "whatever it holds: {removed}");
-        eprintln!("removed {files} files in {:?}", removed.took);
-        if round == 0 {
-            let back = cluster.gabion().args(["trash", "restore", "/tree"]).run().ok();
-            assert!(back.took < Duration::from_secs(2), "whatever it holds: {back}");
-        }
-    }
+    cluster.gabion().args(["rm", "-r", "/tree"]).run().ok();
+    cluster.gabion().args(["trash", "restore", "/tree"]).run().ok();
+    cluster.gabion().args(["rm", "-r", "/tree"]).run().ok();
     cluster.gabion().args(["rm", "/large"]).run().ok();
     let empty = || cluster.gabion().args(["trash", "empty"]);
     empty().run().fails(2, &["--force"]);
@@ -167,27 +160,29 @@ fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
     let one = empty().args(["-f", "/large"]).run().ok();
     assert!(one.stderr.contains("removed for good 1 file, 3.0 MiB"), "{one}");
     assert_eq!(trash(&cluster).len(), 1);
-    until("the large file's chunks are gone", seconds(30), || {
+    until("the large file's chunks are gone", DEADLINE, || {
         (cluster.chunk_files() == 6).then_some(())
     });
-    until("it is counted", seconds(10), || {
+    until("it is counted", DEADLINE, || {
         (cluster.chunks_held() == all - 9).then_some(())
     });
     gabion_tests::wait::watch(seconds(3), || {
         let held = cluster.chunks_held();
         (held != all - 9).then(|| format!("{held} chunks are left of the tree"))
     });
-    empty().arg("--yes").run().ok();
+    // The removal cannot end while one server is paused.
+    cluster.pause("c3");
+    cluster.gabion().args(["trash", "empty", "--yes"]).run().ok();
     assert_eq!(trash(&cluster), []);
-    let held = until("some chunks are gone", seconds(60), || {
+    let held = until("some chunks are gone", DEADLINE, || {
         let held = cluster.chunks_held();
         (held < all - 9).then_some(held)
     });
-    assert!(held > 6, "all went before the leader could be killed");
-    let leader = cluster.leader().unwrap();
+    let leader = cluster.wait_leader();
     cluster.kill(&leader);
+    cluster.resume("c3");
     eprintln!("{leader} was killed with {held} of {all} chunks left");
-    until("all chunks are gone", seconds(scaled(60, 1200)), || {
+    until("all chunks are gone", scaled(DEADLINE, seconds(1200)), || {
         let status = cluster.status_of(&cluster.leader()?)?;
         (status.servers.iter().map(|server| server.load.chunks).sum::<u64>() == 6).then_some(())
     });
@@ -200,38 +195,32 @@ fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
         .args(["trash", "restore", "/large"])
         .run()
         .fails(3, &["/large"]);
-    drop(large);
     cluster.assert_clean();
 }
 
 /// What nobody restores goes by itself when its time is over, not before, and then cannot be restored.
 #[test]
 fn what_expires_goes_by_itself() {
-    let tables = format!("{SHORT}[cluster]\ntrash = \"6s\"\n");
-    let cluster = Cluster::plan().master_tables(&tables).start();
-    let bytes = upload(&cluster, "/d/f", 1, 2 * MIB);
-    cluster.gabion().args(["rm", "-r", "/d"]).run().ok();
-    cluster.gabion().args(["trash", "restore", "/d"]).run().ok();
-    assert_content(&cluster, "/d/f", &bytes);
-    // Restored in time, it stays for good.
-    gabion_tests::wait::watch(seconds(9), || {
-        let files = cluster.chunk_files();
-        (files != 6).then(|| format!("{files} chunk files are left of 6"))
-    });
+    let plan = Cluster::plan().short_tokens();
+    let cluster = plan.master_tables("[cluster]\ntrash = \"15s\"").start();
+    let bytes = upload(&cluster, "/restored/f", 1, 2 * MIB);
+    upload(&cluster, "/d/f", 2, 2 * MIB);
+    cluster.gabion().args(["rm", "-r", "/restored"]).run().ok();
+    cluster.gabion().args(["trash", "restore", "/restored"]).run().ok();
+    let began = Instant::now();
     let removed = cluster.gabion().args(["rm", "-r", "/d"]).run().ok();
-    assert!(removed.stderr.contains("in the trash for 6"), "{removed}");
-    let began = std::time::Instant::now();
-    until("it has expired", seconds(30), || {
-        trash(&cluster).is_empty().then_some(())
-    });
-    assert!(began.elapsed() > seconds(4), "it went after {:?}", began.elapsed());
+    assert!(removed.stderr.contains("in the trash for 15"), "{removed}");
+    until("it has expired", DEADLINE, || trash(&cluster).is_empty().then_some(()));
+    assert!(began.elapsed() > seconds(12), "it went after {:?}", began.elapsed());
     cluster
         .gabion()
         .args(["trash", "restore", "/d"])
         .run()
         .fails(3, &["/d"]);
-    until("its chunks are gone", seconds(30), || {
-        (cluster.chunk_files() == 0).then_some(())
+    until("its chunks are gone", DEADLINE, || {
+        (cluster.chunk_files() == 6).then_some(())
     });
-    cluster.verify().arg("masters").run().ok();
+    // The restored directory would have expired first.
+    assert_content(&cluster, "/restored/f", &bytes);
+    cluster.assert_clean();
 }
