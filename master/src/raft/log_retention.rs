@@ -52,11 +52,6 @@ pub(super) async fn run(raft: Raft, log: LogStore, space: Arc<Space>, retention:
             let now = metrics.borrow_watched();
             (now.snapshot.map(|id| id.index), now.purged.map(|id| id.index))
         };
-        // If a crash leaves the rows ahead of the log, openraft empties the log at the next start but keeps the older snapshot.
-        // That snapshot and the log could never bring another master up to date.
-        if purged > snapshot && raft.trigger().snapshot().await.is_err() {
-            return;
-        }
         // Old entries only spare other masters a snapshot, so they must not fill this disk.
         let bytes = match space.room().level {
             Level::Enough => retention.bytes,

@@ -298,7 +298,10 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
         let promised = tokio::time::sleep_until(locked + lease);
         let checked = stale_directory::check(&links, &log, &machine.inner, &options.members);
-        let replayed = replay_committed(log.clone(), machine.clone());
+        let replayed = async {
+            replay_committed(log.clone(), machine.clone()).await?;
+            super::snapshot_gap::close(log.clone(), machine.clone()).await
+        };
         let (forgotten, replayed, ()) = tokio::join!(checked, replayed, promised);
         if let Some(error) = forgotten.or_else(|| replayed.err().map(|error| StartError::Raft(error.to_string()))) {
             return Err(close(log, writer, error).await);

@@ -33,7 +33,7 @@ async fn a_skipped_snapshot_is_not_acknowledged_before_the_log_is_durable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_snapshot_covers_the_entries_that_a_crash_took_from_the_log() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = Cluster::start_with_elections(1).await;
     let (early, _) = cluster.propose("a=1").await;
     cluster.leader().await.build_snapshot().await.unwrap();
     cluster.wait_metrics(1, |now| now.snapshot >= early).await;
