@@ -8,7 +8,7 @@ use gabion_protocol::ids::{Incarnation, MasterId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::*;
 
-use super::cluster::leader;
+use super::cluster::wait_for_leader;
 use super::fake::*;
 use crate::server::{Running, start};
 use crate::state::key::{Key, Level, LevelKey, TrashTermsKey, Value as _};
@@ -18,7 +18,10 @@ use crate::store::states::States;
 
 /// A cluster that stays at the first level until it is told to rise.
 fn low(masters: u64) -> Cluster {
-    let mut cluster = Cluster::of(masters);
+    let mut cluster = match masters {
+        3 => Cluster::with_stable_leader(),
+        _ => Cluster::of(masters),
+    };
     for config in &mut cluster.configs {
         config.cluster.level = Some(LEVEL_FIRST);
     }
@@ -37,11 +40,22 @@ async fn finish(operator: &mut Peer, level: u32) -> Result<Response, WireError> 
 }
 
 async fn wait_level(operator: &mut Peer, level: u32) {
-    let mut asked = 0;
+    let polling = Polling::until("the cluster has the level");
     while upgrade_status(operator).await.level != level {
-        asked += 1;
-        assert!(asked < 400, "the level does not become {level}");
-        tokio::time::sleep(SECOND / 50).await;
+        polling.pause().await;
+    }
+}
+
+/// Waits until exactly the masters `ids` do not answer the leader. On a busy machine, others may answer late for a moment.
+async fn wait_until_silent(operator: &mut Peer, ids: &[u64]) -> UpgradeStatus {
+    let polling = Polling::until("only the stopped masters are silent");
+    loop {
+        let status = upgrade_status(operator).await;
+        let silent = status.masters.iter().filter(|master| master.silent.is_some());
+        if silent.map(|master| master.id.0).eq(ids.iter().copied()) {
+            return status;
+        }
+        polling.pause().await;
     }
 }
 
@@ -71,7 +85,7 @@ async fn quiet_log(master: &Running) -> u64 {
 #[test]
 fn a_new_cluster_has_all_features_and_keeps_them() {
     block_on(async {
-        let cluster = Cluster::of(3);
+        let cluster = Cluster::with_stable_leader();
         let masters = cluster.start().await;
         let mut operator = cluster.peer(Role::Operator, "root");
         wait_level(&mut operator, LEVEL_KNOWN).await;
@@ -79,6 +93,7 @@ fn a_new_cluster_has_all_features_and_keeps_them() {
         let masters = cluster.start().await;
         let status = upgrade_status(&mut operator).await;
         assert_eq!((status.level, status.newest), (LEVEL_KNOWN, LEVEL_KNOWN));
+        let status = wait_until_silent(&mut operator, &[]).await;
         assert_eq!(status.in_the_way(LEVEL_KNOWN).count(), 0, "{status:?}");
         stop(masters).await;
     });
@@ -88,7 +103,7 @@ fn a_new_cluster_has_all_features_and_keeps_them() {
 fn a_new_cluster_waits_for_older_masters_and_one_that_is_used_for_an_operator() {
     block_on(async {
         for is_used in [false, true] {
-            let cluster = Cluster::of(3);
+            let cluster = Cluster::with_stable_leader();
             // To each master, the others run an older program.
             let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
             let mut masters = Vec::new();
@@ -132,7 +147,7 @@ fn the_first_client_finds_all_features() {
         let began = std::time::Instant::now();
         // Without a pause, so that it comes between the first commands.
         while master.master.open_session().await.is_err() {
-            assert!(began.elapsed() < 30 * SECOND, "the cluster does not begin");
+            assert!(began.elapsed() < HANG_TIMEOUT, "the cluster does not begin");
             tokio::task::yield_now().await;
         }
         let view = master.raft().stale_view().await;
@@ -177,14 +192,15 @@ fn the_level_rises_only_when_every_master_answers_and_knows_it() {
         let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
         let mut operator = cluster.peer(Role::Operator, "root");
         wait_level(&mut operator, LEVEL_FIRST).await;
-        let leads = leader(&masters).unwrap();
+        let leads = wait_for_leader(&masters).await;
         let (old, silent) = ((leads + 1) % 3, (leads + 2) % 3);
         let id = |at: usize| cluster.configs[at].id;
         let raft = masters[leads].as_ref().unwrap().raft().clone();
+        wait_until_silent(&mut operator, &[]).await;
         raft.pretend_level(id(old), LEVEL_FIRST);
         masters[silent].take().unwrap().abort().await;
 
-        let status = upgrade_status(&mut operator).await;
+        let status = wait_until_silent(&mut operator, &[id(silent)]).await;
         let named: Vec<_> = status.in_the_way(LEVEL_KNOWN).map(|master| master.id.0).collect();
         assert_eq!(named.len(), 2, "{status:?}");
         assert!(named.contains(&id(old)) && named.contains(&id(silent)), "{status:?}");
@@ -218,12 +234,11 @@ fn the_level_rises_only_when_every_master_answers_and_knows_it() {
         assert_eq!(refused.code, ErrorCode::Conflict, "{}", refused.report());
         assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
 
-        let mut tried = 0;
+        let polling = Polling::until("every master answers");
         // The leader's connection to it may be the one that has just broken.
         while let Err(error) = finish(&mut operator, LEVEL_KNOWN).await {
-            tried += 1;
-            assert!(tried < 50 && error.code == ErrorCode::Conflict, "{}", error.report());
-            tokio::time::sleep(SECOND / 10).await;
+            assert_eq!(error.code, ErrorCode::Conflict, "{}", error.report());
+            polling.pause().await;
         }
         for level in [LEVEL_KNOWN, LEVEL_FIRST] {
             assert_eq!(finish(&mut operator, level).await.unwrap(), Response::Done);
@@ -345,10 +360,7 @@ fn process_of(server: &FakeServer, level: u32) -> PeerInfo {
 #[test]
 fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_risen() {
     block_on(async {
-        let mut cluster = low(1);
-        // A server that has sent one heartbeat stays alive.
-        cluster.configs[0].timing.suspect = gabion_protocol::config::Span::from_millis(300_000);
-        cluster.configs[0].timing.lost = gabion_protocol::config::Span::from_millis(600_000);
+        let cluster = low(1);
         let masters = cluster.start().await;
         let master = &masters[0].master;
         let mut operator = cluster.peer(Role::Operator, "root");
