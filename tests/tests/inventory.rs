@@ -217,9 +217,7 @@ fn masters_from_an_older_copy_make_nobody_remove_anything() {
     // Terms went back, too: chunkservers obey nobody until there are newer ones.
     // Each stop of a leader may have added a term.
     while cluster.status().term <= forgotten_term + 2 {
-        let leader = cluster.wait_leader();
-        cluster.operator().args(["admin", "raft", "transfer-leader"]).run().ok();
-        cluster.wait_leader_other_than(&leader);
+        cluster.make_leader(&cluster.follower());
     }
     cluster.wait_ready();
     assert_eq!(cluster.names("/"), ["known"]);

@@ -127,9 +127,7 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
     assert_eq!(counts, [5, 19, 0], "what was to be damaged is there");
 
     let before = start(&cluster);
-    let leader = cluster.wait_leader();
-    cluster.operator().args(["admin", "raft", "transfer-leader"]).run().ok();
-    cluster.wait_leader_other_than(&leader);
+    cluster.make_leader(&cluster.follower());
     // Not the damaged ones yet: their readers would report them, and the servers look before the scrub comes by.
     let sound = |(path, _): &&(String, Vec<u8>)| path == "/large-4" || path.starts_with("/small-2");
     let sound: Files = files.iter().filter(sound).cloned().collect();
