@@ -15,8 +15,8 @@ use gabion_tests::{DEADLINE, Detect, MIB, content, damage, seconds, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-/// Faults become warnings after a second, and the disk of the machine that runs the tests may be as full as it likes.
-const QUICK: &str = "[health]\ngrace_max = \"1s\"\nfree_percent = 0\n";
+/// Faults become warnings after a second.
+const QUICK: &str = "[health]\ngrace_max = \"1s\"\n";
 
 fn tool(cluster: &Cluster, words: &str) -> Tool {
     cluster
@@ -249,7 +249,7 @@ fn a_late_scrub_ends_with_a_pass() {
 fn changes_of_operators_are_events_and_nothing_else_is() {
     let cluster = Cluster::plan()
         .masters(1)
-        .master_tables("[cluster]\nlevel = 1\n[health]\nfree_percent = 0\n")
+        .master_tables("[cluster]\nlevel = 1\n")
         .start();
     assert!(
         admin(&cluster, "health --wait 60s")

@@ -13,6 +13,8 @@ const LONG_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"5m\"\nlost = \"10
 const LONG_LEADER_TIMEOUTS: &str = "[raft]\nheartbeat = \"500ms\"";
 /// Chunkservers send two heartbeats a second, whatever these settings are.
 const SHORT_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"3s\"\nlost = \"4s\"\n[repair]\nurgent = \"500ms\"";
+/// The health of a test cluster must not depend on how full the machine's disk is.
+const NO_SPACE_WARNING: &str = "[health]\nfree_percent = 0";
 
 /// The variable from which a master takes its placement seed.
 pub(super) const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
@@ -63,9 +65,12 @@ impl Plan {
         } else {
             LONG_CHUNKSERVER_TIMEOUTS
         });
-        // The first release rejects `raft.heartbeat`, so programs of another build keep their own default.
+        // The first release rejects the following keys, so programs of another build keep their own defaults.
         if !self.detects.contains(&Detect::Leader) && self.programs.is_none() {
             merge(&mut tables, parse(LONG_LEADER_TIMEOUTS));
+        }
+        if self.programs.is_none() {
+            merge(&mut tables, parse(NO_SPACE_WARNING));
         }
         merge(&mut tables, self.master_tables.clone());
         tables.to_string()
@@ -110,7 +115,7 @@ mod tests {
             .short_timeouts(Detect::Chunkservers)
             .master_tables("[timing]\ntoken = \"2s\"");
         let expected = "timing = { suspect = \"3s\", lost = \"8s\", token = \"2s\" }\n\
-                        repair.urgent = \"500ms\"\nraft.heartbeat = \"500ms\"";
+                        repair.urgent = \"500ms\"\nraft.heartbeat = \"500ms\"\nhealth.free_percent = 0";
         assert_eq!(parse(&plan.merged_master_tables()), parse(expected));
     }
 }
