@@ -12,11 +12,10 @@ use serde::de::value::{Error, U32Deserializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::ErrorCode;
-use crate::hello::{LEVEL_FIRST, LEVEL_MAX};
 
 thread_local! {
     /// The highest feature level that the receiver of the message being encoded supports.
-    static RECEIVER_LEVEL: Cell<u32> = const { Cell::new(LEVEL_MAX) };
+    static RECEIVER_LEVEL: Cell<u32> = const { Cell::new(u32::MAX) };
 }
 
 /// Calls `encode`, and makes it write only codes that a program of feature level `level` can decode.
@@ -31,7 +30,7 @@ pub(crate) fn for_receiver<T>(level: u32, encode: impl FnOnce() -> T) -> T {
 fn decodable_at(code: ErrorCode, level: u32) -> ErrorCode {
     match (code, level) {
         (_, 3..) => code,
-        (ErrorCode::PreconditionFailed, ..=LEVEL_FIRST) => ErrorCode::Conflict,
+        (ErrorCode::PreconditionFailed, 0 | 1) => ErrorCode::Conflict,
         _ if code as u32 <= ErrorCode::PreconditionFailed as u32 => code,
         // Add an arm above for a new code that has a better replacement.
         _ => ErrorCode::Internal,
@@ -59,6 +58,7 @@ fn from_number(number: u32) -> Option<ErrorCode> {
 mod tests {
     use super::*;
     use crate::error::{Action, WireError};
+    use crate::hello::LEVEL_MAX;
     use crate::messages::master::Response;
     use crate::messages::{Answer, decode, encode, encode_for};
 
