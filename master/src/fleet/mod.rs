@@ -51,6 +51,11 @@ impl FleetMonitor {
         self.view.lock().restarted(server, now);
     }
 
+    /// Records that `server` has registered for the first time.
+    pub fn joined(&self, server: ServerId, now: Duration) {
+        self.view.lock().joined(server, now);
+    }
+
     /// Wakes tasks that wait for servers, for a reason that heartbeats do not show, such as a registration.
     pub fn announce(&self) {
         self.better.send_modify(|count| *count = count.wrapping_add(1));

@@ -58,6 +58,8 @@ impl ServerHeartbeats {
 pub struct FleetView {
     periods: LivenessTimeouts,
     servers: BTreeMap<ServerId, ServerHeartbeats>,
+    /// When the servers registered that have not sent a heartbeat yet.
+    registered: BTreeMap<ServerId, Duration>,
     /// Since when this master leads: silence counts from here at the earliest, unless more is proved.
     leads_since: Option<Duration>,
     /// What a majority of masters has proved since then.
@@ -73,6 +75,7 @@ impl FleetView {
         Self {
             periods,
             servers: BTreeMap::new(),
+            registered: BTreeMap::new(),
             leads_since: None,
             proof: None,
             listened: None,
@@ -153,6 +156,7 @@ impl FleetView {
             returns,
         };
         self.servers.insert(server, seen);
+        self.registered.remove(&server);
         better
     }
 
@@ -162,6 +166,11 @@ impl FleetView {
         if let Some(seen) = self.servers.get_mut(&server) {
             seen.steady_since = now;
         }
+    }
+
+    /// Records that `server` has joined the cluster at `now`. It cannot have been silent for longer than it has existed.
+    pub fn joined(&mut self, server: ServerId, now: Duration) {
+        self.registered.entry(server).or_insert(now);
     }
 
     /// Records that this master leads from `now` on. Every server gets one full timeout before it becomes suspect or
@@ -210,6 +219,7 @@ impl FleetView {
     #[must_use]
     pub fn silence(&self, server: ServerId, incarnation: Incarnation, now: Duration) -> Option<Duration> {
         let last = self.seen(server, incarnation).map(|seen| seen.last);
+        let last = last.or_else(|| self.registered.get(&server).copied());
         let credited = self.proof.as_ref().map(|proof| proof.silent_since(server));
         let since = last.max(credited.or(self.leads_since));
         since.map(|since| now.saturating_sub(since))
@@ -304,6 +314,16 @@ mod tests {
         assert_eq!(health(&view, 75_000), Health::Lost);
         let seen = *view.seen(SERVER, LIFE).unwrap();
         assert!(!view.is_usable(&seen, at(60_000)), "no beat proves that it lives");
+    }
+
+    #[test]
+    fn a_server_that_has_just_joined_is_not_lost() {
+        let mut view = FleetView::new(PERIODS);
+        view.lead(at(0));
+        view.joined(SERVER, at(60_000));
+        assert_eq!(health(&view, 61_999), Health::Alive);
+        view.joined(SERVER, at(74_000));
+        assert_eq!(health(&view, 75_000), Health::Lost, "it has never sent a heartbeat");
     }
 
     /// Leaders change faster than a server is lost: its silence keeps counting.

@@ -54,6 +54,9 @@ impl Master {
         tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
         self.memory.programs.lock().heard(server, peer);
         drop(level_stays);
+        if boot_before.is_none() {
+            self.fleet.joined(server, monotonic());
+        }
         self.fleet.restarted(server, monotonic());
         self.fleet.announce();
         if boot_before != Some(boot) {
