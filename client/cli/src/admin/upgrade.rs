@@ -3,11 +3,15 @@
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
 use gabion_client::{MasterLevel, ServerProgram, UpgradeStatus};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::hello::LEVEL_MAX;
 use serde::Serialize;
 
 use crate::args::upgrade as args;
 use crate::context::Context;
 use crate::print::print_record;
+
+/// The commands that remove a chunkserver and a master.
+const REMOVE: &str = "gabion admin server remove, gabion admin raft remove";
 
 #[derive(Serialize)]
 struct UpgradeRecord {
@@ -89,19 +93,21 @@ impl UpgradeRecord {
         masters.chain(servers.map(|server| (text::printable(&server.name).into_owned(), &server.readiness)))
     }
 
-    /// Returns the names of the masters and chunkservers in this state.
-    fn named(&self, state: &str) -> Option<String> {
-        let matching = self.all().filter(|(_, readiness)| readiness.state == state);
+    /// Returns the names of the masters and chunkservers that keep the level from rising and for which `matches` holds.
+    fn named(&self, matches: impl Fn(&Readiness) -> bool) -> Option<String> {
+        let matching = self
+            .all()
+            .filter(|(_, readiness)| readiness.state != "ready" && matches(readiness));
         let names: Vec<_> = matching.map(|(name, _)| name).collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 
     /// Returns what has to be done before the level can rise.
     fn missing(&self) -> Vec<String> {
-        let old = self.named("old");
+        let old = self.named(|server| server.state == "old");
         let old = old.map(|names| format!("install the newer release on {names}"));
-        let silent = self.named("silent");
-        let silent = silent.map(|names| format!("start {names}, or remove those that are gone permanently"));
+        let silent = self.named(|server| server.error.is_some());
+        let silent = silent.map(|names| format!("bring {names} back, or remove what is gone permanently ({REMOVE})"));
         old.into_iter().chain(silent).collect()
     }
 
@@ -113,6 +119,11 @@ impl UpgradeRecord {
         if self.can_finish {
             return "next: gabion admin upgrade finish --apply; until then servers can go back to the previous release"
                 .to_owned();
+        }
+        if self.newest_level < LEVEL_MAX {
+            return format!(
+                "nothing is to be done until the masters run a newer release; this program knows level {LEVEL_MAX}"
+            );
         }
         "nothing is to be done".to_owned()
     }
@@ -154,7 +165,7 @@ impl Readiness {
     /// Returns why the server `name` keeps the level from rising.
     fn why(&self, name: &str) -> String {
         match (self.level, &self.error) {
-            (Some(level), _) if self.state == "old" => format!("{name} knows level {level} at most"),
+            (Some(level), None) if self.state == "old" => format!("{name} knows level {level} at most"),
             (_, Some(error)) => format!("{name} does not answer ({error})"),
             (_, None) => format!("the leader cannot tell what {name} knows"),
         }
@@ -271,7 +282,9 @@ m4                2  silent: gone
         assert_eq!(render(&mixed), expected);
         assert_eq!(
             mixed.next(),
-            "next: install the newer release on m2; start m3, m4, or remove those that are gone permanently"
+            format!(
+                "next: install the newer release on m2; bring m3, m4 back, or remove what is gone permanently ({REMOVE})"
+            )
         );
         let expected = r#"{"level":1,"newest_level":2,"can_finish":false,"masters":[{"id":1,"level":2,"state":"ready","error":null},{"id":2,"level":1,"state":"old","error":null},{"id":3,"level":null,"state":"silent","error":"refused"},{"id":4,"level":2,"state":"silent","error":"gone"}],"servers":[]}"#;
         assert_eq!(serde_json::to_string(&mixed).unwrap(), expected);
@@ -319,7 +332,7 @@ c3                -  silent: it sends no heartbeats
         assert!(
             mixed
                 .next()
-                .starts_with("next: install the newer release on c2; start c3")
+                .starts_with("next: install the newer release on c2; bring c3 back")
         );
     }
 
@@ -327,7 +340,11 @@ c3                -  silent: it sends no heartbeats
     fn the_next_step_follows_from_the_masters() {
         let ready = [(Some(2), None); 3];
         assert!(record(1, &ready).next().contains("upgrade finish --apply"));
-        assert_eq!(record(2, &ready).next(), "nothing is to be done");
+        assert!(
+            record(2, &ready)
+                .next()
+                .contains("until the masters run a newer release")
+        );
         // A leader of the first release knows of itself alone, and another one leads while it is exchanged.
         let first = record(1, &[(Some(1), None), (None, None)]);
         assert_eq!(first.next(), "next: install the newer release on m1");
