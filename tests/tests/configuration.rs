@@ -8,7 +8,7 @@ use gabion_protocol::keys::{Key, KeyFile};
 use gabion_tests::binaries::binary;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::{DEADLINE, until};
+use gabion_tests::{DEADLINE, Detect, until};
 
 /// Appends lines before the first table.
 fn with_lines(config: &Path, lines: &str) {
@@ -146,8 +146,9 @@ fn what_another_process_holds_is_not_shared() {
 /// still use it.
 #[test]
 fn anothers_directory_is_refused() {
-    let mut ours = Cluster::plan().start();
-    ours.gabion().args(["upload", "-", "/f"]).run_with(b"ours").ok();
+    // The masters ask a server to retry, and do not refuse it, until the holder of its name is suspect.
+    let mut ours = Cluster::plan().short_timeouts(Detect::Chunkservers).start();
+    ours.assert_stored(ours.gabion().args(["upload", "-", "/f"]).run_with(b"ours"));
     for name in ["m1", "m2", "c1", "c2"] {
         ours.stop(name);
     }

@@ -87,6 +87,12 @@ fn two_full_chunkservers_leave_two_copies() {
         plan = plan.dir(&format!("c{number}"), &disk.path().join("data"));
     }
     let mut cluster = plan.start();
+    // Balance would move replicas off the full disks, which makes room there.
+    cluster
+        .operator()
+        .args(["admin", "balance", "stop", "--apply"])
+        .run()
+        .ok();
     let before = content::bytes(1, 20 * MIB);
     cluster.assert_stored(cluster.gabion().args(["upload", "-", "/before"]).run_with(&before));
     let gone = content::bytes(3, 3 * MIB);

@@ -9,7 +9,7 @@ use std::path::Path;
 use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
-use gabion_tests::{DEADLINE, damage, scaled, until};
+use gabion_tests::{DEADLINE, Detect, damage, scaled, until};
 
 fn swap(one: &Path, other: &Path) {
     let aside = one.with_extension("aside");
@@ -22,7 +22,9 @@ fn swap(one: &Path, other: &Path) {
 /// itself, and its old number counts no more.
 #[test]
 fn an_emptied_server_is_filled_again() {
-    let mut cluster = Cluster::plan().short_tokens().start();
+    // The name is free only once its former holder is suspect.
+    let plan = Cluster::plan().short_timeouts(Detect::Chunkservers);
+    let mut cluster = plan.short_tokens().start();
     let files = Files::upload(&cluster, scaled(2, 40), 12);
     let chunks = files.chunks(&cluster);
     let old = cluster.number_of("c1");
@@ -57,7 +59,8 @@ fn an_emptied_server_is_filled_again() {
 /// back, all is as it was.
 #[test]
 fn disks_of_two_servers_in_each_others_place_are_refused() {
-    let mut cluster = Cluster::plan().start();
+    // The masters ask a server to retry, and do not refuse it, until the holder of its name is suspect.
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Chunkservers).start();
     let files = Files::upload(&cluster, 2, 8);
     let (one, other) = (cluster.node("c1").dir.clone(), cluster.node("c2").dir.clone());
     cluster.stop("c1");
