@@ -47,7 +47,6 @@ pub struct Plan {
     chunkservers: u64,
     ipv6: bool,
     namespaces: bool,
-    master_lines: String,
     master_tables: toml::Table,
     detects: Vec<Detect>,
     chunkserver_lines: String,
@@ -405,7 +404,7 @@ impl Cluster {
             node.raft_address.as_deref().unwrap_or_default(),
             node.address,
             self.advertised(&node.name),
-            self.plan.master_lines,
+            self.plan.small_reserve(node),
             self.plan.merged_master_tables(),
         )
     }
@@ -417,11 +416,12 @@ impl Cluster {
             .chain(self.plan.second_dirs.get(&node.name))
             .collect();
         format!(
-            "name = {:?}\ndirs = {dirs:?}\nkey_file = {:?}\nlisten = {:?}\nadvertise = {:?}\nmasters = {masters:?}\n{}\n",
+            "name = {:?}\ndirs = {dirs:?}\nkey_file = {:?}\nlisten = {:?}\nadvertise = {:?}\nmasters = {masters:?}\n{}{}\n",
             node.name,
             self.path().join(format!("{}.key", node.name)),
             node.address,
             self.advertised(&node.name),
+            self.plan.small_reserve(node),
             self.plan.chunkserver_lines,
         )
     }

@@ -1,8 +1,8 @@
-//! The masters' settings in tests: long timeouts by default, short ones on request, and the placement seed.
+//! The servers' settings in tests: long timeouts by default, short ones on request, and the placement seed.
 
 use toml::{Table, Value};
 
-use super::Plan;
+use super::{Node, Plan};
 
 /// Failure detection that a busy machine does not trigger by accident. A silent chunkserver is never suspected within a test,
 /// so a test that needs this and does not ask for it fails every time. Without suspicion, `repair.urgent` only says how soon a
@@ -56,6 +56,17 @@ impl Plan {
     pub fn master_tables(mut self, toml: &str) -> Self {
         merge(&mut self.master_tables, parse(toml));
         self
+    }
+
+    /// Returns the setting that shrinks a server's reserve file. The default ones take over 1 GiB for each cluster. A server on a
+    /// disk of the test's choice keeps the reserve that the test or the product chooses.
+    pub(super) fn small_reserve(&self, node: &Node) -> &'static str {
+        let has_own_disk = self.dirs.contains_key(&node.name) || self.second_dirs.contains_key(&node.name);
+        let is_set = !node.is_master() && self.chunkserver_lines.contains("reserve");
+        if has_own_disk || is_set || self.programs.is_some() {
+            return "";
+        }
+        "reserve = \"32MiB\"\n"
     }
 
     /// Returns the tables of a master's configuration file: the timeouts, overridden by the test's own settings.
