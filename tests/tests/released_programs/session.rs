@@ -210,14 +210,19 @@ impl Checkout {
 
     /// Runs a command line. `settings` are read before it, so that one command can leave variables to the next.
     fn run(&self, command: &str) -> Outcome {
+        // A busy machine must not make a chunkserver look unresponsive. The first session sets `lost` to 30 s. The repair
+        // benchmark waits for a lost server, so its cluster keeps the default timeouts.
+        let (suspect, lost) = match command.contains(" heal ") {
+            true => ("2s", "15s"),
+            false => ("30s", "10m"),
+        };
         Tool::new(Path::new("/bin/bash"))
             .args(["-c", command])
             .directory(self.directory.path())
             .env("BASH_ENV", self.directory.path().join("settings"))
             .env("GABION_BIN", programs())
-            // A busy machine must not make a chunkserver look unresponsive. The first session sets `lost` to 30 s.
-            .env("GABION_MASTER_TIMING__SUSPECT", "30s")
-            .env("GABION_MASTER_TIMING__LOST", "10m")
+            .env("GABION_MASTER_TIMING__SUSPECT", suspect)
+            .env("GABION_MASTER_TIMING__LOST", lost)
             .env("HOME", self.directory.path())
             .without("XDG_CONFIG_HOME")
             // Nor must a nearly full disk make the cluster look unhealthy.
