@@ -93,6 +93,7 @@ mod attributes;
 mod bandwidth;
 mod builder;
 mod client;
+mod clock;
 mod config;
 mod connection;
 mod copy;

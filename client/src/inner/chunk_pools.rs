@@ -93,7 +93,8 @@ impl ChunkPools {
 }
 
 impl ReadyChunks {
-    /// Returns a ready chunk if there is one. Those on chunkservers that have failed since they were granted are given up.
+    /// Returns a ready chunk if there is one. It abandons the chunks of sessions that may have expired, and those on
+    /// chunkservers that have failed since they were granted.
     pub(crate) fn take(&self, servers: &Servers) -> Option<PooledChunk> {
         let mut unfit = Vec::new();
         let taken = {
@@ -106,11 +107,12 @@ impl ReadyChunks {
                     break None;
                 };
                 let has_failed_since = |server| troubles.get(&server) > item.avoided.get(&server);
-                if item
-                    .grant
-                    .replicas
-                    .iter()
-                    .any(|replica| has_failed_since(replica.server))
+                if !item.pool.session.is_fresh()
+                    || item
+                        .grant
+                        .replicas
+                        .iter()
+                        .any(|replica| has_failed_since(replica.server))
                 {
                     unfit.push(item);
                 } else {
@@ -127,11 +129,11 @@ impl ReadyChunks {
         self.state.lock().ready.push_front(item);
     }
 
-    /// Drops the other chunks of a pool that is gone, or whose tokens are too old.
-    pub(crate) fn forget(&self, pool: &Arc<ChunkPool>) {
-        let ready = |item: &PooledChunk| !Arc::ptr_eq(&item.pool, pool);
-        // The caller holds the pool: it does not end under the lock.
-        self.state.lock().ready.retain(ready);
+    /// Drops all ready chunks, after the lease or the tokens of one have expired. The others are about as old.
+    pub(crate) fn clear(&self) {
+        let ready = std::mem::take(&mut self.state.lock().ready);
+        // Not under the lock: the last chunk of a pool gives the pool back.
+        drop(ready);
     }
 
     /// Whether the next pool should be requested before this one is used up.

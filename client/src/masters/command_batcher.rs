@@ -119,7 +119,7 @@ impl Masters {
             _ => return,
         };
         for ((doubts, reply), answer) in writers.into_iter().zip(answers) {
-            if answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
+            if in_doubt.any() || answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
                 doubts.add();
             }
             // A caller that has given up does not receive its answer.

@@ -26,7 +26,7 @@ impl InDoubt {
     pub(super) async fn track<T>(&self, asking: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
         self.add();
         let answer = asking.await;
-        if answer.as_ref().is_err_and(|error| !says_nothing(error.code)) {
+        if !answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
             self.0.fetch_sub(1, Ordering::Relaxed);
         }
         answer

@@ -82,6 +82,13 @@ fn can_retry_elsewhere(code: ErrorCode) -> bool {
     )
 }
 
+/// Returns the error for a command that was refused because its session has expired.
+fn session_expired() -> WireError {
+    WireError::new(ErrorCode::Fenced, "the session with the masters has expired")
+        .why("this client was idle, suspended or cut off for longer than timing.session")
+        .help("run the command again")
+}
+
 impl Masters {
     pub(crate) fn new(addresses: &[String], dialer: Dialer, wait: Duration) -> Arc<Self> {
         let mut fleet = MasterList::default();
@@ -129,10 +136,17 @@ impl Masters {
     /// Runs a command once and returns its answer.
     pub(crate) async fn command(&self, op: Op) -> Result<Response, WireError> {
         let session = self.session().await?;
-        self.command_in(&session, op).await
+        match self.command_in(&session, op.clone()).await {
+            // The session has expired, and the command has not run.
+            Err(error) if error.code == ErrorCode::Fenced && session.has_expired() => {
+                self.command_in(&self.session().await?, op).await
+            }
+            answer => answer,
+        }
     }
 
-    /// Runs a command once, in a given session: an upload belongs to the session that opened it.
+    /// Runs a command once, in a given session: an upload belongs to the session that opened it. Fails with
+    /// [`ErrorCode::Fenced`] if the session has expired and the command has certainly not run.
     pub(crate) async fn command_in(&self, session: &Arc<Session>, op: Op) -> Result<Response, WireError> {
         self.command_within(session, op, self.wait).await
     }
@@ -175,10 +189,16 @@ impl Masters {
                 self.ask_within(command.into(), left, doubts.clone()).await
             }
         };
-        if matches!(&answer, Err(error) if error.code == ErrorCode::OutcomeUnknown) {
-            // The masters have forgotten the session; later commands begin another.
-            self.sessions.forget(turn.session());
-            self.records.forget(turn.session());
+        match &answer {
+            // The masters have forgotten the session. Only an attempt that got no answer can have run before that.
+            Err(error) if error.code == ErrorCode::OutcomeUnknown => {
+                turn.session().expire();
+                if !doubts.any() {
+                    return Err(session_expired());
+                }
+            }
+            Ok(_) => turn.ran(),
+            Err(_) => {}
         }
         answer.map_err(|error| match is_seen && can_retry_elsewhere(error.code) {
             true => turn.final_error(error),

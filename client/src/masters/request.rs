@@ -1,13 +1,17 @@
 //! Kinds of requests: which masters can answer them, whether they may be sent twice, and whether others see their
 //! effect.
 
-use gabion_protocol::hello::LEVEL_PROGRAMS;
+use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_SESSION_LIFETIME};
 use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op, Request, TreeCopy};
 
 /// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
 /// their callers handle the refusal with which a master of the first release answers.
 pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
-    matches!(request, Request::Admin(Admin::Programs)) && level < LEVEL_PROGRAMS
+    match request {
+        Request::Admin(Admin::Programs) => level < LEVEL_PROGRAMS,
+        Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
+        _ => false,
+    }
 }
 
 /// Returns whether only the leader can answer `request`.
@@ -27,6 +31,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         ) => false,
         // A follower redirects the opening of a session, so that the leader is known before the first command.
         Request::OpenSession
+        | Request::OpenTimedSession
         | Request::Command { .. }
         | Request::Commands(_)
         | Request::Query { .. }
@@ -48,6 +53,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
 pub(super) fn may_be_repeated(request: &Request) -> bool {
     match request {
         Request::OpenSession
+        | Request::OpenTimedSession
         | Request::Command { .. }
         | Request::Commands(_)
         | Request::Query { .. }

@@ -1,7 +1,7 @@
 //! Sessions: because of them a command runs once, however often it is sent.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gabion_protocol::ids::{RequestId, SessionId};
 use gabion_protocol::limits::{REPLY_SLOTS, SESSION_MS};
@@ -12,13 +12,10 @@ use tokio::sync::Notify;
 
 use super::Masters;
 use super::in_doubt::InDoubt;
+use crate::clock::Timestamp;
 use crate::error::unexpected_from_master;
 use crate::policy::window::Window;
 use crate::random;
-
-/// A session that was idle for longer is not used again: the masters might have forgotten it, and the outcome of a
-/// command in a forgotten session is not known.
-const IDLE: Duration = Duration::from_millis(SESSION_MS / 2);
 
 /// The current session, opened when first needed.
 #[derive(Debug, Default)]
@@ -33,14 +30,6 @@ impl Sessions {
         let current = self.current.lock();
         current.as_ref().filter(|session| session.is_fresh()).cloned()
     }
-
-    /// Drops `session`, so that later commands open another one.
-    pub(super) fn forget(&self, session: &Arc<Session>) {
-        let mut current = self.current.lock();
-        if current.as_ref().is_some_and(|known| Arc::ptr_eq(known, session)) {
-            *current = None;
-        }
-    }
 }
 
 /// One session of this client.
@@ -48,7 +37,10 @@ impl Sessions {
 pub(crate) struct Session {
     id: SessionId,
     defaults: Defaults,
-    used: Mutex<Instant>,
+    /// How long the masters remember the session after its last command.
+    lifetime: Duration,
+    /// When the last request was sent that is known to have renewed the session; `None` once it has expired.
+    renewed: Mutex<Option<Timestamp>>,
     window: Mutex<Window>,
     room: Notify,
 }
@@ -64,8 +56,22 @@ impl Session {
         self.defaults
     }
 
-    fn is_fresh(&self) -> bool {
-        self.used.lock().elapsed() < IDLE
+    /// Returns whether new work may use the session. Half of its lifetime is kept for commands that must be retried: if
+    /// the masters forget the session meanwhile, their outcome is unknown.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.renewed
+            .lock()
+            .is_some_and(|renewed| renewed.elapsed() < self.lifetime / 2)
+    }
+
+    /// Returns whether the masters have said that they have forgotten the session.
+    pub(super) fn has_expired(&self) -> bool {
+        self.renewed.lock().is_none()
+    }
+
+    /// Records that the masters have forgotten the session, so that later commands open another one.
+    pub(super) fn expire(&self) {
+        *self.renewed.lock() = None;
     }
 
     /// Returns the permit for one command. Waits while too many commands are in flight.
@@ -86,11 +92,11 @@ impl Session {
                 format!("{REPLY_SLOTS} commands of this client are unanswered"),
             )
         })?;
-        *self.used.lock() = Instant::now();
         Ok(CommandPermit {
             session: Arc::clone(self),
             sequence,
             answered_below,
+            issued: Timestamp::now(),
             doubts: InDoubt::default(),
         })
     }
@@ -102,6 +108,7 @@ pub(crate) struct CommandPermit {
     session: Arc<Session>,
     sequence: u64,
     answered_below: u64,
+    issued: Timestamp,
     doubts: InDoubt,
 }
 
@@ -123,6 +130,13 @@ impl CommandPermit {
 
     pub(super) fn doubts(&self) -> &InDoubt {
         &self.doubts
+    }
+
+    /// Records that the masters have run the command, which has renewed its session.
+    pub(crate) fn ran(&self) {
+        if let Some(renewed) = &mut *self.session.renewed.lock() {
+            *renewed = self.issued;
+        }
     }
 
     /// Notes that a chunkserver which carried the command has not reported its outcome.
@@ -160,8 +174,21 @@ impl Masters {
         if let Some(session) = sessions.current() {
             return Ok(session);
         }
-        let Response::Session { now, defaults, masters } = self.ask(Request::OpenSession).await? else {
-            return Err(unexpected_from_master());
+        let asked = Timestamp::now();
+        let answer = match self.ask(Request::OpenTimedSession).await {
+            Err(error) if error.code == ErrorCode::Protocol => self.ask(Request::OpenSession).await,
+            answer => answer,
+        };
+        let (now, defaults, masters, lifetime_ms) = match answer? {
+            Response::TimedSession {
+                now,
+                defaults,
+                masters,
+                lifetime_ms,
+            } => (now, defaults, masters, lifetime_ms),
+            // Older masters do not report the lifetime. Most of them use the default.
+            Response::Session { now, defaults, masters } => (now, defaults, masters, SESSION_MS),
+            _ => return Err(unexpected_from_master()),
         };
         self.learn(&masters);
         let session = Arc::new(Session {
@@ -170,7 +197,8 @@ impl Masters {
                 random: random(),
             },
             defaults,
-            used: Mutex::new(Instant::now()),
+            lifetime: Duration::from_millis(lifetime_ms),
+            renewed: Mutex::new(Some(asked)),
             window: Mutex::new(Window::new(REPLY_SLOTS)),
             room: Notify::new(),
         });

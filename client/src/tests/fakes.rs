@@ -345,6 +345,8 @@ impl State {
             Request::QueryWithOptions { .. } | Request::Commands(_) if self.old_masters.contains(&me) => {
                 return Err(WireError::new(ErrorCode::Protocol, "cannot read the request"));
             }
+            // These masters do not report the lifetime of sessions.
+            Request::OpenTimedSession => return Err(WireError::new(ErrorCode::Protocol, "cannot read the request")),
             Request::OpenSession => {
                 return Ok(Response::Session {
                     now: StateTime(1000),

@@ -155,7 +155,7 @@ pub(super) async fn put_file(
             // here.
             Err(error) if error.code == ErrorCode::Fenced && !is_again => {
                 is_again = true;
-                ready.forget(&item.pool);
+                ready.clear();
             }
             Err(error) if error.code == ErrorCode::OutcomeUnknown => {
                 return appeared(inner, path, item.file, change)
@@ -185,7 +185,7 @@ pub(super) async fn put_into(
             // well.
             Err(error) if error.code == ErrorCode::Fenced && !is_again => {
                 is_again = true;
-                ready.forget(&item.pool);
+                ready.clear();
             }
             answer => return Ok(answer?),
         }
@@ -217,6 +217,7 @@ pub(super) async fn append(
     let pool = (item.pool.ino, item.pool.generation);
     let failure = match push_record(&chain, pool, order, packet).await {
         Ok((chunk, RecordPosition { offset, length })) => {
+            turn.ran();
             if chunk == item.grant.chunk {
                 item.pool.count_used();
             } else {
@@ -230,7 +231,11 @@ pub(super) async fn append(
     // error while the bytes are written to another chunk cannot.
     if matches!(
         failure.error.code,
-        ErrorCode::Fenced | ErrorCode::Timeout | ErrorCode::Unreachable | ErrorCode::Protocol
+        ErrorCode::Fenced
+            | ErrorCode::Timeout
+            | ErrorCode::Unreachable
+            | ErrorCode::Protocol
+            | ErrorCode::OutcomeUnknown
     ) {
         turn.doubt();
     }
@@ -277,7 +282,7 @@ async fn write_small_chunk(
         let is_stale = failure.error.code == ErrorCode::BadToken;
         attempts.failed(&chain, failure, 0).await?;
         if is_stale {
-            ready.forget(&item.pool);
+            ready.clear();
         }
     }
 }

@@ -347,6 +347,7 @@ pub(super) struct CachedUpload {
 impl CachedUpload {
     pub(super) async fn get(&self, target: &Target) -> Result<Arc<Upload>, Error> {
         let mut cached = self.upload.lock().await;
+        cached.take_if(|upload| !upload.has_fresh_session());
         Ok(match &*cached {
             Some(upload) => Arc::clone(upload),
             None => Arc::clone(cached.insert(Arc::new(target.open(self.room).await?))),

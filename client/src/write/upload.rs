@@ -370,6 +370,11 @@ impl Upload {
         self.inner.masters.command_in(&self.session, op).await
     }
 
+    /// Returns whether new work may use the session that the upload belongs to.
+    pub(super) fn has_fresh_session(&self) -> bool {
+        self.session.is_fresh()
+    }
+
     /// Notes that a granted chunk will not be written.
     pub(super) async fn abandon(&self, chunk: ChunkId) {
         self.grants.lock().await.abandon(chunk);

@@ -137,7 +137,8 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
     // Each in a box of its own: as one future, every task that holds it would be as large as all of them together,
     // also for the compiler.
     let answering: BoxFuture<'_, Answer<Response>> = match request {
-        Request::OpenSession => Box::pin(master.open_session()),
+        Request::OpenSession => Box::pin(master.open_session(false)),
+        Request::OpenTimedSession => Box::pin(master.open_session(true)),
         Request::Command {
             request,
             answered_below,

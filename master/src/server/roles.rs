@@ -51,6 +51,7 @@ enum Kind {
 fn kind(request: &Request) -> Kind {
     match request {
         Request::OpenSession
+        | Request::OpenTimedSession
         | Request::Command { .. }
         | Request::Commands(_)
         | Request::Query { .. }
@@ -110,6 +111,7 @@ mod tests {
         let chunk = ChunkId::from_bytes([0; 14]);
         vec![
             ("session", Request::OpenSession),
+            ("session", Request::OpenTimedSession),
             (
                 "command",
                 Request::Command {

@@ -28,6 +28,7 @@ mod reclaim;
 mod records;
 mod resume;
 mod samples;
+mod sessions;
 mod sharing;
 mod upgrades;
 
@@ -147,6 +148,7 @@ fn golden_messages() {
     all.extend(key_listing::key_listing());
     all.extend(health::health());
     all.extend(upgrades::programs());
+    all.extend(sessions::timed());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

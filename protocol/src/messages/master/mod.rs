@@ -63,7 +63,7 @@ pub use freshness::Freshness;
 pub use inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
 pub use key_listing::{KeyPage, KeyQuery, ListedKey};
 pub use links::LinkChange;
-pub use metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
+pub use metadata::{AttributeFilter, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Replica, Seal, UploadOptions,
 };
@@ -159,6 +159,9 @@ pub enum Request {
     /// A chunkserver describes its program, once on each connection. Answer: [`Response::Done`]. Masters know it from
     /// [`crate::hello::LEVEL_PROGRAMS`] on.
     Program(ProgramReport),
+    /// Does what [`Self::OpenSession`] does. Answer: [`Response::TimedSession`]. Masters know it from
+    /// [`crate::hello::LEVEL_SESSION_LIFETIME`] on.
+    OpenTimedSession,
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -498,4 +501,15 @@ pub enum Response {
     Events(EventPage),
     /// The programs that the servers run.
     Programs(Programs),
+    /// The same as [`Self::Session`], with the lifetime of the session.
+    TimedSession {
+        /// The state time for the id of the session.
+        now: StateTime,
+        /// The cluster's defaults for new files.
+        defaults: Defaults,
+        /// The masters and their client addresses.
+        masters: Vec<(MasterId, String)>,
+        /// How long the masters remember a session that sends no command, in milliseconds.
+        lifetime_ms: u64,
+    },
 }
