@@ -21,7 +21,10 @@ use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx, at_most};
 use super::uploads::{self, Owner};
-use super::{chunks, compaction, lookup, names, replicas, totals, write_leases};
+use super::{chunks, compaction, holes, lookup, names, replicas, totals, write_leases};
+
+/// The feature level from which on a file's generation wraps around. Below it, the generation stops at its maximum.
+const WRAP_LEVEL: u32 = 3;
 
 /// Changes a file, after checking the write lease where the change needs that.
 pub(super) fn run(
@@ -98,7 +101,7 @@ fn splice(
         tx.put(&ExtentKey { ino: file, offset }, &Extent::whole(seal, tx.moment()));
     }
     uploads::save_or_delete_pool(tx, owner, inode, upload)?;
-    let length = update(tx, file, wall_ms, |content| {
+    let length = update(tx, file, wall_ms, (new.len(), cleared.bytes), |content| {
         content.crc = crc_after(content, start, new);
         content.length = content.length.max(end);
         content.extents = content.extents + cleared.added + seals.len() as u64 - cleared.removed;
@@ -151,7 +154,7 @@ fn append_shared(
     let (offset, extent) = continued.unwrap_or((start, record));
     check_whole(seal, &extent)?;
     tx.put(&ExtentKey::at(file, offset), &extent);
-    let length = update(tx, file, wall_ms, |content| {
+    let length = update(tx, file, wall_ms, (length, 0), |content| {
         content.crc = record
             .crc
             .and_then(|crc| crc_after(content, start, RunningCrc::default().with(crc, length)));
@@ -227,7 +230,7 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
         false => asked,
     };
     let cleared = clear(tx, file, length, content.length)?;
-    let length = update(tx, file, wall_ms, |content| {
+    let length = update(tx, file, wall_ms, (0, cleared.bytes), |content| {
         content.crc = if length == 0 {
             Some(0)
         } else {
@@ -264,6 +267,8 @@ fn shortened(rows: &dyn Rows, file: Ino, asked: u64, length: u64) -> Result<u64,
 pub(super) struct Cleared {
     pub(super) removed: u64,
     pub(super) added: u64,
+    /// Bytes that extents held in the range.
+    pub(super) bytes: u64,
 }
 
 /// Removes all extents, and parts of extents, between the offsets `from` and `to`.
@@ -278,6 +283,7 @@ pub(super) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cl
     {
         tx.put(&key, &extent.part(0, from - key.offset, tx.moment()));
         let end = key.offset + extent.length;
+        cleared.bytes += end.min(to) - from;
         if end > to {
             chunks::add_reference(tx, extent.chunk)?;
             tx.put(&at(to), &extent.part(to - key.offset, end - to, tx.moment()));
@@ -293,6 +299,7 @@ pub(super) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cl
     for (key, extent) in inside {
         tx.delete(&key);
         let end = key.offset + extent.length;
+        cleared.bytes += end.min(to) - key.offset;
         if end > to {
             tx.put(&at(to), &extent.part(to - key.offset, end - to, tx.moment()));
         } else {
@@ -304,11 +311,12 @@ pub(super) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cl
 }
 
 /// Changes the content in a file's inode, and returns the file's length afterwards. Reads the inode again, because
-/// changes of the file's chunks may have changed it.
+/// changes of the file's chunks may have changed it. The file's extents have gained `stored` bytes and lost `cleared`.
 pub(super) fn update(
     tx: &mut Tx<'_>,
     file: Ino,
     wall_ms: i64,
+    (stored, cleared): (u64, u64),
     change: impl FnOnce(&mut Content),
 ) -> Result<u64, RowsError> {
     let mut inode = tx.require(&InodeKey(file))?;
@@ -318,7 +326,11 @@ pub(super) fn update(
     let before = content.length;
     change(content);
     let after = content.length;
-    inode.generation = inode.generation.saturating_add(1);
+    holes::count(tx, content, after + cleared, before + stored);
+    inode.generation = match tx.world.level >= WRAP_LEVEL {
+        true => inode.generation.wrapping_add(1),
+        false => inode.generation.saturating_add(1),
+    };
     inode.modified_ms = wall_ms;
     tx.put_changed(file, &mut inode);
     totals::resize(tx, inode.parent.ino, before, after)?;

@@ -23,7 +23,7 @@ use super::snapshots::{self, Place, ResolvedEntry};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::tx::{ApplyError, Tx, at_most, if_allowed};
 use super::uploads::{self, Owner};
-use super::{chunks, history, lookup, targets};
+use super::{chunks, history, holes, lookup, targets};
 
 /// A file to copy from.
 struct Source {
@@ -271,12 +271,14 @@ fn add(
         content.length = length;
         content.extents += 1;
         let hole = row.offset - next;
+        holes::count(tx, content, hole, 0);
         known = known.and_then(|known| Some(known.with(checksum::zeros(hole), hole).with(extent.crc?, extent.length)));
         next = end;
     }
     let gap = source.content.length.saturating_sub(next);
     if !more && gap > 0 {
         content.length = fits(source.content.length)?;
+        holes::count(tx, content, gap, 0);
         known = known.map(|known| known.with(checksum::zeros(gap), gap));
         next = source.content.length;
     }

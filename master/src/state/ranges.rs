@@ -26,7 +26,7 @@ pub(super) fn write(
     write_leases::check(tx, file, write.lease)?;
     let old = names::reachable(tx, file)?;
     let length = length_after(write, old.length)?;
-    let (mut removed, mut added) = (0, 0);
+    let (mut removed, mut added, mut cleared_bytes) = (0, 0, 0);
     let replaced = write
         .ranges
         .iter()
@@ -35,6 +35,7 @@ pub(super) fn write(
         let cleared = changes::clear(tx, file, from, to.min(old.length))?;
         removed += cleared.removed;
         added += cleared.added;
+        cleared_bytes += cleared.bytes;
         let limit = BATCH_ROWS_MAX as u64;
         if removed > limit {
             return Err(Refusal::TooManyPieces { limit }.into());
@@ -45,7 +46,8 @@ pub(super) fn write(
         None => false,
     };
     added += write.ranges.iter().filter(|range| range.crc.is_some()).count() as u64;
-    changes::update(tx, file, wall_ms, |content| {
+    let stored_bytes = write.chunk.as_ref().map_or(0, |chunk| chunk.seal.length);
+    changes::update(tx, file, wall_ms, (stored_bytes, cleared_bytes), |content| {
         content.crc = crc_after(&old, &write.ranges, length);
         content.length = length;
         content.extents = content.extents + added - removed;

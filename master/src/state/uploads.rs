@@ -117,6 +117,7 @@ pub(super) fn empty(settings: Settings, options: &UploadOptions) -> Result<Conte
         chunk_bytes,
         extents: 0,
         degraded: 0,
+        holes: 0,
     })
 }
 

@@ -14,7 +14,7 @@ pub(super) struct Walked {
     /// Length so far, and the CRC if that of every part is known.
     whole: RunningCrc,
     has_unknown: bool,
-    has_gap: bool,
+    holes: u64,
     overlaps: bool,
     extents: u64,
 }
@@ -32,7 +32,7 @@ impl Walked {
     /// Counts the bytes up to `end` that no extent holds, which are zeros.
     pub(super) fn reach(&mut self, end: u64) {
         let gap = end.saturating_sub(self.whole.len());
-        self.has_gap |= gap > 0;
+        self.holes += gap;
         self.whole.append(checksum::zeros(gap), gap);
     }
 
@@ -42,7 +42,10 @@ impl Walked {
             Some(crc) => !self.has_unknown && crc == self.whole.crc(),
             None => true,
         };
-        !self.overlaps && (self.whole.len(), self.extents) == (content.length, content.extents) && crc
+        !self.overlaps
+            && content.holes <= self.holes
+            && (self.whole.len(), self.extents) == (content.length, content.extents)
+            && crc
     }
 }
 
@@ -76,7 +79,7 @@ impl Loaded {
                     walked.whole.len(),
                     walked.whole.crc(),
                     if walked.overlaps { ", and overlap" } else { "" },
-                    if walked.has_gap { ", and a gap" } else { "" },
+                    if walked.holes > 0 { ", and a gap" } else { "" },
                 ));
             }
         }

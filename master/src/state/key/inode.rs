@@ -23,26 +23,40 @@ pub struct Inode {
     pub parent: Parent,
     /// The revision at which this value was set.
     pub since: Revision,
-    /// Counts the changes of a file's content after its upload (append, overwrite, truncate).
+    /// Counts the changes of a file's content after its upload (append, overwrite, truncate). From feature level 3 on
+    /// it wraps around.
     pub generation: u32,
     /// Time of the last change of content, attributes or name, in milliseconds since 1970; set from feature level 2 on.
     #[serde(skip)]
     pub changed_ms: Option<i64>,
 }
 
-/// An inode without a change time is written in version 1, as masters of the first release write it.
+/// An inode is written in the oldest version that can hold it: version 1 without a change time, version 2 without holes.
 impl Value for Inode {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
     fn encode(&self) -> Vec<u8> {
-        match self.changed_ms {
-            Some(changed_ms) => versioned(Self::VERSION, &(self, changed_ms)),
-            None => versioned(1, self),
+        let holes = match &self.body {
+            Body::File(content) | Body::Upload(Upload { content, .. }) => content.holes,
+            Body::Directory | Body::Link { .. } => 0,
+        };
+        match (holes, self.changed_ms) {
+            (0, None) => versioned(1, self),
+            (0, Some(changed_ms)) => versioned(2, &(self, changed_ms)),
+            (holes, changed_ms) => versioned(Self::VERSION, &(self, changed_ms, holes)),
         }
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
+            Some((3, rest)) => {
+                let (mut inode, changed_ms, holes): (Self, _, _) = decode_postcard(rest)?;
+                let (Body::File(content) | Body::Upload(Upload { content, .. })) = &mut inode.body else {
+                    return Err("an inode without content counts holes".to_owned());
+                };
+                content.holes = holes;
+                Ok(Self { changed_ms, ..inode })
+            }
             Some((2, rest)) => decode_postcard(rest).map(|(inode, ms)| Self {
                 changed_ms: Some(ms),
                 ..inode
@@ -110,6 +124,9 @@ pub struct Content {
     pub extents: u64,
     /// Number of chunks written for this file that have fewer live replicas than wanted.
     pub degraded: u64,
+    /// Bytes that no extent holds. Holes that were made below feature level 3 are not counted, so this is a lower bound.
+    #[serde(skip)]
+    pub holes: u64,
 }
 
 /// An upload under way. Its content grows in file order, with each chunk that is sealed.

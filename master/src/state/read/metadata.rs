@@ -3,7 +3,7 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+    AttributeFilter, Attributes, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead,
 };
 use gabion_protocol::path::FsPath;
 
@@ -36,6 +36,14 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         AttributeFilter::Named(names) => names.contains(name),
         AttributeFilter::All => true,
     });
+    let holes = match (filter, inode.file()) {
+        (AttributeFilter::Named(names), Some(content))
+            if content.holes > 0 && names.iter().any(|name| name == HOLES_ATTRIBUTE) =>
+        {
+            Some((HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()))
+        }
+        _ => None,
+    };
     Ok(Metadata {
         generation: inode.generation,
         changed_ms: changed_ms.unwrap_or(entry.modified_ms),
@@ -43,7 +51,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,
-            extended: extended.collect(),
+            extended: holes.into_iter().chain(extended).collect(),
         },
         entry,
     })

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, Metadata, Precondition,
-    QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
+    AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, HOLES_ATTRIBUTE, Metadata,
+    Precondition, QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -120,6 +120,15 @@ impl World {
         }
         assert!(entry.known_crc().is_none_or(|known| known == crc(&bytes)));
         bytes
+    }
+
+    /// Returns how many bytes of a file the masters count as holes, and how many are.
+    fn holes(&self, at: &str) -> (u64, u64) {
+        let filter = AttributeFilter::Named(vec![HOLES_ATTRIBUTE.to_owned()]);
+        let found = read::metadata::stat(&self.machine.rows, ROOT, &path(at), &filter).unwrap();
+        // The tests write no zeros.
+        let zeros = self.read(ROOT, at).into_iter().filter(|byte| *byte == 0).count();
+        (found.hole_bytes(), zeros as u64)
     }
 
     fn wait(&mut self, ms: u64) {
@@ -423,6 +432,39 @@ fn ranges_that_break_a_rule_change_nothing() {
     assert_eq!(world.stat(file, "/").unwrap().entry.crc, crc(b"ab\0\0c"));
 }
 
+#[test]
+fn the_generation_wraps_around_from_level_three_on() {
+    use key::{Key as _, Value as _};
+
+    let mut world = World::new();
+    let file = world.create("/f");
+    let row = world.machine.rows.0.get_mut(&InodeKey(file).encode()).unwrap();
+    let mut inode = Inode::decode(row).unwrap();
+    inode.generation = u32::MAX - 1;
+    *row = inode.encode();
+    for (level, generation) in [(2, u32::MAX), (2, u32::MAX), (3, 0), (3, 1)] {
+        world.machine.apply(&Command::SetLevel { level }).0.unwrap();
+        world.write(file, 0, b"x").unwrap();
+        let version = world.stat(file, "/").unwrap().version();
+        assert_eq!(version.generation, generation);
+        let matched = world.edit(file, "/", EditAction::Update, Precondition::Version(version));
+        assert_eq!(matched.is_ok(), level == 3);
+    }
+}
+
+#[test]
+fn holes_from_before_level_three_are_not_counted() {
+    let mut world = World::new();
+    let file = world.create("/f");
+    world.write(file, 10, b"x").unwrap();
+    assert_eq!(world.holes("/f"), (0, 10));
+    assert!(world.machine.rows.0.values().all(|value| value[0] <= 2));
+    world.machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
+    world.write(file, 0, b"abc").unwrap();
+    world.write(file, 15, b"x").unwrap();
+    assert_eq!(world.holes("/f"), (4, 11));
+}
+
 /// Ranges, each with the gap before it; and how far behind them the file is to end.
 fn any_write() -> impl Strategy<Value = (Vec<Range>, Option<u64>)> {
     let range = (
@@ -439,6 +481,7 @@ proptest! {
     #[test]
     fn ranges_change_a_file_as_they_change_an_array(writes in prop::collection::vec(any_write(), 3..10)) {
         let mut world = World::new();
+        world.machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
         let (file, mut model, mut past) = (world.create("/d/f"), Vec::new(), Vec::new());
         for (number, (mut ranges, tail)) in writes.into_iter().enumerate() {
             if number == 2 {
@@ -457,7 +500,13 @@ proptest! {
             let changes = world.changes(&ranges, length);
             world.edit(file, "/", EditAction::Write(changes), plain()).unwrap();
             prop_assert_eq!(&world.read(file, "/"), &model);
+            let (counted, holes) = world.holes("/d/f");
+            prop_assert_eq!(counted, holes);
         }
+        let sources = vec![path("/d/f"), path("/d/.snapshot/s/f")];
+        world.edit(ROOT, "/copy", EditAction::Compose { sources }, plain()).unwrap();
+        let (counted, holes) = world.holes("/copy");
+        prop_assert_eq!(counted, holes);
         prop_assert_eq!(world.read(ROOT, "/d/.snapshot/s/f"), past);
     }
 

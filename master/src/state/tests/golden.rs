@@ -45,6 +45,7 @@ const CONTENT: Content = Content {
     chunk_bytes: 64 << 20,
     extents: 2,
     degraded: 1,
+    holes: 0,
 };
 
 #[derive(Default)]
@@ -110,6 +111,14 @@ fn inode(body: Body) -> Inode {
         generation: 0,
         changed_ms: None,
     }
+}
+
+fn counted_holes(golden: &mut Golden) {
+    let sparse = Inode {
+        changed_ms: Some(3),
+        ..inode(Body::File(Content { holes: 9, ..CONTENT }))
+    };
+    golden.row("inode.sparse", &InodeKey(Ino(0x1234)), &sparse);
 }
 
 fn names(golden: &mut Golden) {
@@ -949,6 +958,7 @@ fn bytes_are_frozen() {
         upload_targets::all,
         edits::all,
         events::all,
+        counted_holes,
     ] {
         part(&mut golden);
     }

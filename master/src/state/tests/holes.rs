@@ -16,7 +16,7 @@ fn sparse(upload: &Upload, seals: Vec<Seal>, length: u64) -> ClientCommand {
 #[test]
 fn holes_lie_before_between_and_after_chunks() {
     let mut machine = Machine::new();
-    assert_eq!(machine.apply(&Command::SetLevel { level: 2 }).0, Ok(Outcome::Done));
+    assert_eq!(machine.apply(&Command::SetLevel { level: 3 }).0, Ok(Outcome::Done));
     let mut client = Client::new(&machine, 1);
     let mut upload = client.open(&mut machine, "/f", 2);
     client.run(&mut machine, sparse(&upload, Vec::new(), 0)).unwrap();
@@ -39,6 +39,8 @@ fn holes_lie_before_between_and_after_chunks() {
     client.run(&mut machine, command).unwrap();
     let entry = entry(client.run(&mut machine, upload.commit(Vec::new())));
     assert_eq!((entry.length, entry.crc), (length, upload.whole.crc()));
+    let content = read::inode(&machine.rows, entry.ino).unwrap().inode.file().unwrap();
+    assert_eq!(content.holes, length - 30);
     let (extents, more) = read::extents(&machine.rows, entry.ino, None, 0, 9).unwrap();
     let places: Vec<_> = extents
         .iter()

@@ -151,7 +151,7 @@ impl Precondition {
             Self::Absent => found.is_none(),
             Self::Exists => found.is_some(),
             Self::Inode(ino) => found.is_some_and(|found| found.ino == ino),
-            // The count of changes stays at its end, where it stands for any content.
+            // Below feature level 3 the generation stops at its maximum, so that value may stand for any content.
             Self::Version(version) => found == Some(version) && version.generation != u32::MAX,
         }
     }

@@ -6,12 +6,17 @@ use super::{Attributes, Entry, FileVersion};
 use crate::ids::{Ino, SessionId};
 use crate::path::FsPath;
 
+/// The name of a computed attribute: how many bytes of a file are in holes, as a big-endian `u64`. Only
+/// [`AttributeFilter::Named`] returns it. No stored attribute can have this name, because it contains a NUL.
+pub const HOLES_ATTRIBUTE: &str = "\0holes";
+
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metadata {
     /// The entry. Here the modification time of a directory follows the creates, removes and renames in it.
     pub entry: Entry,
-    /// Counts the changes of a file's content, from 0 on. Attributes, renames and compaction do not count.
+    /// Counts the changes of a file's content, from 0 on. Attributes, renames and compaction do not count. From feature
+    /// level 3 on the count wraps around, so compare generations only for equality. Below that level it stops at its maximum.
     pub generation: u32,
     /// Time of the last change of content, attributes or name, milliseconds since 1970. It comes from the leader's wall
     /// clock, which may go back: versions say what is newer, times never do.
@@ -38,6 +43,14 @@ impl Metadata {
     pub fn attribute(&self, name: &str) -> Option<&[u8]> {
         let found = self.attributes.extended.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| value.as_slice())
+    }
+
+    /// Returns how many bytes of the file are known to be in holes. That is 0 unless [`HOLES_ATTRIBUTE`] was asked for.
+    /// Holes that were made below feature level 3 are not counted.
+    #[must_use]
+    pub fn hole_bytes(&self) -> u64 {
+        let value = self.attribute(HOLES_ATTRIBUTE).and_then(|value| value.try_into().ok());
+        value.map_or(0, u64::from_be_bytes)
     }
 }
 
