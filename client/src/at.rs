@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead, Precondition,
-    Query, Response,
+    Query, QuotaReport, Response,
 };
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
@@ -118,6 +118,13 @@ impl At {
         let opened = unpack!(answer, Response::Opened { metadata, located, handle } => (metadata, located, handle));
         let (metadata, located, handle) = opened.context(what)?;
         Ok((FileReader::new(&self.inner, path, located, Some(handle)), *metadata))
+    }
+
+    /// Returns the quotas that apply in the directory `path`.
+    pub async fn quota(&self, path: &FsPath) -> Result<QuotaReport, Error> {
+        let query = Query::Quota { path: path.clone() };
+        let answer = self.inner.masters.query_from(Some(self.base), query).await;
+        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot get the quota of {path}"))
     }
 
     /// Creates a directory and returns it.

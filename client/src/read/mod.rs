@@ -26,15 +26,16 @@ mod writer;
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located};
+use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located, Metadata};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
 
-use crate::Error;
 use crate::error::{Context as _, retold};
 use crate::inner::{Inner, OpenReader};
+use crate::{Client, Error};
 pub(crate) use keep::keep_readable;
 use locate::{Map, PAGE};
 pub use options::DownloadOptions;
@@ -58,6 +59,8 @@ struct Shared {
     file: Arc<OpenReader>,
     entry: Entry,
     map: Mutex<Map>,
+    /// Whether `map` has extents from after a change of the file.
+    is_mixed: AtomicBool,
     /// Replicas that this reader has found damaged.
     distrusted: Mutex<HashSet<(ChunkId, ServerId)>>,
 }
@@ -78,6 +81,22 @@ struct Piece {
     length: u64,
 }
 
+impl Client {
+    /// Opens a file for reading that was looked up already, without a request. Metadata from a snapshot has the inode of
+    /// the live file, and opens that.
+    #[must_use]
+    pub fn reader(&self, of: &Metadata) -> FileReader {
+        let located = Located {
+            entry: of.entry.clone(),
+            extents: Vec::new(),
+            servers: Vec::new(),
+            more: true,
+        };
+        let (base, path) = (of.entry.ino, FsPath::root());
+        FileReader::new(&self.inner, &FsPath::root(), located, Some(FileHandle { base, path }))
+    }
+}
+
 impl FileReader {
     pub(crate) async fn open(inner: &Arc<Inner>, path: &FsPath) -> Result<Self, Error> {
         let asked = locate::ask(inner, path, None, 0, PAGE).await;
@@ -96,9 +115,22 @@ impl FileReader {
             file: inner.open_readers.add(path, entry.ino, handle),
             entry,
             map: Mutex::new(map),
+            is_mixed: AtomicBool::new(false),
             distrusted: Mutex::default(),
         };
         Self(Arc::new(shared))
+    }
+
+    /// Returns a reader of the same file as it is now, even if it has been removed or replaced since.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the file was removed and its space was needed, and any error of reaching the masters
+    /// ([`Error`]).
+    pub async fn reopen(&self) -> Result<Self, Error> {
+        let Shared { inner, file, .. } = &*self.0;
+        let located = self.locate(0, PAGE).await;
+        let located = located.context(|| format!("cannot open {}", file.path))?;
+        Ok(Self::new(inner, &file.path, located, file.handle().cloned()))
     }
 
     /// Returns the file's entry as it was when the file was opened.
@@ -153,6 +185,10 @@ impl FileReader {
         shared.inner.servers.learn(std::mem::take(&mut located.servers));
         if located.entry.length <= offset {
             return Err(self.changed("it became shorter while it was read"));
+        }
+        let content = |entry: &Entry| (entry.length, entry.crc, entry.modified_ms);
+        if content(&located.entry) != content(&shared.entry) {
+            shared.is_mixed.store(true, Ordering::Relaxed);
         }
         let mut map = shared.map.lock();
         map.learn(offset, located);

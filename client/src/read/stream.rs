@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -127,6 +128,8 @@ impl FileReader {
         let end = offset.saturating_add(length).min(self.0.entry.length);
         let length = end.saturating_sub(offset);
         let mut stream = self.stream_range(offset, length);
+        // A range of a file that is being changed may have old and new bytes, as on a local disk.
+        stream.proof.file.take_if(|_| self.0.entry.known_crc().is_none());
         let Some(first) = stream.next().await? else {
             return Ok(Bytes::new());
         };
@@ -142,7 +145,7 @@ impl FileReader {
     }
 
     /// Returns a stream that reads the whole file in order. At its end, the CRC of the whole file has been compared, if
-    /// it is known.
+    /// it is known. If it is not, the stream fails rather than return parts from before and after a change.
     #[must_use]
     pub fn stream(&self) -> FileStream {
         self.stream_range(0, self.0.entry.length)
@@ -373,6 +376,10 @@ impl FileStream {
                 let what =
                     format!("cannot read {path}: its bytes have CRC {found:08x}, the masters agreed on {crc:08x}");
                 Err(Error::new(ErrorCode::ChecksumMismatch, what))
+            }
+            // Without a checksum, nothing proves that the parts from before and after the change belong together.
+            (Some(_), None) if self.reader.0.is_mixed.load(Ordering::Relaxed) => {
+                Err(self.reader.changed("it was changed while it was read"))
             }
             _ => Ok(()),
         }
