@@ -114,6 +114,14 @@ impl Mount {
         std::fs::read_to_string("/proc/self/mounts").is_ok_and(|table| table.contains(&format!("{name}/mounted ")))
     }
 
+    /// Sends `signal` to the process of the mount.
+    ///
+    /// # Panics
+    /// If it does not run.
+    pub fn signal(&mut self, signal: Signal) {
+        self.process.as_mut().expect("it runs").signal(signal);
+    }
+
     /// Sends `signal` to the process of the mount, and returns how it has ended.
     ///
     /// # Panics

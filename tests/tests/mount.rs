@@ -13,8 +13,10 @@ macro_rules! needs {
 }
 
 mod calls;
+mod differential;
 mod exercisers;
 mod faults;
 mod mounting;
+mod paths;
 mod programs;
 mod sharing;

@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     /// Admit other users of this machine, as far as permission bits allow
     #[arg(long)]
     pub(crate) allow_other: bool,
-    /// How long names and attributes are used without asking the masters again
+    /// How long stat and open files may lag behind changes on other machines
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) cache: Span,
     /// Most memory for buffered writes and read-ahead

@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gabion_client::terminal::people::{Names, UserNames};
-use gabion_client::{AttributeChange, Attributes, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, Attributes, Metadata};
+use gabion_protocol::messages::master::HOLES_ATTRIBUTE;
 use nix::unistd::{getegid, geteuid};
 
 use crate::nodes::Node;
@@ -23,6 +24,34 @@ pub(crate) struct Stat {
     pub(crate) lifetime: Duration,
     /// Whether it is a file that has lost its name.
     pub(crate) is_removed: bool,
+    /// Bytes of a file that are known to be in holes.
+    pub(crate) hole_bytes: u64,
+}
+
+impl Stat {
+    /// Returns the answer about a node that is not open.
+    pub(crate) fn new(node: Node, metadata: Metadata, lifetime: Duration) -> Self {
+        Self {
+            node,
+            lifetime,
+            is_removed: false,
+            hole_bytes: metadata.hole_bytes(),
+            metadata,
+        }
+    }
+
+    /// Returns how many bytes of a file are stored, at most. Programs look for holes if that is less than its length.
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        let entry = &self.metadata.entry;
+        // This limit also holds for older holes, which the masters have not counted.
+        let in_extents = entry.children.max(1).saturating_mul(entry.chunk_bytes);
+        entry.length.saturating_sub(self.hole_bytes).min(in_extents)
+    }
+}
+
+/// Returns the filter for the attributes that a [`Stat`] needs.
+pub(crate) fn stat_filter() -> AttributeFilter {
+    AttributeFilter::Named(vec![HOLES_ATTRIBUTE.to_owned()])
 }
 
 /// Maps owners and groups.

@@ -9,11 +9,10 @@ use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::nodes::Node;
+use crate::times::{SeenTimes, Times};
 
 /// Entries in each table about files.
 const FILES: usize = 50_000;
-/// Directories whose metadata are kept: those in which programs work at one time.
-const DIRECTORIES: usize = 4096;
 /// Nodes share so many times of change. A collision costs one query.
 const STRIPES: usize = 4096;
 /// A file that is removed sooner than this after it was made is taken for a lock or a temporary file.
@@ -34,6 +33,7 @@ pub(crate) struct Cache {
     births: Mutex<LruCache<Node, Instant>>,
     /// The generation to which the kernel's pages of a closed file belong.
     pages: Mutex<LruCache<Node, u32>>,
+    times: Mutex<LruCache<Node, SeenTimes>>,
     changes: Mutex<Changes>,
 }
 
@@ -41,8 +41,8 @@ pub(crate) struct Cache {
 struct Changes {
     /// When this mount last changed a node of each stripe.
     times: Vec<Instant>,
-    /// Directories, with the time at which they were asked for. The kernel asks for one after each change in it.
-    directories: LruCache<Node, (Metadata, Instant)>,
+    /// The masters' answers about nodes, each with the time of its question.
+    answers: LruCache<Node, (Metadata, Instant)>,
 }
 
 impl Changes {
@@ -63,9 +63,10 @@ impl Cache {
             names: Mutex::new(table(FILES)),
             births: Mutex::new(table(FILES)),
             pages: Mutex::new(table(FILES)),
+            times: Mutex::new(table(FILES)),
             changes: Mutex::new(Changes {
                 times: vec![Instant::now(); STRIPES],
-                directories: table(DIRECTORIES),
+                answers: table(FILES),
             }),
         }
     }
@@ -93,7 +94,7 @@ impl Cache {
     pub(crate) fn changed(&self, node: Node) {
         let mut changes = self.changes.lock();
         *changes.time(node) = Instant::now();
-        changes.directories.pop(&node);
+        changes.answers.pop(&node);
     }
 
     /// Records that this mount has made `child` in `directory`, at `time_ms` by the masters' clock.
@@ -101,7 +102,7 @@ impl Cache {
         self.births.lock().put(child, Instant::now());
         let mut changes = self.changes.lock();
         *changes.time(directory) = Instant::now();
-        if let Some((known, _)) = changes.directories.get_mut(&directory) {
+        if let Some((known, _)) = changes.answers.get_mut(&directory) {
             (known.entry.modified_ms, known.changed_ms) = (time_ms, time_ms);
         }
     }
@@ -114,19 +115,46 @@ impl Cache {
             .is_some_and(|born| born.elapsed() < YOUNG)
     }
 
-    /// Returns what is known of the directory `node`, and how much longer it counts.
-    pub(crate) fn directory(&self, node: Node) -> Option<(Metadata, Duration)> {
+    /// Returns the last answer about `node`, and how much longer it counts.
+    pub(crate) fn answer(&self, node: Node) -> Option<(Metadata, Duration)> {
         let mut changes = self.changes.lock();
-        let (known, asked) = changes.directories.get(&node)?;
+        let (known, asked) = changes.answers.get(&node)?;
         Some((known.clone(), self.left(*asked)))
     }
 
-    /// Keeps the answer about a directory, unless a change may have overtaken it.
-    pub(crate) fn keep_directory(&self, node: Node, metadata: &Metadata, asked: Instant) {
+    /// Keeps an answer about `node`, unless a change or a later answer may have overtaken it.
+    pub(crate) fn keep_answer(&self, node: Node, metadata: &Metadata, asked: Instant) {
         let mut changes = self.changes.lock();
-        if *changes.time(node) < asked {
-            changes.directories.put(node, (metadata.clone(), asked));
+        if *changes.time(node) < asked && changes.answers.peek(&node).is_none_or(|(_, other)| *other < asked) {
+            changes.answers.put(node, (metadata.clone(), asked));
         }
+    }
+
+    /// Forgets the answer about a file that was open, and has learnt more since.
+    pub(crate) fn forget_answer(&self, node: Node) {
+        self.changes.lock().answers.pop(&node);
+    }
+
+    /// Returns the times to show for `node`.
+    pub(crate) fn times(&self, node: Node, metadata: &Metadata) -> Times {
+        let actual = Times::of(metadata);
+        let mut times = self.times.lock();
+        times
+            .get_mut(&node)
+            .map_or(actual, |seen| seen.shown(metadata.generation, actual))
+    }
+
+    /// Sets or clears the times that programs saw of `node` before its last flush.
+    pub(crate) fn set_seen_times(&self, node: Node, seen: Option<SeenTimes>) {
+        match seen {
+            Some(seen) => self.times.lock().put(node, seen),
+            None => self.times.lock().pop(&node),
+        };
+    }
+
+    /// Returns where a name led last.
+    pub(crate) fn name(&self, directory: Node, name: &str) -> Option<Guess> {
+        self.names.lock().get(&(directory, name.into())).copied()
     }
 
     pub(crate) fn keep_name(&self, directory: Node, name: &str, entry: &Entry) {

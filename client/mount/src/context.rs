@@ -11,10 +11,11 @@ use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use tokio::sync::Semaphore;
 
 use crate::args::Arguments;
-use crate::attributes::Owners;
+use crate::attributes::{Owners, stat_filter};
 use crate::cache::Cache;
 use crate::kernel::Kernel;
 use crate::nodes::{Nodes, Place};
+use crate::space::Space;
 
 #[derive(Debug)]
 pub(crate) struct Context {
@@ -33,8 +34,11 @@ pub(crate) struct Context {
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
     pub(crate) kernel: Kernel,
+    pub(crate) space: Space,
     /// Bytes that are free for buffered writes. It is closed when the mount ends.
     pub(crate) write_memory: Arc<Semaphore>,
+    /// Bytes that are free for buffered writes while there are none.
+    write_memory_max: usize,
     /// Bytes that are free for read-ahead.
     pub(crate) read_memory: Arc<Semaphore>,
     /// Most bytes of one flush.
@@ -46,11 +50,7 @@ impl Context {
     pub(crate) async fn connect(arguments: &Arguments, directory: &FsPath) -> Result<Self, Failure> {
         // Half of the memory is for writes, a quarter for read-ahead, and an eighth for each client.
         let eighth = arguments.memory / 8;
-        let share = |eighths: u64| {
-            Arc::new(Semaphore::new(
-                ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS),
-            ))
-        };
+        let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
         let mut config = arguments.config()?;
         config.memory_bytes_max = eighth;
         let wait = config.wait;
@@ -85,8 +85,10 @@ impl Context {
             owners: Owners::new(arguments.uid, arguments.gid),
             cache: Cache::new(arguments.cache.0),
             kernel: Kernel::default(),
-            write_memory: share(4),
-            read_memory: share(2),
+            space: Space::default(),
+            write_memory: Arc::new(Semaphore::new(share(4))),
+            write_memory_max: share(4),
+            read_memory: Arc::new(Semaphore::new(share(2))),
             flush_bytes_max: eighth.min(CHUNK_BYTES_DEFAULT),
             client,
         })
@@ -95,6 +97,11 @@ impl Context {
     /// Whether the process is about to end, and only stores what is buffered.
     pub(crate) fn is_ending(&self) -> bool {
         self.write_memory.is_closed()
+    }
+
+    /// Returns how many bytes of memory the buffered writes take.
+    pub(crate) fn buffered_bytes(&self) -> u64 {
+        (self.write_memory_max - self.write_memory.available_permits()) as u64
     }
 
     /// Returns the calls whose paths begin where that of `place` does.
@@ -109,7 +116,7 @@ impl Context {
 
     /// Opens the file at `place` for reading, and returns it with its metadata. Fails as [`At::open`] does.
     pub(crate) async fn open(&self, place: &Place) -> Result<(FileReader, Metadata), Error> {
-        self.at(place).open(&place.path, AttributeFilter::None).await
+        self.at(place).open(&place.path, stat_filter()).await
     }
 
     /// Sets attributes of what is at `place`, and returns it. Fails as [`At::update`] does.

@@ -7,11 +7,14 @@
 //! | [`background`], [`serve`], [`mount_table`] | the process from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
+//! | [`caller`] | whether a lookup may be answered from the cache |
 //! | [`filesystem`] | what each request does |
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
+//! | [`space`], [`times`] | whether a write may be buffered; times that do not move when it is flushed |
 //!
 //! Invariants:
+//! * The masters resolve every component of a path that a program opens, enters or changes. Only `stat` uses cached names.
 //! * The changes of a file are committed in the order in which they were flushed, and none after one that failed.
 //! * `fsync` and `close` succeed only if all that was written through their handle is durable.
 //! * Memory grows with what is open, not with the number of live files that were seen.
@@ -20,6 +23,7 @@ mod args;
 mod attributes;
 mod background;
 mod cache;
+mod caller;
 mod context;
 mod errors;
 mod file;
@@ -30,6 +34,8 @@ mod mount_table;
 mod nodes;
 mod serve;
 mod session;
+mod space;
+mod times;
 mod waiting;
 
 use std::ffi::OsString;

@@ -24,8 +24,9 @@ use nix::fcntl::OFlag;
 
 use crate::args::{Arguments, KernelFlag};
 use crate::attributes::{Stat, from_millis, to_millis};
+use crate::caller::Callers;
 use crate::file::{Edit, Handle};
-use crate::filesystem::{Filesystem, Found, NewAttributes, NewEntry, XattrMode};
+use crate::filesystem::{EditOptions, Filesystem, Found, NewAttributes, NewEntry, XattrMode};
 use crate::nodes::Node;
 use crate::{errors, waiting};
 
@@ -68,6 +69,7 @@ pub(crate) fn mount(
     config.n_threads = Some(gabion_protocol::process::byte_threads().min(4));
     let requests = Requests {
         fs: Arc::clone(filesystem),
+        callers: Callers::new(),
         is_sync: arguments.flags.contains(&KernelFlag::Sync),
     };
     let session = Session::new(
@@ -81,6 +83,7 @@ pub(crate) fn mount(
 
 struct Requests {
     fs: Arc<Filesystem>,
+    callers: Callers,
     /// Whether every write is to be durable when it returns.
     is_sync: bool,
 }
@@ -122,24 +125,20 @@ impl Requests {
     fn attributes(&self, stat: &Stat) -> FileAttr {
         let entry = &stat.metadata.entry;
         let (kind, size, stored) = match entry.kind {
-            // An upper limit of the bytes that are no holes. Programs look for holes if it is less than the length.
-            EntryKind::File => (
-                FileType::RegularFile,
-                entry.length,
-                entry.children.max(1).saturating_mul(entry.chunk_bytes),
-            ),
+            EntryKind::File => (FileType::RegularFile, entry.length, stat.allocated_bytes()),
             EntryKind::Directory => (FileType::Directory, BLOCK_BYTES, 0),
             EntryKind::Link { .. } => (FileType::Symlink, entry.length, 0),
         };
         let (uid, gid) = self.fs.context.owners.of(&stat.metadata);
-        let mtime = from_millis(entry.modified_ms);
+        let times = self.fs.context.cache.times(stat.node, &stat.metadata);
+        let mtime = from_millis(times.modified_ms);
         FileAttr {
             ino: INodeNo(stat.node.0),
             size,
-            blocks: size.min(stored).div_ceil(512),
+            blocks: stored.div_ceil(512),
             atime: mtime,
             mtime,
-            ctime: from_millis(stat.metadata.changed_ms),
+            ctime: from_millis(times.changed_ms),
             crtime: mtime,
             kind,
             perm: (entry.mode & 0o7777) as u16,
@@ -211,7 +210,9 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        let looking = self.fs.look_up(Node(parent.0), text(name)?);
+        let thread = request.pid();
+        let may_be_outdated = || self.callers.only_reads_attributes(thread);
+        let looking = self.fs.look_up(Node(parent.0), text(name)?, may_be_outdated);
         Ok(self.entry(&self.serve(request, looking).await?))
     }
 
@@ -383,7 +384,7 @@ impl AsyncFilesystem for Requests {
         _: Option<LockOwner>,
     ) -> Result<ReadResponse> {
         let handle = self.handle(handle)?;
-        self.serve(request, handle.read(offset..offset + u64::from(size)))
+        self.serve(request, self.fs.read(&handle, offset..offset + u64::from(size)))
             .await
             .map(ReadResponse::new)
     }
@@ -405,22 +406,20 @@ impl AsyncFilesystem for Requests {
             true => Edit::Append(bytes),
             false => Edit::Write { offset, bytes },
         };
-        let drops_privileges = how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
-        killable(request, self.fs.edit(&handle, edit, drops_privileges).boxed()).await?;
-        // After other writes the kernel sends `fsync` itself.
-        if handle.is_direct && (self.is_sync || flags.contains(OFlag::O_DSYNC)) {
-            killable(request, handle.sync().boxed()).await?;
+        let options = EditOptions {
+            drops_privileges: how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
+            // After other writes the kernel sends `fsync` itself.
+            is_durable: handle.is_direct && (self.is_sync || flags.contains(OFlag::O_DSYNC)),
+        };
+        if !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            handle.mark_in_use();
         }
+        killable(request, self.fs.edit(&handle, edit, options).boxed()).await?;
         Ok(written)
     }
 
     async fn flush(&self, _: &Request, _: INodeNo, handle: FileHandle, _: LockOwner) -> Result<()> {
-        let handle = self.handle(handle)?;
-        if handle.may_write {
-            handle.sync().await.map_err(errno)
-        } else {
-            Ok(())
-        }
+        self.handle(handle)?.close().await.map_err(errno)
     }
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
@@ -445,7 +444,8 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, to: Whence) -> Result<u64> {
-        self.serve(request, self.handle(handle)?.seek(offset, to == Whence::Data))
+        let handle = self.handle(handle)?;
+        self.serve(request, self.fs.seek(&handle, offset, to == Whence::Data))
             .await
     }
 

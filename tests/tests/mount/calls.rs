@@ -117,3 +117,57 @@ fn snapshots_can_be_read_and_are_no_loop() {
     );
     Mount::start(&cluster, &["/d/.snapshot/s"]).run("[ $(cat e/f) = newer ]; fails Read-only touch x");
 }
+
+#[test]
+fn holes_take_no_blocks_and_hide_no_bytes() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
+    writer.run("f = open('f', O_CREAT | O_RDWR); ftruncate(f, 1 << 30); mapped = mmap.mmap(f, 0); mapped[1 << 29] = 7");
+    mounts[0].run("tar -cSf - f | tar -xf - -C $L; cp f $L/copy; cd $L; [ $(od -An -tu1 -j 512M -N 1 f) = 7 ]; [ $(od -An -tu1 -j 512M -N 1 copy) = 7 ]");
+    reader.run("f = open('f', O_RDONLY); lseek(f, 0, SEEK_DATA)");
+    writer.run("[pwrite(f, 4096 * b'x', n << 20) for n in range(1, 21)]; mapped.close(); fsync(f); close(f)");
+    assert_eq!(reader.run("lseek(f, 0, SEEK_DATA), read(f, 1)"), "(1048576, b'x')");
+    let page = writer.run("mmap.PAGESIZE").parse::<u64>().unwrap();
+    for program in [&mut writer, &mut reader] {
+        let allocated = program.run("fstat(open('f', O_RDONLY)).st_blocks * 512");
+        assert_eq!(allocated, (20 * 4096 + page).to_string());
+    }
+}
+
+#[test]
+fn times_do_not_move_when_buffered_writes_are_flushed() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "0s"]);
+    let mut program = mount.program();
+    for (name, flags) in [("written", "0"), ("appended", "O_APPEND")] {
+        let times = format!("stat('{name}').st_mtime_ns, stat('{name}').st_ctime_ns");
+        program.run(&format!(
+            "f = open('{name}', O_CREAT | O_WRONLY | {flags}); write(f, b'line')"
+        ));
+        let seen = program.run(&times);
+        // Starting a program takes more than the millisecond in which times are stored.
+        mount.run("gabion ls /");
+        program.run("fsync(f)");
+        assert_eq!(program.run(&times), seen, "{name}");
+        program.run("close(f)");
+        assert_eq!(program.run(&times), seen, "{name}");
+        mount.run(&format!("echo more | gabion append - /{name}"));
+        assert_ne!(program.run(&times), seen, "{name}");
+    }
+}
+
+#[test]
+fn files_that_were_just_closed_go_to_the_trash() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"mkdir -p $L/d/{1..4}; touch $L/d/{1..4}/{1..150}; gabion upload -qr $L/d /d
+        remove='import os, sys
+for path in sys.argv[1:]: os.close(os.open(path, os.O_RDWR)); os.unlink(path)'
+        for n in 1 2 3 4; do python3 -c "$remove" d/$n/* & done; wait
+        [ -z "$(find d -type f)" ]; gabion trash restore -qr /d; diff -r d $L/d"#,
+    );
+}

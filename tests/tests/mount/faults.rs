@@ -66,6 +66,76 @@ fn a_quota_fails_every_later_call_of_the_handle() {
 }
 
 #[test]
+fn a_write_beyond_a_quota_fails_before_close() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    cluster.gabion().args(["mkdir", "-p", "/q/d"]).run().ok();
+    cluster
+        .operator()
+        .args(["quota", "set", "/q", "--bytes", "1000"])
+        .run()
+        .ok();
+    let mount = Mount::start(&cluster, &["/q/d"]);
+    let mut program = mount.program();
+    program.run("f, g, h = (open(name, O_CREAT | O_WRONLY) for name in 'fgh'); write(f, bytes(600)); fsync(f)");
+    program.fails("write(g, bytes(401))", "EDQUOT");
+    program.fails("pwrite(h, b'x', 5000)", "EDQUOT");
+    program.run("write(f, bytes(400)); pwrite(f, bytes(1000), 0); close(f); Path('f').write_bytes(bytes(1000))");
+    mount.run("fails quota bash -c 'echo x >> f'; fails quota bash -c 'echo x > new'");
+}
+
+#[test]
+fn a_log_holds_exactly_the_appends_that_succeeded() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    cluster.gabion().args(["mkdir", "/q"]).run().ok();
+    let quota = |bytes| {
+        cluster
+            .operator()
+            .args(["quota", "set", "/q", "--bytes", bytes])
+            .run()
+            .ok()
+    };
+    let mount = Mount::start(&cluster, &["/q"]);
+    let mut program = mount.program();
+    for (flags, sync) in [("O_DSYNC", "0"), ("0", "fsync(f)")] {
+        quota("10");
+        program.run(&format!(
+            "f = open('log', O_CREAT | O_TRUNC | O_RDWR | O_APPEND | {flags}); write(f, b'a')"
+        ));
+        program.fails(&format!("write(f, b'too long for the quota'); {sync}"), "EDQUOT");
+        quota("1MiB");
+        program.run(&format!("write(f, b'b'); {sync}; write(f, b'c'); {sync}"));
+        program.run("assert pread(f, 99, 0) == b'abc'; close(f)");
+        assert_eq!(cluster.gabion().args(["cat", "/q/log"]).run().ok().stdout, b"abc");
+    }
+}
+
+#[test]
+fn a_mount_continues_after_its_sessions_have_expired() {
+    needs!();
+    let cluster = Cluster::plan()
+        .masters(1)
+        .master_tables("[timing]\nsession = \"10s\"\n")
+        .start();
+    let mut mount = Mount::start(&cluster, &[]);
+    let mut program = writer(&mount, "f");
+    let calls =
+        "write(f, data); fsync(f); write(log, b'x'); fsync(log); Path('small').write_bytes(b'x'); unlink('small')";
+    program.run(&format!("log = open('log', O_CREAT | O_WRONLY | O_APPEND); {calls}"));
+    let now = || cluster.fresh_status().now;
+    mount.signal(Signal::STOP);
+    let expired = now().plus(15_000);
+    until("the sessions have expired", DEADLINE, || {
+        (now() > expired).then_some(())
+    });
+    mount.signal(Signal::CONT);
+    program.run(&format!("{calls}; close(f); close(log)"));
+    assert_eq!(assert_prefix(&cluster, "/f"), 753_000);
+    assert_eq!(cluster.stat("/log").unwrap().length, 2);
+}
+
+#[test]
 fn full_disks_are_reported_and_room_is_used_again() {
     needs!();
     let disk = match SmallDisk::new(192 * MIB) {
@@ -145,8 +215,7 @@ fn every_wait_ends() {
 
     nodes.iter().for_each(|name| cluster.resume(name));
     mount.run("soon 'cp f g && cmp f g'");
-    appending.fails("write(f, b'told')", "EIO");
-    appending.run("write(f, b'goes on')");
+    appending.run("write(f, b'goes on'); fsync(f)");
     appending.fails("close(f)", "EIO");
     mount.run("grep 'goes on' log");
 }

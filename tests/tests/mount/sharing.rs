@@ -91,3 +91,70 @@ fn readers_that_race_with_a_growing_file_get_no_zeros() {
         assert_eq!(reader.run("got.count(b'x')"), "30000");
     }
 }
+
+#[test]
+fn a_descriptor_that_appends_reads_what_others_append() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "0s"]);
+    let mut program = mount.program();
+    program.run("f = open('log', O_CREAT | O_RDWR | O_APPEND); write(f, b'a'); fsync(f); pread(f, 9, 0)");
+    mount.run("printf b | gabion append - /log");
+    assert_eq!(program.run("pread(f, 9, 0)"), "b'ab'");
+}
+
+#[test]
+fn a_reader_keeps_the_file_that_another_client_removes() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "0s"]);
+    let mut program = mount.program();
+    program.run("data = random.Random(1).randbytes(3_000_000)");
+    for removal in [
+        "echo new | gabion upload -f - /d/f",
+        "gabion rm --now /d/f",
+        "gabion rm -r /d; gabion trash empty --force",
+    ] {
+        // The descriptor has read nothing when the file changes for the last time.
+        program
+            .run("makedirs('d', exist_ok=True); f = open('d/f', O_CREAT | O_RDWR | O_TRUNC); write(f, data); fsync(f)");
+        mount.run(&format!("printf end | gabion append - /d/f; {removal}"));
+        program.run("posix_fadvise(f, 0, 0, POSIX_FADV_DONTNEED); assert pread(f, 1 << 22, 0) == data + b'end'");
+        assert_eq!(program.run("fstat(f).st_nlink, lseek(f, 0, SEEK_HOLE)"), "(0, 3000003)");
+        program.run("close(f)");
+    }
+    program.run("f = open('empty', O_CREAT | O_RDWR | O_APPEND)");
+    mount.run("gabion rm --now /empty");
+    assert_eq!(program.run("read(f, 9), fstat(f).st_size"), "(b'', 0)");
+}
+
+#[test]
+fn no_state_of_a_rewritten_file_has_old_and_new_bytes() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    cluster.gabion().args(["mkdir", "/q"]).run().ok();
+    let mount = Mount::start(&cluster, &["/q"]);
+    let mut program = mount.program();
+    let fragment = "f = open('f', O_CREAT | O_RDWR | O_TRUNC); [pwrite(f, b'o', 2 * n) for n in range(3000)]; close(f)";
+    program.run(fragment);
+    let snapshots = mount
+        .shell("for ((n = 0; n < 900; n++)); do gabion snapshot create -q /q@s$n; [ ! -e $L/done ] || break; done")
+        .start();
+    mount.run("soon '[ -e .snapshot/s0 ]'");
+    program.run("Path('f').write_bytes(5500 * b'N')");
+    mount.run("touch $L/done");
+    snapshots.wait().ok();
+    program.run("states = [set(file.read_bytes()) for file in Path('.snapshot').glob('*/f')]");
+    program.run("assert states and not any({ord('o'), ord('N')} <= state for state in states)");
+
+    // A quota stops the rewrite at its last step, so this state is seen without a race.
+    program.run(fragment);
+    program.run("f = open('f', O_WRONLY | O_TRUNC); [pwrite(f, b'N', 2 * n) for n in range(3100)]");
+    cluster
+        .operator()
+        .args(["quota", "set", "/q", "--bytes", "6100"])
+        .run()
+        .ok();
+    program.fails("close(f)", "EDQUOT");
+    assert!(!cluster.gabion().args(["cat", "/q/f"]).run().ok().stdout.contains(&b'o'));
+}

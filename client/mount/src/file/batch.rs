@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use gabion_client::{AttributeUpdate, ChangeOptions, Error, File, Metadata};
+use futures_util::FutureExt as _;
+use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Metadata, Precondition};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::write_buffer::WriteBuffer;
@@ -30,10 +31,20 @@ pub(crate) enum Edit {
 }
 
 impl Edit {
-    fn data_bytes(&self) -> usize {
+    pub(super) fn data_bytes(&self) -> usize {
         match self {
             Self::Write { bytes, .. } | Self::Append(bytes) => bytes.len(),
             Self::Zero(_) | Self::Truncate(_) => 0,
+        }
+    }
+
+    /// Returns the length that a file of `length` bytes has after the edit.
+    pub(super) fn length_after(&self, length: u64) -> u64 {
+        match self {
+            Self::Write { offset, bytes } => length.max(offset + bytes.len() as u64),
+            Self::Append(bytes) => length + bytes.len() as u64,
+            Self::Zero(range) => length.max(range.end),
+            Self::Truncate(new) => *new,
         }
     }
 
@@ -117,11 +128,29 @@ impl Batch {
             let offset = file.append(self.appended).await?;
             return Ok(Stored::Appended(offset..offset + self.bytes));
         }
+        let (cut, turn) = (self.ranges.cut_at(), turn.shared());
         let (ranges, length) = self.ranges.into_ranges();
         let options = ChangeOptions {
             attributes: self.attributes,
             ..ChangeOptions::default()
         };
+        if let Some(cut) = cut {
+            // A precondition makes the write atomic, or refuses it as too large.
+            let atomic = ChangeOptions {
+                precondition: Some(Precondition::Exists),
+                ..options.clone()
+            };
+            match file
+                .write_ranges_after(ranges.clone(), length, atomic, turn.clone())
+                .await
+            {
+                Err(error) if error.code() == ErrorCode::LimitExceeded => {}
+                stored => return stored.map(Stored::Ranges),
+            }
+            // It takes several steps. The old bytes go first, so that no step shows them beside new ones.
+            turn.clone().await?;
+            file.truncate(cut).await?;
+        }
         file.write_ranges_after(ranges, length, options, turn)
             .await
             .map(Stored::Ranges)

@@ -3,13 +3,16 @@
 //! A handle that was open for writing when edits were given up fails from then on. Reporting that once, as local file
 //! systems do, is not enough: the kernel turns an error in the middle of a long `write` into a short count, and a child
 //! that closes its copy of the descriptor would take the error from its parent.
+//!
+//! A handle that only appends is the exception: a log should continue after an outage, and that leaves no gap of zeros. It
+//! reports a loss once, with the next write or `fsync`. If a write has reported it, the next `fsync` does so too.
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use nix::fcntl::OFlag;
+use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::batch::Edit;
@@ -28,29 +31,64 @@ pub(crate) struct Handle {
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
     /// cut them in two at the end of a page.
     pub(crate) is_direct: bool,
-    /// The losses of the file before it was opened.
-    losses_before: u64,
-    /// The losses that an append has reported. A log goes on after an outage, because that leaves no gap of zeros.
-    losses_reported: AtomicU64,
+    state: Mutex<State>,
     read_ahead: ReadAhead,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct State {
+    /// Whether the handle has appended, or was opened to append.
+    appends: bool,
+    /// Whether it has written at an offset.
+    has_overwritten: bool,
+    /// Whether a descriptor of it was closed, and nothing was written since.
+    is_closed: bool,
+    /// How many of the file's losses reads and writes ignore.
+    ignored_by_writes: u64,
+    /// How many `fsync` ignores.
+    ignored_by_sync: u64,
+    /// How many `close` ignores: those that have cost this handle no acknowledged byte.
+    ignored_by_close: u64,
+}
+
+impl State {
+    fn only_appends(&self) -> bool {
+        self.appends && !self.has_overwritten
+    }
 }
 
 impl Handle {
     pub(crate) fn new(file: Arc<OpenFile>, flags: OFlag) -> Self {
         let access = flags & OFlag::O_ACCMODE;
         let (may_read, may_write) = (access != OFlag::O_WRONLY, access != OFlag::O_RDONLY);
-        file.readers.fetch_add(may_read.into(), Ordering::SeqCst);
-        file.writers.fetch_add(may_write.into(), Ordering::SeqCst);
-        let losses = file.losses();
+        file.handles.change(|counts| {
+            counts.readers += usize::from(may_read);
+            counts.writers += usize::from(may_write);
+            counts.mappable += usize::from(may_read && may_write);
+        });
+        if may_read {
+            file.keep_readable();
+        }
+        let (losses, is_direct) = (file.losses(), may_write && flags.contains(OFlag::O_APPEND));
         Self {
             file,
             may_read,
             may_write,
-            is_direct: may_write && flags.contains(OFlag::O_APPEND),
-            losses_before: losses,
-            losses_reported: AtomicU64::new(losses),
+            is_direct,
+            state: Mutex::new(State {
+                appends: is_direct,
+                has_overwritten: false,
+                is_closed: false,
+                ignored_by_writes: losses,
+                ignored_by_sync: losses,
+                ignored_by_close: losses,
+            }),
             read_ahead: ReadAhead::default(),
         }
+    }
+
+    fn state(&self) -> State {
+        *self.state.lock()
     }
 
     /// Returns the bytes of `range`, or fewer at the end of the file.
@@ -69,7 +107,7 @@ impl Handle {
         let overlay = self.file.overlay(range).await?;
         if self.may_write {
             // The program must not take the old bytes for those that it wrote.
-            self.file.check(self.losses_before)?;
+            self.file.check(self.state().ignored_by_writes)?;
         }
         let mut bytes = self.read_stored(range).await?;
         if let Some(overlay) = overlay {
@@ -96,9 +134,8 @@ impl Handle {
         Err(Errno::EIO)
     }
 
-    /// Returns the next offset of data, or else of a hole, as `lseek` does.
+    /// Returns the next offset of data, or else of a hole, among the bytes that are stored.
     pub(crate) async fn seek(&self, offset: u64, wants_data: bool) -> Result<u64> {
-        self.file.flush().await?;
         let reader = self.file.reader().await?;
         reader
             .seek(offset, wants_data)
@@ -107,26 +144,75 @@ impl Handle {
             .ok_or(Errno::ENXIO)
     }
 
-    /// Buffers an edit. Fails if earlier ones were given up.
-    pub(crate) async fn edit(&self, edit: Edit, memory: OwnedSemaphorePermit) -> Result<()> {
-        if !matches!(edit, Edit::Append(_)) {
-            return self.file.edit(edit, memory, self.losses_before).await;
+    /// Buffers an edit, or stores it if `is_durable`. Fails if earlier ones were given up.
+    pub(crate) async fn edit(&self, edit: Edit, memory: OwnedSemaphorePermit, is_durable: bool) -> Result<()> {
+        let is_append = matches!(edit, Edit::Append(_));
+        let ignored = {
+            let mut state = self.state.lock();
+            state.appends |= is_append;
+            state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_));
+            match state.only_appends() {
+                true => state.ignored_by_writes,
+                false => state.ignored_by_close,
+            }
+        };
+        if is_durable {
+            // Earlier edits are acknowledged, and must not fail with this one. If they fail, the edit says so.
+            let _ = self.file.flush().await;
         }
-        let appended = self
-            .file
-            .edit(edit, memory, self.losses_reported.load(Ordering::SeqCst))
-            .await;
-        appended.inspect_err(|_| self.losses_reported.store(self.file.losses(), Ordering::SeqCst))?;
-        if self.is_direct && self.file.has_readers() {
+        let before = self.file.losses();
+        if let Err(errno) = self.file.edit(edit, memory, ignored, is_durable).await {
+            let (losses, state) = (self.file.losses(), &mut *self.state.lock());
+            if state.only_appends() {
+                state.ignored_by_writes = losses;
+                for ignored in [&mut state.ignored_by_sync, &mut state.ignored_by_close] {
+                    if is_durable && *ignored == before {
+                        // Nothing of this handle is lost but the write that has just been refused.
+                        *ignored = losses;
+                    }
+                }
+            }
+            return Err(errno);
+        }
+        if is_append && self.is_direct && self.file.handles.get().readers > 0 {
             self.file.drop_stale_pages().await;
         }
         Ok(())
     }
 
-    /// Stores all edits of the file. Fails if any was given up since the handle was opened.
+    /// Stores all edits of the file, as `fsync` does. Fails if any was given up.
     pub(crate) async fn sync(&self) -> Result<()> {
-        self.file.flush().await?;
-        self.file.check(self.losses_before)
+        let flushed = self.file.flush().await;
+        let (losses, state) = (self.file.losses(), &mut *self.state.lock());
+        if !state.only_appends() {
+            return flushed.and_then(|()| self.file.check(state.ignored_by_close));
+        }
+        let synced = flushed.and_then(|()| self.file.check(state.ignored_by_sync));
+        synced.inspect_err(|_| (state.ignored_by_writes, state.ignored_by_sync) = (losses, losses))
+    }
+
+    /// Stores all edits of the file when a descriptor is closed. Fails if an acknowledged one may have been given up.
+    pub(crate) async fn close(&self) -> Result<()> {
+        if !self.may_write {
+            return Ok(());
+        }
+        let flushed = self.file.flush().await;
+        self.set_closed(true);
+        flushed.and_then(|()| self.file.check(self.state().ignored_by_close))
+    }
+
+    /// Records that a program still has a descriptor of this handle.
+    pub(crate) fn mark_in_use(&self) {
+        self.set_closed(false);
+    }
+
+    fn set_closed(&self, is_closed: bool) {
+        let mut state = self.state.lock();
+        match (std::mem::replace(&mut state.is_closed, is_closed), is_closed) {
+            (false, true) => self.file.handles.change(|counts| counts.closed += 1),
+            (true, false) => self.file.handles.change(|counts| counts.closed -= 1),
+            _ => {}
+        }
     }
 
     /// Does what is due after some time: sends edits, and frees read-ahead.
@@ -138,9 +224,13 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.file.readers.fetch_sub(self.may_read.into(), Ordering::SeqCst);
+        self.file.handles.change(|counts| {
+            counts.readers -= usize::from(self.may_read);
+            counts.writers -= usize::from(self.may_write);
+            counts.mappable -= usize::from(self.may_read && self.may_write);
+            counts.closed -= usize::from(self.state.get_mut().is_closed);
+        });
         if self.may_write {
-            self.file.writers.fetch_sub(1, Ordering::SeqCst);
             // A memory map is written after the last `close`.
             drop(self.file.flush());
         }

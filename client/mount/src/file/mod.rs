@@ -8,9 +8,11 @@
 //! | [`open`] | what all handles of a file share: its view, and its queue of batches |
 //! | [`read_ahead`] | fetching what a program will probably read next |
 //! | [`handle`] | one `open` of a program |
+//! | [`handle_counts`] | how many handles of each kind a file has |
 
 mod batch;
 mod handle;
+mod handle_counts;
 mod open;
 mod read_ahead;
 mod view;

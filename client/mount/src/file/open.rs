@@ -9,17 +9,17 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::future::{BoxFuture, Shared, try_join};
+use futures_util::future::{BoxFuture, OptionFuture, Shared, try_join};
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use gabion_client::{AttributeUpdate, Error, File, FileReader, KeptOpen, Metadata};
+use gabion_client::{AttributeUpdate, Error, ErrorCode, File, FileReader, KeptOpen, Metadata};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::batch::{Batch, Edit, Stored};
+use super::handle_counts::HandleCounts;
 use super::read_ahead::Reader;
 use super::view::View;
 use super::write_buffer::Overlay;
@@ -27,6 +27,7 @@ use crate::attributes::{Stat, to_millis};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::nodes::{Node, Place};
+use crate::space::{Allowance, Demand};
 
 /// Full batches of one file on their way: one is pushed while the other is synced.
 const FLIGHTS_MAX: usize = 2;
@@ -44,10 +45,9 @@ pub(crate) struct OpenFile {
     /// `None` in a snapshot.
     writer: Option<File>,
     state: Mutex<State>,
-    /// Handles that may read.
-    pub(super) readers: AtomicUsize,
-    /// Handles that may write.
-    pub(super) writers: AtomicUsize,
+    pub(crate) handles: HandleCounts,
+    /// What is known of the space that its quotas leave.
+    quota: Allowance,
     /// Held while the masters are asked for a reader, so that they are asked once.
     locating: tokio::sync::Mutex<()>,
     /// Held while the kernel drops pages.
@@ -61,6 +61,8 @@ struct State {
     view: View,
     /// A reader of the generation that the view knows.
     reader: Option<Arc<Reader>>,
+    /// A reader of any generation. While it exists, the masters keep the file even if another client removes it.
+    anchor: Option<FileReader>,
     batch: Option<Batch>,
     flights: VecDeque<Flight>,
     /// How often edits were given up.
@@ -117,13 +119,14 @@ impl OpenFiles {
             state: Mutex::new(State {
                 view,
                 reader: None,
+                anchor: None,
                 batch: None,
                 flights: VecDeque::new(),
                 losses: 0,
                 loss: Errno::EIO,
             }),
-            readers: AtomicUsize::new(0),
-            writers: AtomicUsize::new(0),
+            handles: HandleCounts::default(),
+            quota: Allowance::default(),
             locating: tokio::sync::Mutex::default(),
             dropping: Arc::default(),
             kept: OnceLock::new(),
@@ -141,6 +144,7 @@ impl Drop for OpenFile {
             .get(&self.node)
             .is_some_and(|entry| std::ptr::eq(entry.as_ptr(), self))
         {
+            self.context.cache.forget_answer(self.node);
             table.remove(&self.node);
             if let Some(generation) = self.state.get_mut().view.pages() {
                 self.context.cache.keep_pages(self.node, generation);
@@ -153,8 +157,11 @@ impl Drop for OpenFile {
 impl OpenFile {
     /// Returns what programs see of the file, without asking the masters.
     pub(crate) fn stat(&self) -> Stat {
-        let view = &self.state.lock().view;
+        // A memory map may hold bytes that we have not seen, and `tar` skips a file that has no blocks.
+        let unseen = u64::from(self.handles.get().mappable > 0);
+        let view = &mut self.state.lock().view;
         Stat {
+            hole_bytes: view.hole_bytes.min(view.length().saturating_sub(unseen)),
             node: self.node,
             metadata: view.shown(),
             lifetime: view
@@ -169,7 +176,7 @@ impl OpenFile {
     pub(crate) async fn stat_for_kernel(self: &Arc<Self>, is_for_read: bool) -> Stat {
         let turn = self.dropping.lock().await;
         let mut stat = self.stat();
-        let has_several_readers = self.readers.load(Ordering::SeqCst) > 1;
+        let has_several_readers = self.handles.get().readers > 1;
         let length = self
             .state
             .lock()
@@ -186,8 +193,9 @@ impl OpenFile {
 
     /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.
     pub(crate) fn learn(&self, answer: &Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
-        let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
         let state = &mut *self.state.lock();
+        state.anchor = reader.clone().or_else(|| state.anchor.take());
+        let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
         let is_other = answer.generation != state.view.known.generation;
         if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
             state.reader.clone_from(&reader);
@@ -228,12 +236,13 @@ impl OpenFile {
         drop(self.dropping.lock().await);
     }
 
-    pub(crate) fn has_readers(&self) -> bool {
-        self.readers.load(Ordering::SeqCst) > 0
-    }
-
-    pub(crate) fn has_writers(&self) -> bool {
-        self.writers.load(Ordering::SeqCst) > 0
+    /// Makes the kernel hand over what programs have written through memory maps, from `offset` on. It does so before it
+    /// drops a page. This waits as [`Self::drop_stale_pages`] does.
+    pub(crate) async fn collect_mapped_writes(self: &Arc<Self>, offset: u64) {
+        if self.handles.get().mappable > 0 {
+            self.state.lock().view.mark_stale(offset);
+            self.drop_stale_pages().await;
+        }
     }
 
     /// Keeps the file, which has lost its name, until it is closed.
@@ -256,7 +265,7 @@ impl OpenFile {
                 Some(batch) => {
                     let modified_ms = update.modified_ms.or(batch.attributes.modified_ms);
                     batch.attributes = AttributeUpdate { modified_ms, ..update };
-                    modified_ms.inspect(|time| state.view.set_modified(*time));
+                    state.view.set_attributes(modified_ms, to_millis(SystemTime::now()));
                     if batch.attributes.mode.is_none() && batch.attributes.changes.is_empty() {
                         return Ok(());
                     }
@@ -319,13 +328,52 @@ impl OpenFile {
             return Ok(reader);
         }
         let asked = Instant::now();
-        let (reader, found) = self.context.open(&self.place).await.map_err(by_inode)?;
-        self.place.check(&found)?;
-        let reader = self.learn(&found, asked, Some(reader));
+        let reader = match self.context.open(&self.place).await.map_err(by_inode) {
+            Ok((reader, found)) => {
+                self.place.check(&found)?;
+                self.learn(&found, asked, Some(reader)).expect("a reader was given")
+            }
+            Err(Errno::ESTALE) => self.outlive_removal(asked).await?,
+            Err(errno) => return Err(errno),
+        };
         if self.state.lock().view.stale_from.is_some() {
             self.context.kernel.drop_attributes(self.node);
         }
-        Ok(reader.expect("a reader was given"))
+        Ok(reader)
+    }
+
+    /// Makes the masters keep the file for reading, even if another client removes it.
+    pub(super) fn keep_readable(&self) {
+        let state = &mut *self.state.lock();
+        if state.anchor.is_none() && self.writer.is_some() {
+            state.anchor = Some(self.context.client.reader(&state.view.known));
+        }
+    }
+
+    /// Continues with the last content of a file that a question at `asked` has not found, and returns a reader of it.
+    /// Fails with `ESTALE` if the file was in a snapshot.
+    pub(crate) async fn outlive_removal(&self, asked: Instant) -> Result<Arc<Reader>> {
+        if self.writer.is_none() {
+            return Err(Errno::ESTALE);
+        }
+        let anchor = {
+            let state = &mut *self.state.lock();
+            if let Some(reader) = state.reader.clone().filter(|_| state.view.is_gone) {
+                state.view.removed(None, asked);
+                return Ok(reader);
+            }
+            state.anchor.clone()
+        };
+        let last = match OptionFuture::from(anchor.as_ref().map(FileReader::reopen)).await {
+            Some(Ok(last)) => Some(last),
+            Some(Err(error)) if error.code() != ErrorCode::NotFound => return Err(by_inode(error)),
+            // The file was empty, or the cluster needed its space. Only a read of its bytes fails.
+            Some(Err(_)) | None => None,
+        };
+        let state = &mut *self.state.lock();
+        state.view.removed(last.as_ref().map(FileReader::entry), asked);
+        let last = last.unwrap_or_else(|| self.context.client.reader(&state.view.known));
+        Ok(Arc::clone(state.reader.insert(Arc::new(Reader::new(last)))))
     }
 
     /// Makes the next read ask the masters again.
@@ -346,9 +394,38 @@ impl OpenFile {
         self.state.lock().check(losses)
     }
 
-    /// Buffers an edit, and waits if too much is on its way. Fails as [`Self::check`] does, and when the mount ends.
-    pub(super) async fn edit(self: &Arc<Self>, edit: Edit, memory: OwnedSemaphorePermit, losses: u64) -> Result<()> {
-        loop {
+    /// Returns whether an edit probably fits the quotas and the disks.
+    pub(crate) async fn has_space_for(&self, edit: &Edit) -> bool {
+        let demand = {
+            let view = &self.state.lock().view;
+            let counted = view.length().max(view.known.entry.length);
+            Demand {
+                bytes: edit.data_bytes() as u64,
+                growth: edit.length_after(view.length()).saturating_sub(counted),
+                replicas: view.known.entry.replicas,
+                directory: view.known.parent,
+                quota: &self.quota,
+            }
+        };
+        let context = &self.context;
+        // The other edits are stored immediately anyway, or need no space.
+        demand.bytes == 0
+            || context
+                .space
+                .fits(&context.client, demand, context.buffered_bytes())
+                .await
+    }
+
+    /// Buffers an edit, and waits if too much is on its way. With `is_durable` it waits until the edit is stored. Fails as
+    /// [`Self::check`] does, and when the mount ends.
+    pub(super) async fn edit(
+        self: &Arc<Self>,
+        edit: Edit,
+        memory: OwnedSemaphorePermit,
+        losses: u64,
+        is_durable: bool,
+    ) -> Result<()> {
+        let stored = loop {
             let oldest = {
                 let state = &mut *self.state.lock();
                 state.check(losses)?;
@@ -363,13 +440,15 @@ impl OpenFile {
                     }
                     let now_ms = to_millis(SystemTime::now());
                     state.view.edit(&edit, now_ms);
+                    self.context.cache.set_seen_times(self.node, None);
                     state.batch.get_or_insert_with(Batch::new).add(edit, now_ms, memory);
-                    return Ok(());
+                    break if is_durable { self.send(state) } else { None };
                 }
                 state.flights[0].done.clone()
             };
             oldest.await?;
-        }
+        };
+        outcome(stored).await
     }
 
     /// Sends the buffered edits at once. The future says whether they and all before them are stored, and may be dropped.
@@ -418,7 +497,8 @@ impl OpenFile {
         state.reader = None;
         state.flights.pop_front();
         let is_last = state.flights.is_empty() && state.batch.is_none();
-        let recorded = stored.map(|stored| state.view.stored(stored, sent, is_last));
+        let seen = stored.map(|stored| state.view.stored(stored, sent, is_last));
+        let recorded = seen.map(|seen| self.context.cache.set_seen_times(self.node, seen));
         if let Err(errno) = recorded {
             let name = &state.view.known.entry.name;
             tracing::error!(inode = self.node.0, name, "buffered writes are given up: {errno}");

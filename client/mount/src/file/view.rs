@@ -5,9 +5,18 @@
 
 use std::time::Instant;
 
-use gabion_client::Metadata;
+use gabion_client::{Entry, Metadata};
 
 use super::batch::{Edit, Stored};
+use crate::times::{SeenTimes, Times};
+
+/// The most changes by which an answer can be behind another when it arrives.
+const GENERATIONS_BEHIND_MAX: u32 = 1 << 20;
+
+/// Returns whether `generation` came before `other`. Generations wrap around.
+fn is_older(generation: u32, other: u32) -> bool {
+    (1..=GENERATIONS_BEHIND_MAX).contains(&other.wrapping_sub(generation))
+}
 
 #[derive(Debug)]
 pub(super) struct View {
@@ -31,12 +40,18 @@ pub(super) struct View {
     untold: Option<u64>,
     /// Batches that the masters may have committed without this mount knowing.
     in_flight: u32,
+    /// Bytes that are known to be in holes, after all edits.
+    pub(super) hole_bytes: u64,
+    /// Whether the file was removed permanently by another client. It cannot change any more.
+    pub(super) is_gone: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Unstored {
     length: u64,
-    modified_ms: i64,
+    times: Times,
+    /// Whether a program may have seen these times.
+    is_seen: bool,
     /// Whether the length was set, so that the masters' length says nothing.
     is_truncated: bool,
 }
@@ -54,6 +69,8 @@ impl View {
             has_shrunk: false,
             has_grown: false,
             untold: None,
+            hole_bytes: known.hole_bytes(),
+            is_gone: false,
             known,
         }
     }
@@ -97,11 +114,12 @@ impl View {
     }
 
     /// Returns the metadata that programs see.
-    pub(super) fn shown(&self) -> Metadata {
+    pub(super) fn shown(&mut self) -> Metadata {
         let mut shown = self.known.clone();
-        if let Some(unstored) = self.unstored {
-            shown.entry.length = self.length();
-            shown.entry.modified_ms = unstored.modified_ms;
+        shown.entry.length = self.length();
+        if let Some(unstored) = &mut self.unstored {
+            unstored.is_seen = true;
+            (shown.entry.modified_ms, shown.changed_ms) = (unstored.times.modified_ms, unstored.times.changed_ms);
             // Nobody knows yet how many chunks it will have.
             shown.entry.children = u64::MAX;
         }
@@ -115,12 +133,29 @@ impl View {
 
     /// Takes the answer to a question that was sent at `asked`. Returns `false` if something newer is known.
     pub(super) fn learn(&mut self, answer: &Metadata, asked: Instant) -> bool {
-        if answer.generation < self.known.generation || self.changed.is_some_and(|changed| asked <= changed) {
+        let is_overtaken = self.changed.is_some_and(|changed| asked <= changed)
+            || (answer.generation == self.known.generation && self.asked.is_some_and(|other| asked < other));
+        if is_overtaken || self.is_gone || is_older(answer.generation, self.known.generation) {
             return false;
         }
         self.asked = Some(asked);
+        if self.unstored.is_none() {
+            self.hole_bytes = answer.hole_bytes();
+        }
         self.keeping_pages_true(|view| view.known = answer.clone());
         true
+    }
+
+    /// Records that a question at `asked` has found the file removed permanently. `last` is its entry, if that is known.
+    pub(super) fn removed(&mut self, last: Option<&Entry>, asked: Instant) {
+        (self.asked, self.known.parent) = (Some(asked), None);
+        if !std::mem::replace(&mut self.is_gone, true)
+            && let Some(last) = last
+        {
+            // No generation tells whether it was changed before that.
+            self.stale_from = Some(0);
+            self.keeping_pages_true(|view| view.known.entry = last.clone());
+        }
     }
 
     /// Records that this mount has changed the file in the cluster, with an outcome that has to be asked for.
@@ -133,7 +168,7 @@ impl View {
         // Of two commands that overlap, either may have been the later one.
         let is_latest = self.changed.is_none_or(|changed| changed < sent);
         self.expire();
-        if answer.generation >= self.known.generation {
+        if !is_older(answer.generation, self.known.generation) {
             self.asked = is_latest.then_some(sent);
             self.keeping_pages_true(|view| view.known = answer);
         }
@@ -143,29 +178,40 @@ impl View {
     pub(super) fn edit(&mut self, edit: &Edit, now_ms: i64) {
         let before = self.length();
         self.untold = None;
-        let length = match edit {
-            Edit::Write { offset, bytes } => before.max(offset + bytes.len() as u64),
-            Edit::Zero(range) => before.max(range.end),
-            Edit::Truncate(length) => *length,
-            Edit::Append(bytes) => {
-                // Appends pass the kernel's pages by, and the last of those ends in zeros.
-                self.stale_from = Some(self.stale_from.map_or(before, |from| from.min(before)));
-                before + bytes.len() as u64
-            }
-        };
+        let length = edit.length_after(before);
+        if matches!(edit, Edit::Append(_)) {
+            // Appends pass the kernel's pages by, and the last of those ends in zeros.
+            self.mark_stale(before);
+        }
+        // Whatever the edit replaces or cuts off may have been a hole.
+        let lost = before + edit.data_bytes() as u64;
+        self.hole_bytes = self.hole_bytes.saturating_add(length).saturating_sub(lost);
         let is_truncated = matches!(edit, Edit::Truncate(_)) || self.unstored.is_some_and(|old| old.is_truncated);
         self.unstored = Some(Unstored {
             length,
-            modified_ms: now_ms,
+            times: Times {
+                modified_ms: now_ms,
+                changed_ms: now_ms,
+            },
+            is_seen: false,
             is_truncated,
         });
     }
 
-    /// Records a modification time that will be stored with the edits.
-    pub(super) fn set_modified(&mut self, modified_ms: i64) {
+    /// Records that attributes were set at `now_ms`, which will be stored with the edits.
+    pub(super) fn set_attributes(&mut self, modified_ms: Option<i64>, now_ms: i64) {
         if let Some(unstored) = &mut self.unstored {
-            unstored.modified_ms = modified_ms;
+            unstored.times = Times {
+                modified_ms: modified_ms.unwrap_or(unstored.times.modified_ms),
+                changed_ms: now_ms,
+            };
+            unstored.is_seen = false;
         }
+    }
+
+    /// Marks the kernel's pages from `offset` on as stale.
+    pub(super) fn mark_stale(&mut self, offset: u64) {
+        self.stale_from = Some(self.stale_from.map_or(offset, |from| from.min(offset)));
     }
 
     /// Records that a batch is on its way.
@@ -173,15 +219,28 @@ impl View {
         self.in_flight += 1;
     }
 
-    /// Records that the oldest batch, sent at `sent`, is committed. `is_last` says that no edit is left.
-    pub(super) fn stored(&mut self, stored: Stored, sent: Instant, is_last: bool) {
+    /// Records that the oldest batch, sent at `sent`, is committed. `is_last` says that no edit is left. Returns
+    /// the times that programs have seen of the last edit, if they have.
+    pub(super) fn stored(&mut self, stored: Stored, sent: Instant, is_last: bool) -> Option<SeenTimes> {
+        let seen = self.unstored.filter(|unstored| is_last && unstored.is_seen);
+        let generation = self.pages.wrapping_add(1);
+        let seen = seen.map(|unstored| SeenTimes {
+            seen: unstored.times,
+            generation,
+            stored: match &stored {
+                Stored::Ranges(answer) => Some(Times::of(answer)),
+                Stored::Appended(_) => None,
+            },
+        });
         self.keeping_pages_true(|view| {
             view.in_flight -= 1;
-            view.pages = view.pages.saturating_add(1);
+            view.pages = generation;
             match stored {
                 Stored::Ranges(answer) => {
                     // A batch that changes nothing may not count.
-                    view.pages = view.pages.min(answer.generation);
+                    if is_older(answer.generation, view.pages) {
+                        view.pages = answer.generation;
+                    }
                     view.answered(answer, sent);
                 }
                 Stored::Appended(range) => {
@@ -194,11 +253,13 @@ impl View {
                 view.unstored = None;
             }
         });
+        seen
     }
 
     /// Records that all edits are given up. The kernel's pages still have them.
     pub(super) fn lost(&mut self) {
         self.expire();
+        self.hole_bytes = 0;
         self.keeping_pages_true(|view| (view.unstored, view.in_flight, view.stale_from) = (None, 0, Some(0)));
     }
 
@@ -208,9 +269,12 @@ impl View {
         change(self);
         self.has_shrunk |= self.length() < length;
         self.has_grown |= self.length() > length;
-        let without_own = self.known.generation.saturating_sub(self.in_flight);
-        if without_own > self.pages || self.length() != length {
-            self.pages = self.pages.max(without_own);
+        let without_own = self.known.generation.wrapping_sub(self.in_flight);
+        let has_other_changes = without_own != self.pages && !is_older(without_own, self.pages);
+        if has_other_changes {
+            self.pages = without_own;
+        }
+        if has_other_changes || self.length() != length {
             self.stale_from = Some(0);
         }
     }
@@ -218,7 +282,7 @@ impl View {
 
 #[cfg(test)]
 mod tests {
-    use gabion_client::{Attributes, Entry, EntryKind, Ino};
+    use gabion_client::{Attributes, EntryKind, Ino};
 
     use super::*;
 
@@ -277,6 +341,16 @@ mod tests {
             });
             assert_eq!(told, expected);
         }
+    }
+
+    #[test]
+    fn changes_are_noticed_when_the_generation_wraps_around() {
+        let mut view = View::new(file(u32::MAX, 10), Instant::now(), Some(u32::MAX));
+        assert!(view.learn(&file(0, 10), Instant::now()));
+        assert_eq!(view.take_stale(), Some(0));
+        assert!(!view.learn(&file(u32::MAX, 10), Instant::now()));
+        assert!(view.learn(&file(u32::MAX / 4 * 3, 10), Instant::now()));
+        assert_eq!(view.take_stale(), Some(0));
     }
 
     #[test]

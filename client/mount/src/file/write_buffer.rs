@@ -75,6 +75,11 @@ impl WriteBuffer {
         self.cut = Some(self.cut.as_ref().map_or(length, |cut| cut.start.min(length))..length);
     }
 
+    /// Returns the least length to which the file was truncated, if it was.
+    pub(super) fn cut_at(&self) -> Option<u64> {
+        self.cut.as_ref().map(|cut| cut.start)
+    }
+
     /// Makes two pieces of the one that `offset` lies within.
     fn split_at(&mut self, offset: u64) {
         if let Some((start, piece)) = self.pieces.range_mut(..offset).next_back()

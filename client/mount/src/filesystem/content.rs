@@ -1,21 +1,40 @@
-//! Opening and changing files.
+//! Opening, reading and changing files.
 
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, AttributeUpdate};
+use bytes::Bytes;
+use gabion_client::AttributeUpdate;
 use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
-use crate::attributes::{Stat, without_privileges};
+use crate::attributes::{Stat, stat_filter, without_privileges};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, Handle};
 use crate::nodes::Node;
 
 /// How long a write waits for memory before all buffers are flushed for it.
 const PATIENCE: Duration = Duration::from_millis(20);
+
+/// How an edit is made.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct EditOptions {
+    /// Whether the file loses setuid and setgid.
+    pub(crate) drops_privileges: bool,
+    /// Whether the edit must be stored before the call returns.
+    pub(crate) is_durable: bool,
+}
+
+impl EditOptions {
+    fn buffered(drops_privileges: bool) -> Self {
+        Self {
+            drops_privileges,
+            is_durable: false,
+        }
+    }
+}
 
 impl Filesystem {
     /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
@@ -24,7 +43,8 @@ impl Filesystem {
         handle.file.drop_stale_pages().await;
         if flags.contains(OFlag::O_TRUNC) {
             // It waits for the first flush, so that others see the old content or the new one.
-            self.edit(&handle, Edit::Truncate(0), drops_privileges).await?;
+            self.edit(&handle, Edit::Truncate(0), EditOptions::buffered(drops_privileges))
+                .await?;
             if !handle.may_write {
                 handle.sync().await?;
             }
@@ -42,7 +62,7 @@ impl Filesystem {
         let open = self.files.get(node);
         let asked = Instant::now();
         let (reader, found) = if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-            let found = self.context.stat(&place, AttributeFilter::None).await;
+            let found = self.context.stat(&place, stat_filter()).await;
             (None, found.map_err(by_inode)?)
         } else {
             let (reader, found) = self.context.open(&place).await.map_err(by_inode)?;
@@ -66,9 +86,32 @@ impl Filesystem {
         Ok(Handle::new(file, flags))
     }
 
-    /// Buffers an edit as soon as there is memory for it. With `drops_privileges` the file loses setuid and setgid.
-    pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, drops_privileges: bool) -> Result<()> {
-        if drops_privileges && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode) {
+    /// Returns the bytes of `range`, or fewer at the end of the file.
+    pub(crate) async fn read(&self, handle: &Handle, range: Range<u64>) -> Result<Bytes> {
+        if handle.is_direct {
+            // Before other reads, the kernel checks for changes itself.
+            self.stat(handle.file.node).await?;
+        }
+        handle.read(range).await
+    }
+
+    /// Returns the next offset of data, or else of a hole, as `lseek` does. Programs skip what this calls a hole, so it
+    /// counts every byte that a read could return: those in memory maps, in buffers, and from other machines.
+    pub(crate) async fn seek(&self, handle: &Handle, offset: u64, wants_data: bool) -> Result<u64> {
+        let file = &handle.file;
+        file.collect_mapped_writes(offset).await;
+        file.flush().await?;
+        file.expire();
+        self.stat(file.node).await?;
+        file.drop_stale_pages().await;
+        handle.seek(offset, wants_data).await
+    }
+
+    /// Buffers an edit as soon as there is memory for it. An edit that may not fit into the cluster is stored immediately.
+    pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, options: EditOptions) -> Result<()> {
+        if options.drops_privileges
+            && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode)
+        {
             handle
                 .file
                 .update(AttributeUpdate {
@@ -78,6 +121,7 @@ impl Filesystem {
                 .await?;
             self.context.kernel.drop_attributes(handle.file.node);
         }
+        let is_durable = options.is_durable || !handle.file.has_space_for(&edit).await;
         let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
         let memory = loop {
             match tokio::time::timeout(PATIENCE, &mut waiting).await {
@@ -85,7 +129,7 @@ impl Filesystem {
                 Err(_) => self.files.all().iter().for_each(|file| file.write_back(true)),
             }
         };
-        handle.edit(edit, memory).await
+        handle.edit(edit, memory, is_durable).await
     }
 
     /// Does what `fallocate` asks for, but reserves no space: as in every file system that never overwrites, a later
@@ -109,7 +153,8 @@ impl Filesystem {
         if start >= end {
             return Ok(());
         }
-        self.edit(handle, Edit::Zero(start..end), drops_privileges).await?;
+        self.edit(handle, Edit::Zero(start..end), EditOptions::buffered(drops_privileges))
+            .await?;
         // Programs call it to learn early that a quota is too small.
         handle.sync().await
     }

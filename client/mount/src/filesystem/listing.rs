@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, MetadataPage};
+use gabion_client::MetadataPage;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::names::Found;
 use super::tables::{Filesystem, Listing};
-use crate::attributes::Stat;
+use crate::attributes::{Stat, stat_filter};
 use crate::errors::{Result, by_name};
 use crate::nodes::{Node, Place};
 
@@ -56,10 +56,9 @@ impl Filesystem {
             .zip(position + 1..)
         {
             let name = &metadata.entry.name;
-            let mut found = self
+            let found = self
                 .found(directory, &place.child(name)?, metadata.clone(), *asked)
                 .await;
-            found.lifetime = self.context.cache.left_of(directory, *asked);
             if !add(next, name, &found) {
                 self.context.nodes.forget(found.stat.node, 1);
                 break;
@@ -87,7 +86,7 @@ impl Filesystem {
             let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
             let (at, asked) = (self.context.at(place), Instant::now());
             let page = at
-                .list(&place.path, after, LIST_PAGE_MAX as u32, AttributeFilter::None)
+                .list(&place.path, after, LIST_PAGE_MAX as u32, stat_filter())
                 .await
                 .map_err(by_name)?;
             if let Some(last) = page.entries.last() {

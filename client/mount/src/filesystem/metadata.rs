@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate, Health, Metadata};
 use nix::fcntl::OFlag;
 
+use super::content::EditOptions;
 use super::tables::Filesystem;
-use crate::attributes::{Stat, without_privileges};
+use crate::attributes::{Stat, stat_filter, without_privileges};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::Edit;
 use crate::nodes::Node;
@@ -64,21 +65,28 @@ impl Filesystem {
     pub(crate) async fn stat(&self, node: Node) -> Result<Stat> {
         // Held over the query, whose answer may lack edits that are flushed meanwhile.
         let file = self.files.get(node);
-        let known = match &file {
-            Some(file) => Some(file.stat()),
-            None => self.context.cache.directory(node).map(|(metadata, lifetime)| Stat {
-                node,
-                metadata,
-                lifetime,
-                is_removed: false,
-            }),
-        };
-        if let Some(known) = known.filter(|known| !known.lifetime.is_zero()) {
+        // The kernel asks for a directory after each change in it. It asks for a closed file only if it wants news.
+        let is_usable = |known: &Stat| file.is_some() || known.metadata.entry.is_directory();
+        if let Some(known) = self.known(node).filter(is_usable) {
             return Ok(known);
         }
         let asked = Instant::now();
-        let found = self.ask(node, AttributeFilter::None).await?;
-        Ok(self.learn(node, found, asked))
+        match (self.ask(node, stat_filter()).await, file) {
+            (Err(Errno::ESTALE), Some(file)) => file.outlive_removal(asked).await.map(|_| file.stat()),
+            (found, _) => Ok(self.learn(node, found?, asked)),
+        }
+    }
+
+    /// Returns the attributes of `node` if an earlier answer still counts.
+    pub(super) fn known(&self, node: Node) -> Option<Stat> {
+        let known = match self.files.get(node) {
+            Some(file) => file.stat(),
+            None => {
+                let (metadata, lifetime) = self.context.cache.answer(node)?;
+                Stat::new(node, metadata, lifetime)
+            }
+        };
+        (!known.lifetime.is_zero()).then_some(known)
     }
 
     async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
@@ -93,15 +101,8 @@ impl Filesystem {
             file.learn(&metadata, asked, None);
             return file.stat();
         }
-        if metadata.entry.is_directory() {
-            self.context.cache.keep_directory(node, &metadata, asked);
-        }
-        Stat {
-            node,
-            metadata,
-            lifetime: self.context.cache.left_of(node, asked),
-            is_removed: false,
-        }
+        self.context.cache.keep_answer(node, &metadata, asked);
+        Stat::new(node, metadata, self.context.cache.left_of(node, asked))
     }
 
     /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other
@@ -113,7 +114,8 @@ impl Filesystem {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY).await?.into(),
             });
-            self.edit(handle, Edit::Truncate(length), false).await?;
+            self.edit(handle, Edit::Truncate(length), EditOptions::default())
+                .await?;
             handle.sync().await?;
         }
         let mut update = AttributeUpdate {
@@ -138,14 +140,8 @@ impl Filesystem {
                 ..file.stat()
             });
         }
-        let sent = Instant::now();
-        let metadata = self.update(node, update).await?;
-        Ok(Stat {
-            node,
-            metadata,
-            lifetime: self.context.cache.left(sent),
-            is_removed: false,
-        })
+        // The answer to a command does not count the holes, so the kernel must not keep it.
+        Ok(Stat::new(node, self.update(node, update).await?, Duration::ZERO))
     }
 
     async fn update(&self, node: Node, attributes: AttributeUpdate) -> Result<Metadata> {

@@ -6,7 +6,7 @@
 //! | [`metadata`] | attributes, extended attributes, free space |
 //! | [`names`] | looking up, making, removing and renaming |
 //! | [`listing`] | reading directories |
-//! | [`content`] | opening and changing files |
+//! | [`content`] | opening, reading and changing files |
 //!
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
 //! write can be written through its first handle.
@@ -17,6 +17,7 @@ mod metadata;
 mod names;
 mod tables;
 
+pub(crate) use content::EditOptions;
 pub(crate) use metadata::{NewAttributes, XattrMode};
 pub(crate) use names::{Found, NewEntry};
 pub(crate) use tables::Filesystem;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
+use gabion_client::{ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
 
 use super::tables::Filesystem;
-use crate::attributes::{SETGID, Stat};
+use crate::attributes::{SETGID, Stat, stat_filter};
 use crate::errors::{Errno, Result, by_name};
 use crate::nodes::{Node, Place};
 
@@ -16,7 +16,8 @@ const ATTEMPTS: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) stat: Stat,
-    /// How long the kernel may rely on the name.
+    /// How long the kernel may rely on the name. That is zero outside of snapshots: a program that follows an outdated name
+    /// would change the wrong file.
     pub(crate) lifetime: Duration,
 }
 
@@ -34,13 +35,40 @@ impl Filesystem {
     }
 
     async fn find(&self, place: &Place) -> Result<Metadata> {
-        self.context.stat(place, AttributeFilter::None).await.map_err(by_name)
+        self.context.stat(place, stat_filter()).await.map_err(by_name)
     }
 
-    pub(crate) async fn look_up(&self, directory: Node, name: &str) -> Result<Found> {
+    /// Looks a name up. The cache answers only if it can and `may_be_outdated` says so.
+    pub(crate) async fn look_up(
+        &self,
+        directory: Node,
+        name: &str,
+        may_be_outdated: impl FnOnce() -> bool,
+    ) -> Result<Found> {
+        if let Some(stat) = self.cached(directory, name).filter(|_| may_be_outdated()) {
+            return Ok(self.for_kernel(stat, Duration::ZERO).await);
+        }
         let (place, asked) = (self.child(directory, name)?, Instant::now());
-        let metadata = self.find(&place).await?;
+        let metadata = self.find(&place).await.inspect_err(|_| {
+            self.context.cache.take_name(directory, name);
+        })?;
         Ok(self.found(directory, &place, metadata, asked).await)
+    }
+
+    /// Returns the node that had this name within the cache time. The answer about the node itself says where it was.
+    fn cached(&self, directory: Node, name: &str) -> Option<Stat> {
+        let nodes = &self.context.nodes;
+        let stat = self.known(nodes.live(self.context.cache.name(directory, name)?.ino))?;
+        let parent = nodes.live(stat.metadata.parent?);
+        (parent == directory && stat.metadata.entry.name == name).then_some(stat)
+    }
+
+    /// Returns the answer to a lookup, once the kernel's pages agree with it.
+    async fn for_kernel(&self, stat: Stat, lifetime: Duration) -> Found {
+        if let Some(file) = self.files.get(stat.node) {
+            file.drop_stale_pages().await;
+        }
+        Found { stat, lifetime }
     }
 
     /// Takes what the masters have at `place` in `directory`, and counts a lookup of it.
@@ -49,14 +77,12 @@ impl Filesystem {
         if let Some(name) = place.path.name().filter(|_| !place.is_in_snapshot()) {
             self.context.cache.keep_name(directory, name, &metadata.entry);
         }
-        let stat = self.learn(node, metadata, asked);
-        if let Some(file) = self.files.get(node) {
-            file.drop_stale_pages().await;
-        }
-        Found {
-            stat,
-            lifetime: self.context.cache.left(asked),
-        }
+        // A snapshot may be replaced by another of the same name. Its files notice that when they are opened.
+        let lifetime = match place.is_in_snapshot() && metadata.entry.target().is_none() {
+            true => self.context.cache.left(asked),
+            false => Duration::ZERO,
+        };
+        self.for_kernel(self.learn(node, metadata, asked), lifetime).await
     }
 
     /// Makes an entry for the user and group `owner`. It exists at once, so that `O_EXCL` holds among all clients.
@@ -124,11 +150,11 @@ impl Filesystem {
         let node = self.context.nodes.live(ino);
         let _not_opened = self.removal(node).write().await;
         let file = self.files.get(node);
+        let mut is_for_good = !self.context.uses_trash || is_directory || self.context.cache.is_young(node);
         // A file in the trash can be read, but not written.
-        let is_for_good = !self.context.uses_trash
-            || is_directory
-            || self.context.cache.is_young(node)
-            || file.as_ref().is_some_and(|file| file.has_writers());
+        if !is_for_good && let Some(file) = &file {
+            is_for_good = file.handles.is_open_for_writing().await;
+        }
         let options = ChangeOptions {
             precondition: Some(Precondition::Inode(ino)),
             keep_open: is_for_good && file.is_some(),

@@ -1,0 +1,357 @@
+"""Makes random calls on a few paths through two mounts, the command line and S3, and the same calls on a local directory.
+
+Every result must be the same. The test relies only on what the manual promises: it syncs a writer before another client
+acts, and it closes a descriptor for reading once another client has changed the file's content.
+
+Usage: differential.py MOUNT MOUNT LOCAL FIRST_SEED SEEDS STEPS
+Both mounts show the root of the cluster. The environment names the cluster and the gateway, whose bucket is `shared`.
+"""
+
+import ctypes
+import errno
+import hashlib
+import hmac
+import http.client
+import mmap
+import os
+import random
+import shutil
+import subprocess
+import sys
+import time
+
+LENGTH_MAX = 400_000
+DESCRIPTORS_MAX = 4
+KEEP_SIZE, PUNCH_HOLE = 1, 2
+libc = ctypes.CDLL(None, use_errno=True)
+libc.fallocate.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
+
+
+def outcome(call, *arguments):
+    try:
+        return call(*arguments)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+
+
+def content(path):
+    with open(path, "rb") as file:
+        return file.read()
+
+
+def write(path, flags, data):
+    fd = os.open(path, os.O_WRONLY | flags, 0o644)
+    try:
+        return os.write(fd, data)
+    finally:
+        os.close(fd)
+
+
+def describe(path):
+    with open(path, "rb") as file:
+        fd = file.fileno()
+        found = os.fstat(fd)
+        return found.st_size, found.st_mode & 0o100, outcome(os.getxattr, fd, "user.tag"), file.read()
+
+
+def copy_without_holes(path):
+    """Reads a file as cp does: what lseek calls a hole is skipped."""
+    with open(path, "rb") as file:
+        fd = file.fileno()
+        copy, offset = bytearray(os.fstat(fd).st_size), 0
+        while (start := outcome(os.lseek, fd, offset, os.SEEK_DATA)) != "ENXIO":
+            offset = os.lseek(fd, start, os.SEEK_HOLE)
+            copy[start:offset] = os.pread(fd, offset - start, start)
+        return bytes(copy)
+
+
+def write_after_chdir(directory, name, data):
+    try:
+        os.chdir(directory)
+        return write(name, os.O_CREAT | os.O_TRUNC, data)
+    finally:
+        os.chdir("/")
+
+
+def remove_tree(path):
+    """Removes a directory as rm -r does, through descriptors."""
+    fd = os.open(path, os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        for entry in list(os.scandir(fd)):
+            if entry.is_dir(follow_symlinks=False):
+                shutil.rmtree(f"/proc/self/fd/{fd}/{entry.name}")
+            else:
+                os.unlink(entry.name, dir_fd=fd)
+    finally:
+        os.close(fd)
+    os.rmdir(path)
+
+
+def tree(top):
+    """Returns the paths below `top`, each with the target of its symlink or with its kind."""
+    found = {}
+    for entry in os.scandir(top):
+        if entry.is_symlink():
+            found[entry.name] = "-> " + os.readlink(entry.path)
+        elif entry.is_dir():
+            found[entry.name] = "directory"
+            found.update((f"{entry.name}/{path}", kind) for path, kind in tree(entry.path).items())
+        else:
+            found[entry.name] = "file"
+    return dict(sorted(found.items()))
+
+
+def gabion(*arguments, data=b""):
+    return subprocess.run(["gabion", *arguments], input=data, stdout=subprocess.PIPE, check=True).stdout
+
+
+def s3(method, path, data=b""):
+    host, now = os.environ["S3_ADDRESS"], time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    headers = {"host": host, "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
+    names, scope = ";".join(headers), f"{now[:8]}/us-east-1/s3/aws4_request"
+    request = [method, path, "", *(f"{name}:{value}" for name, value in headers.items()), "", names, "UNSIGNED-PAYLOAD"]
+    signed = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n" + hashlib.sha256("\n".join(request).encode()).hexdigest()
+    key = b"AWS4" + os.environ["S3_SECRET"].encode()
+    for part in [*scope.split("/"), signed]:
+        key = hmac.digest(key, part.encode(), "sha256")
+    credential = f"Credential={os.environ['S3_KEY']}/{scope}"
+    headers["authorization"] = f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={key.hex()}"
+    connection = http.client.HTTPConnection(host)
+    connection.request(method, path, data, headers)
+    answer = connection.getresponse()
+    body = answer.read()
+    connection.close()
+    assert answer.status < 300, body
+    return body
+
+
+class Descriptor:
+    """An open file, and its shared memory map if it has one."""
+
+    def __init__(self, path, flags):
+        self.fd, self.map = os.open(path, flags, 0o644), None
+
+    def read(self, offset, data):
+        return os.pread(self.fd, 4 * len(data), offset)
+
+    def read_from_cluster(self, *_):
+        os.posix_fadvise(self.fd, 0, 0, os.POSIX_FADV_DONTNEED)
+        return os.fstat(self.fd).st_size, os.pread(self.fd, 8 * LENGTH_MAX, 0)
+
+    def append(self, _, data):
+        return os.write(self.fd, data)
+
+    def write(self, offset, data):
+        return os.pwrite(self.fd, data, offset)
+
+    def write_mapped(self, offset, data):
+        if os.fstat(self.fd).st_size < offset + len(data):
+            os.ftruncate(self.fd, offset + len(data))
+        self.unmap()
+        self.map = mmap.mmap(self.fd, 0)
+        self.map[offset : offset + len(data)] = data
+
+    def punch(self, offset, data):
+        return libc.fallocate(self.fd, KEEP_SIZE | PUNCH_HOLE, offset, len(data))
+
+    def truncate(self, offset, _):
+        os.ftruncate(self.fd, offset)
+
+    def unmap(self):
+        if self.map:
+            self.map.close()
+        self.map = None
+
+    def close(self):
+        self.unmap()
+        os.close(self.fd)
+
+
+READS = ["read", "read_from_cluster"]
+CALLS_BY_FLAGS = {
+    os.O_RDONLY: READS,
+    os.O_RDWR | os.O_CREAT: READS + ["write", "write_mapped", "write_mapped", "punch", "truncate"],
+    os.O_RDWR | os.O_CREAT | os.O_TRUNC: READS + ["write", "write_mapped"],
+    os.O_RDWR | os.O_APPEND: READS + ["append"],
+    os.O_WRONLY | os.O_CREAT | os.O_APPEND: ["append"],
+}
+
+
+class Pair:
+    """The same file, open in a mount and in the local directory."""
+
+    def __init__(self, client, path, flags, real, model):
+        self.client, self.path, self.calls, self.real, self.model = client, path, CALLS_BY_FLAGS[flags], real, model
+
+    def state(self):
+        return os.fstat(self.model.fd).st_nlink, content(f"/proc/self/fd/{self.model.fd}")
+
+
+class Run:
+    def __init__(self, mounts, local, seed):
+        self.random, self.history, self.pairs = random.Random(seed), [], []
+        self.key = f"/shared/{seed}"
+        self.tops = {name: f"{mount}/s3{self.key}" for name, mount in zip("AB", mounts)}
+        self.model = f"{local}/{seed}"
+        os.mkdir(self.model)
+        os.mkdir(self.tops["A"])
+
+    def path(self, directory=False):
+        """Returns a path that probably exists, or has existed."""
+        choice = self.random.choice
+        last = choice(choice(["de", "de", "de", "l", "fg"] if directory else ["fg", "fg", "fg", "fg", "l", "de"]))
+        return choice(["", "", "", "", "d/", "d/", "e/", "l/", "d/e/"]) + last
+
+    def data(self):
+        return self.random.randbytes(self.random.randint(1, self.random.choice([10, 9000, 9000, 200_000])))
+
+    def compare(self, what, found, expected):
+        self.history.append(what)
+        assert found == expected, f"{what}: found {repr(found)[:100]}, expected {repr(expected)[:100]}"
+
+    def by_path(self, client):
+        path, other, data = self.path(), self.path(), self.data()
+        directory, other_directory = self.path(True), self.path(True)
+        offset, mode = self.random.randrange(LENGTH_MAX), self.random.choice([0o644, 0o744])
+        calls = [
+            (4, f"overwrite {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_TRUNC, data)),
+            (4, f"append {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_APPEND, data)),
+            (1, f"create {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_EXCL, data)),
+            (4, f"read {path}", lambda top: describe(f"{top}/{path}")),
+            (1, f"truncate {path} {offset}", lambda top: os.truncate(f"{top}/{path}", offset)),
+            (1, f"chmod {path}", lambda top: os.chmod(f"{top}/{path}", mode)),
+            (1, f"setxattr {path}", lambda top: os.setxattr(f"{top}/{path}", "user.tag", data[:9])),
+            (1, f"unlink {path}", lambda top: os.unlink(f"{top}/{path}")),
+            (4, f"rename {path} {other}", lambda top: os.rename(f"{top}/{path}", f"{top}/{other}")),
+            (1, f"symlink l {other_directory}", lambda top: os.symlink(other_directory, f"{top}/l")),
+            (4, f"mkdir {directory}", lambda top: os.mkdir(f"{top}/{directory}")),
+            (1, f"rmdir {directory}", lambda top: os.rmdir(f"{top}/{directory}")),
+            (2, f"list {directory}", lambda top: sorted(os.listdir(f"{top}/{directory}"))),
+            (2, f"remove_tree {directory}", lambda top: remove_tree(f"{top}/{directory}")),
+            (2, f"chdir {directory}", lambda top: write_after_chdir(f"{top}/{directory}", "f", data)),
+            (
+                4,
+                f"rename {directory} {other_directory}",
+                lambda top: os.rename(f"{top}/{directory}", f"{top}/{other_directory}"),
+            ),
+        ]
+        _, what, call = self.random.choices(calls, [weight for weight, _, _ in calls])[0]
+        # The answer of stat may be outdated. It fills the caches, which must mislead no other call.
+        outcome(os.stat, f"{self.tops[client]}/{self.path()}")
+        self.compare(f"{client}: {what}", outcome(call, self.tops[client]), outcome(call, self.model))
+
+    def open(self, client):
+        path, flags = self.path(), self.random.choice(list(CALLS_BY_FLAGS))
+        if os.path.isdir(f"{self.model}/{path}"):
+            return
+        real, model = (outcome(Descriptor, f"{top}/{path}", flags) for top in (self.tops[client], self.model))
+        errors = [one if isinstance(one, str) else None for one in (real, model)]
+        self.compare(f"{client}: open {path} {flags:#o}", *errors)
+        if isinstance(real, Descriptor):
+            self.pairs.append(Pair(client, path, flags, real, model))
+        if len(self.pairs) > DESCRIPTORS_MAX:
+            self.close(self.pairs[0])
+
+    def close(self, pair):
+        self.pairs.remove(pair)
+        self.history.append(f"{pair.client}: close {pair.path}")
+        if pair.real.map:
+            os.fsync(pair.real.fd)
+        pair.real.close()
+        pair.model.close()
+
+    def by_descriptor(self, client):
+        pairs = [pair for pair in self.pairs if pair.client == client]
+        if not pairs:
+            return self.open(client)
+        pair, offset, data = self.random.choice(pairs), self.random.randrange(LENGTH_MAX), self.data()
+        call = self.random.choice(pair.calls)
+        found, expected = (outcome(getattr(one, call), offset, data) for one in (pair.real, pair.model))
+        self.compare(f"{client}: {call} {len(data)} bytes at {offset} of what was {pair.path}", found, expected)
+        if self.random.random() < 0.5:
+            found, expected = (outcome(copy_without_holes, f"{top}/{pair.path}") for top in (self.tops[client], self.model))
+            self.compare(f"{client}: copy_without_holes {pair.path}", found, expected)
+
+    def replace(self, path, data):
+        write(f"{self.model}/new", os.O_CREAT, data)
+        os.rename(f"{self.model}/new", f"{self.model}/{path}")
+
+    def by_tool(self, client):
+        """The command line and S3 have rules of their own for errors and symlinks, so they get only calls that succeed."""
+        kinds, path, other, data = tree(self.model), self.path(self.random.random() < 0.3), self.path(), self.data()
+        kind, coin = kinds.get(path), self.random.randrange(4)
+        is_free = lambda path: path not in kinds and kinds.get(os.path.dirname(path), "/" not in path) in (True, "directory")
+        key, local = f"{self.key}/{path}", f"{self.model}/{path}"
+        if is_free(path) or (kind == "file" and coin == 0):
+            self.history.append(f"{client}: replace {path}")
+            s3("PUT", key, data) if client == "S3" else gabion("upload", "-qf", "-", f"/s3{key}", data=data)
+            self.replace(path, data)
+        elif kind == "file" and coin == 1:
+            found = s3("GET", key) if client == "S3" else gabion("cat", f"/s3{key}")
+            self.compare(f"{client}: read {path}", found, content(local))
+        elif client == "S3":
+            # The gateway removes a directory together with its last object.
+            if kind == "file" and len(os.listdir(os.path.dirname(local))) > 1:
+                self.history.append(f"S3: delete {path}")
+                s3("DELETE", key)
+                os.unlink(local)
+        elif kind == "file" and coin == 2:
+            self.history.append(f"gabion: append {path}")
+            gabion("append", "-q", "-", f"/s3{key}", data=data)
+            write(local, os.O_APPEND, data)
+        elif kind in ("file", "directory") and is_free(other) and not other.startswith(f"{path}/"):
+            self.history.append(f"gabion: mv {path} {other}")
+            gabion("mv", "-q", f"/s3{key}", f"/s3{self.key}/{other}")
+            os.rename(local, f"{self.model}/{other}")
+        elif kind == "directory":
+            self.history.append(f"gabion: rm -r {path}")
+            gabion("rm", "-qr", f"/s3{key}")
+            shutil.rmtree(local)
+
+    def turn(self, client, steps):
+        """Lets one client make some calls, and then takes from the others' descriptors what they can no longer do."""
+        others = [(pair, pair.state()) for pair in self.pairs if pair.client != client]
+        for _ in range(steps):
+            if client in self.tops:
+                self.random.choices([self.by_path, self.by_descriptor, self.open], [8, 3, 1])[0](client)
+            else:
+                self.by_tool(client)
+        for pair in self.pairs:
+            if pair.client == client:
+                os.fsync(pair.real.fd)
+        for pair, (links, data) in others:
+            if pair in self.pairs:
+                links_now, data_now = pair.state()
+                if links_now < links:
+                    pair.calls = [call for call in pair.calls if call in READS]
+                if data_now != data:
+                    pair.calls = [call for call in pair.calls if call == "append"]
+                if not pair.calls:
+                    self.close(pair)
+
+    def run(self, steps):
+        while len(self.history) < steps:
+            self.turn(self.random.choices(["A", "B", "gabion", "S3"], [4, 4, 1, 1])[0], self.random.randint(1, 4))
+        expected = tree(self.model)
+        for client, top in self.tops.items():
+            self.compare(f"{client}: tree", tree(top), expected)
+            for path in (path for path, kind in expected.items() if kind == "file"):
+                self.compare(f"{client}: last read {path}", describe(f"{top}/{path}"), describe(f"{self.model}/{path}"))
+        while self.pairs:
+            self.close(self.pairs[0])
+        gabion("rm", "-qr", "--now", f"/s3{self.key}")
+        shutil.rmtree(self.model)
+
+
+def main(one, other, local, first_seed, seeds, steps):
+    for seed in range(int(first_seed), int(first_seed) + int(seeds)):
+        run = Run([one, other], local, seed)
+        try:
+            run.run(int(steps))
+        except BaseException:
+            print(f"seed {seed}, after {len(run.history)} calls:", *run.history[-25:], sep="\n", file=sys.stderr)
+            raise
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,74 @@
+//! Random calls through two mounts, the command line and S3, compared with a local file system by `differential.py`.
+
+use std::time::Instant;
+
+use gabion_tests::command::Tool;
+use gabion_tests::mount::Mount;
+use gabion_tests::s3::Gateway;
+use gabion_tests::{Cluster, DEADLINE, Detect, long, seconds, until};
+
+/// The clients of one cluster.
+struct Clients {
+    mounts: [Mount; 2],
+    gateway: Gateway,
+}
+
+impl Clients {
+    fn start(cluster: &Cluster) -> Self {
+        let gateway = Gateway::start(cluster, &[]);
+        gateway.create_bucket("shared");
+        // No cache of the first mount ever expires, so a call that wrongly relies on one is always caught.
+        let mounts = [Mount::start(cluster, &["--cache", "1h"]), Mount::start(cluster, &[])];
+        Self { mounts, gateway }
+    }
+
+    /// Returns a shell for `script`, in which `calls FIRST_SEED SEEDS STEPS` runs the comparison.
+    fn shell(&self, script: &str) -> Tool {
+        let calls = r#"calls() { python3 -I "$SCRIPT" "$M" "$OTHER" "$L" "$@"; }"#;
+        self.mounts[0]
+            .shell(&format!("{calls}\n{script}"))
+            .env(
+                "SCRIPT",
+                concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/differential.py"),
+            )
+            .env("OTHER", self.mounts[1].path())
+            .env("S3_ADDRESS", self.gateway.address.to_string())
+            .env("S3_KEY", &self.gateway.key.id)
+            .env("S3_SECRET", &self.gateway.key.secret)
+    }
+}
+
+#[test]
+fn all_clients_agree_with_a_local_file_system() {
+    needs!();
+    let cluster = Cluster::plan().start();
+    Clients::start(&cluster).shell("calls 1 5 300").run().ok();
+}
+
+/// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.
+#[test]
+fn all_clients_agree_while_leaders_are_killed() {
+    if !long() {
+        return gabion_tests::skip::skip("random calls while leaders are killed", "part of ops/test --long");
+    }
+    needs!();
+    let span = std::env::var("GABION_TEST_DIFFERENTIAL_SECONDS").map_or(3600, |text| text.parse().unwrap());
+    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let (clients, began) = (Clients::start(&cluster), Instant::now());
+    for round in (1..).take_while(|_| began.elapsed() < seconds(span)) {
+        // The calls continue until the test says that another master leads.
+        let seed = round * 1000;
+        let script = format!("s={seed}; until calls $((s++)) 1 500 || exit; [ -e $L/killed-{round} ]; do :; done");
+        let mut calls = clients.shell(&script).start();
+        until("the calls have begun", DEADLINE, || {
+            let has_begun = cluster.stat("/s3/shared").is_some_and(|bucket| bucket.children > 0);
+            (has_begun || !calls.is_running()).then_some(())
+        });
+        let leader = cluster.wait_leader();
+        cluster.kill(&leader);
+        cluster.wait_leader_other_than(&leader);
+        clients.mounts[0].run(&format!("touch $L/killed-{round}"));
+        cluster.start(&leader);
+        calls.wait().ok();
+    }
+}
