@@ -328,7 +328,8 @@ pub(super) fn update(
     let after = content.length;
     holes::count(tx, content, after + cleared, before + stored);
     inode.generation = match tx.world.level >= WRAP_LEVEL {
-        true => inode.generation.wrapping_add(1),
+        // Clients take generation 0 for a file that has not changed since its upload.
+        true => inode.generation.checked_add(1).unwrap_or(1),
         false => inode.generation.saturating_add(1),
     };
     inode.modified_ms = wall_ms;

@@ -442,7 +442,7 @@ fn the_generation_wraps_around_from_level_three_on() {
     let mut inode = Inode::decode(row).unwrap();
     inode.generation = u32::MAX - 1;
     *row = inode.encode();
-    for (level, generation) in [(2, u32::MAX), (2, u32::MAX), (3, 0), (3, 1)] {
+    for (level, generation) in [(2, u32::MAX), (2, u32::MAX), (3, 1), (3, 2)] {
         world.machine.apply(&Command::SetLevel { level }).0.unwrap();
         world.write(file, 0, b"x").unwrap();
         let version = world.stat(file, "/").unwrap().version();

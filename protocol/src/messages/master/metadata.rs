@@ -16,7 +16,8 @@ pub struct Metadata {
     /// The entry. Here the modification time of a directory follows the creates, removes and renames in it.
     pub entry: Entry,
     /// Counts the changes of a file's content, from 0 on. Attributes, renames and compaction do not count. From feature
-    /// level 3 on the count wraps around, so compare generations only for equality. Below that level it stops at its maximum.
+    /// level 3 on the count wraps around to 1, so compare generations only for equality. Below that level it stops at its
+    /// maximum.
     pub generation: u32,
     /// Time of the last change of content, attributes or name, milliseconds since 1970. It comes from the leader's wall
     /// clock, which may go back: versions say what is newer, times never do.
