@@ -19,4 +19,5 @@ mod faults;
 mod mounting;
 mod paths;
 mod programs;
+mod restarts;
 mod sharing;

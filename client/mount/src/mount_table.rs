@@ -1,70 +1,184 @@
-//! The mounts of Gabion on this machine: finding one, making room for one, and unmounting.
+//! The mounts of Gabion on this machine: claiming a mount point, and unmounting.
+//!
+//! A mount whose process has ended is dead: every call in it fails with `ENOTCONN`. That protects programs, whose
+//! writes would otherwise succeed in the local directory beneath it.
+//!
+//! Invariants:
+//! * A dead mount stays until its successor is ready to serve. Root replaces it without a gap.
+//! * When a mount ends, it removes only itself and the dead mount that it has covered.
 
+mod entries;
+mod replace;
+
+use std::fs::{File, ReadDir, TryLockError};
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use gabion_client::ErrorCode;
 use gabion_client::terminal::Failure;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// Returns the absolute path of `mountpoint`, at which nothing of Gabion is mounted afterwards: a mount whose process
-/// has died is removed. Fails if a living one is there, or no directory.
-pub(crate) fn prepare(mountpoint: &Path) -> Result<PathBuf, Failure> {
+use entries::Entry;
+pub(crate) use replace::Options;
+
+/// Longest wait for the lock of a mount point. Gabion holds it only briefly, but any other program can take it too.
+const LOCK_WAIT: Duration = Duration::from_secs(10);
+const LOCK_PAUSE: Duration = Duration::from_millis(5);
+
+/// Returns the absolute path of `mountpoint`, and changes nothing there. Fails if Gabion is being served there, or if it
+/// is not a directory.
+pub(crate) fn check(mountpoint: &Path) -> Result<PathBuf, Failure> {
     let cannot = |error: io::Error| Failure::local("mount at", mountpoint.display(), &error);
     let path = resolve(mountpoint).map_err(cannot)?;
-    if device(&path).is_some() {
-        // The kernel never answers `statfs` from its cache.
-        if !matches!(
-            nix::sys::statfs::statfs(&path),
-            Err(Errno::ENOTCONN | Errno::ECONNABORTED)
-        ) {
-            return Err(Failure::code(
-                ErrorCode::Exists,
-                format!("cannot mount at {}: Gabion is mounted there already", path.display()),
-                format!("unmount it first: gabion umount {}", path.display()),
-            ));
-        }
-        unmount(&path, true)?;
-    }
-    match path.metadata().map_err(cannot)?.is_dir() {
+    match require_unserved(&path)?.is_some() || path.metadata().map_err(cannot)?.is_dir() {
         true => Ok(path),
         false => Err(cannot(Errno::ENOTDIR.into())),
     }
 }
 
-/// Unmounts Gabion from `mountpoint`. Fails if it is not mounted there, or is in use and `is_lazy` is false.
+/// The exclusive right to mount at a path.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    path: PathBuf,
+    /// The dead mount that is still there.
+    dead: Option<Entry>,
+    /// The directory that the new mount is going to hide.
+    beneath: Option<ReadDir>,
+    _lock: Option<File>,
+}
+
+impl Claim {
+    /// Claims `path`, which [`check`] has returned. Fails if another process has mounted Gabion there since.
+    pub(crate) fn new(path: &Path) -> Result<Self, Failure> {
+        let lock = lock(path);
+        // Where new mounts cover dead ones, every crash would add a layer. One is enough to hide the local directory.
+        while require_unserved(path)?.is_some() && entries::at(path).get(1).is_some_and(Entry::is_gabion) {
+            remove_top(path, true)?;
+        }
+        Ok(Self {
+            dead: require_unserved(path)?,
+            path: path.to_owned(),
+            beneath: None,
+            _lock: lock,
+        })
+    }
+
+    /// Replaces the dead mount, if there is one, and returns the FUSE device of the new mount. If it returns `None`, the
+    /// mount point is free, and the caller must mount there immediately.
+    pub(crate) fn replace_dead(&mut self, options: &Options<'_>) -> Result<Option<OwnedFd>, Failure> {
+        if self.dead.is_some() {
+            let replaced = replace::mount(&self.path, options);
+            let device = replaced.map_err(|error| Failure::local("mount at", self.path.display(), &error))?;
+            // Unless the new mount has covered it, the dead one is still on top.
+            if gabion_on_top(&self.path) == self.dead {
+                remove_top(&self.path, true)?;
+                self.dead = None;
+            }
+            if device.is_some() {
+                return Ok(device);
+            }
+        }
+        self.beneath = self.path.read_dir().ok();
+        Ok(None)
+    }
+
+    /// Ends the claim after mounting. `device` is the FUSE device of the new mount.
+    pub(crate) fn into_mount(self, device: OwnedFd) -> OwnMount {
+        OwnMount {
+            entry: gabion_on_top(&self.path),
+            path: self.path,
+            device,
+            covered: self.dead,
+            hides_files: self.beneath.is_some_and(|mut entries| entries.next().is_some()),
+        }
+    }
+}
+
+/// The mount that this process serves.
+#[derive(Debug)]
+pub(crate) struct OwnMount {
+    path: PathBuf,
+    /// `None` if it was unmounted or covered as soon as it was mounted.
+    entry: Option<Entry>,
+    device: OwnedFd,
+    /// The dead mount beneath it.
+    covered: Option<Entry>,
+    /// Whether the local directory was found to have entries, which the mount hides.
+    pub(crate) hides_files: bool,
+}
+
+impl OwnMount {
+    /// Lets the kernel read 1 MiB at a time from the mount, instead of 128 KiB. Only root may do that.
+    pub(crate) fn widen_read_ahead(&self) {
+        let Some(entry) = &self.entry else { return };
+        if let Err(error) = std::fs::write(format!("/sys/class/bdi/{}/read_ahead_kb", entry.device), "1024") {
+            tracing::debug!(%error, "the kernel's read-ahead stays as it is");
+        }
+    }
+
+    /// Unmounts it, unless it has been unmounted or covered: the kernel would then unmount whatever has taken its place.
+    pub(crate) fn unmount(self) -> Result<(), Failure> {
+        let _lock = lock(&self.path);
+        // The kernel reuses the numbers of a mount once its connection has ended, so the connection is checked last.
+        if self.entry.is_some() && gabion_on_top(&self.path) == self.entry && self.is_connected() {
+            remove_top(&self.path, true)?;
+        }
+        if self.covered.is_some() && gabion_on_top(&self.path) == self.covered && is_dead(&self.path) {
+            remove_top(&self.path, true)?;
+        }
+        Ok(())
+    }
+
+    fn is_connected(&self) -> bool {
+        // The device reports an error if and only if its connection has ended.
+        let mut device = [PollFd::new(&self.device, PollFlags::empty())];
+        rustix::io::retry_on_intr(|| poll(&mut device, Some(&Timespec::default()))) == Ok(0)
+    }
+}
+
+/// Unmounts Gabion from `mountpoint`, and any dead mounts beneath it. Fails if it is not mounted there, or if it is in
+/// use and `is_lazy` is false.
 pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool) -> Result<(), Failure> {
     let shown = mountpoint.display();
-    let cannot = |error: io::Error| Failure::local("unmount", &shown, &error);
-    let path = resolve(mountpoint).map_err(cannot)?;
-    if device(&path).is_none() {
+    let path = resolve(mountpoint).map_err(|error| Failure::local("unmount", &shown, &error))?;
+    let _lock = lock(&path);
+    if gabion_on_top(&path).is_none() {
         return Err(Failure::code(
             ErrorCode::NotFound,
             format!("cannot unmount {shown}: Gabion is not mounted there"),
             "see where it is: findmnt -t fuse.gabion",
         ));
     }
-    let flags = if is_lazy {
-        MntFlags::MNT_DETACH
-    } else {
-        MntFlags::empty()
-    };
-    let why = match umount2(&path, flags) {
+    remove_top(&path, is_lazy)?;
+    while gabion_on_top(&path).is_some() && is_dead(&path) {
+        remove_top(&path, true)?;
+    }
+    Ok(())
+}
+
+/// Unmounts the topmost file system at `path`, whatever it is.
+fn remove_top(path: &Path, is_lazy: bool) -> Result<(), Failure> {
+    let shown = path.display();
+    let mut flags = MntFlags::UMOUNT_NOFOLLOW;
+    flags.set(MntFlags::MNT_DETACH, is_lazy);
+    let why = match umount2(path, flags) {
         Ok(()) => return Ok(()),
         Err(Errno::EBUSY) => "it is in use".to_owned(),
         Err(Errno::EPERM) => {
             let mut helper = Command::new("fusermount3");
-            let ran = helper.arg(if is_lazy { "-uz" } else { "-u" }).arg(&path).output();
+            let ran = helper.arg(if is_lazy { "-uz" } else { "-u" }).arg(path).output();
             let ran = ran.map_err(|error| Failure::local("start", "fusermount3", &error))?;
             if ran.status.success() {
                 return Ok(());
             }
             String::from_utf8_lossy(&ran.stderr).trim().to_owned()
         }
-        Err(errno) => return Err(cannot(errno.into())),
+        Err(errno) => return Err(Failure::local("unmount", &shown, &errno.into())),
     };
     Err(Failure::code(
         ErrorCode::Conflict,
@@ -73,12 +187,44 @@ pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool) -> Result<(), Failure> {
     ))
 }
 
-/// Lets the kernel read 1 MiB at a time from the mount at `path`, instead of 128 KiB. Only root may do that.
-pub(crate) fn widen_read_ahead(path: &Path) {
-    let written = device(path).map(|device| std::fs::write(format!("/sys/class/bdi/{device}/read_ahead_kb"), "1024"));
-    if let Some(Err(error)) = written {
-        tracing::debug!(%error, "the kernel's read-ahead stays as it is");
+/// Keeps other Gabion processes from mounting or unmounting at `path`. The kernel does both by path, so the mount that
+/// was inspected must not change before the call. The lock is on the parent directory, which a mount does not cover.
+/// Returns `None` if that directory cannot be locked; the caller continues without the lock.
+fn lock(path: &Path) -> Option<File> {
+    let parent = File::open(path.parent()?).ok()?;
+    let deadline = Instant::now() + LOCK_WAIT;
+    loop {
+        match parent.try_lock() {
+            Ok(()) => return Some(parent),
+            Err(TryLockError::WouldBlock) if Instant::now() < deadline => std::thread::sleep(LOCK_PAUSE),
+            Err(_) => return None,
+        }
     }
+}
+
+/// Returns the dead mount at `path`, if there is one. Fails if Gabion is being served there.
+fn require_unserved(path: &Path) -> Result<Option<Entry>, Failure> {
+    match gabion_on_top(path) {
+        Some(_) if !is_dead(path) => Err(Failure::code(
+            ErrorCode::Exists,
+            format!("cannot mount at {}: Gabion is mounted there already", path.display()),
+            format!("unmount it first: gabion umount {}", path.display()),
+        )),
+        dead => Ok(dead),
+    }
+}
+
+fn is_dead(path: &Path) -> bool {
+    // The kernel never answers `statfs` from its cache.
+    matches!(
+        nix::sys::statfs::statfs(path),
+        Err(Errno::ENOTCONN | Errno::ECONNABORTED)
+    )
+}
+
+/// Returns the topmost mount at `path`, if it is a mount of Gabion.
+fn gabion_on_top(path: &Path) -> Option<Entry> {
+    entries::at(path).into_iter().next().filter(Entry::is_gabion)
 }
 
 /// Returns `path` without symlinks. A mount there is not touched, because it may not answer.
@@ -86,42 +232,9 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
     let path = std::path::absolute(path)?;
     if let (Some(parent), Some(name)) = (path.parent(), path.file_name()) {
         let resolved = parent.canonicalize()?.join(name);
-        if device(&resolved).is_some() {
+        if gabion_on_top(&resolved).is_some() {
             return Ok(resolved);
         }
     }
     path.canonicalize()
-}
-
-/// Returns the device, `major:minor`, of the topmost mount at `path`, if that is one of Gabion.
-fn device(path: &Path) -> Option<String> {
-    device_in(&std::fs::read("/proc/self/mountinfo").ok()?, path)
-}
-
-fn device_in(table: &[u8], path: &Path) -> Option<String> {
-    let escape = |byte: &u8| match byte {
-        b' ' | b'\t' | b'\n' | b'\\' => format!("\\{byte:03o}").into_bytes(),
-        _ => vec![*byte],
-    };
-    let wanted: Vec<u8> = path.as_os_str().as_bytes().iter().flat_map(escape).collect();
-    let lines = table.rsplit(|byte| *byte == b'\n');
-    let mut mounts = lines.map(|line| line.split(|byte| *byte == b' ').collect::<Vec<_>>());
-    let fields = mounts.find(|fields| fields.get(4) == Some(&wanted.as_slice()))?;
-    let kind = fields.iter().skip_while(|field| **field != b"-").nth(1)?;
-    (*kind == b"fuse.gabion").then(|| String::from_utf8_lossy(fields[2]).into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_topmost_mount_counts() {
-        let table = b"1 0 0:5 / /a\\040b rw shared:1 - fuse.gabion gabion:/ rw\n\
-            2 0 0:6 / /c rw - fuse.gabion gabion:/ rw\n\
-            3 2 0:7 / /c rw - tmpfs fuse.gabion rw\n";
-        assert_eq!(device_in(table, Path::new("/a b")).unwrap(), "0:5");
-        assert_eq!(device_in(table, Path::new("/c")), None);
-        assert_eq!(device_in(table, Path::new("/a")), None);
-    }
 }

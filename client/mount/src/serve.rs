@@ -3,22 +3,27 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
 use gabion_client::ErrorCode;
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::{process, service};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Arguments;
 use crate::context::Context;
 use crate::filesystem::Filesystem;
-use crate::{background, mount_table, session};
+use crate::mount_table::{self, Claim, Options};
+use crate::{background, session};
+
+/// The variable by which the systemd unit says that `SIGINT` announces a restart. The mount then stores its buffers and
+/// ends without unmounting, so that the local directory stays hidden until its successor has mounted.
+const RESTART_ON_SIGINT: &str = "GABION_MOUNT_RESTART_ON_SIGINT";
 
 /// Mounts, and returns when the mount has ended. Fails if it cannot begin, or buffered writes are lost at its end.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     process::abort_on_panic();
     process::raise_file_limit();
     let directory = arguments.directory()?;
-    let mountpoint = mount_table::prepare(arguments.mountpoint())?;
+    let mountpoint = mount_table::check(arguments.mountpoint())?;
     let log = arguments.log.as_ref().map(|path| {
         let opened = File::options().append(true).create(true).open(path);
         opened.map_err(|error| Failure::local("open", path.display(), &error))
@@ -33,45 +38,56 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let filesystem = Arc::new(Filesystem::new(Arc::clone(&context)));
     runtime.spawn(Arc::clone(&filesystem).sweep());
 
-    // The first poll installs the handlers: from then on a signal leaves no dead mount behind.
-    let mut stop = Box::pin(process::stop_requested());
-    if runtime.block_on(async { (&mut stop).now_or_never() }).is_some() {
-        return Err(Failure::interrupted());
-    }
-    let mounted = session::mount(&filesystem, arguments, &mountpoint, runtime.handle()).map_err(|error| {
+    let listen = |kind| {
+        let _entered = runtime.enter();
+        signal(kind).map_err(|error| Failure::local("listen for", "signals", &error))
+    };
+    let mut claim = Claim::new(&mountpoint)?;
+    // From here on, a signal no longer kills the process, so it leaves no dead mount behind.
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let device = claim.replace_dead(&Options {
+        directory: directory.as_str(),
+        is_read_only: context.is_read_only,
+        allow_other: arguments.allow_other,
+        flags: &arguments.flags,
+    })?;
+    let mounted = session::mount(&filesystem, arguments, &mountpoint, device, runtime.handle());
+    let (serve, device) = mounted.map_err(|error| {
         Failure::code(
             ErrorCode::LocalFile,
             format!("cannot mount at {}: {}", mountpoint.display(), error.to_string().trim()),
             "a mount needs /dev/fuse; users other than root also need the package fuse3 and a directory of their own",
         )
     })?;
-    mount_table::widen_read_ahead(&mountpoint);
+    let mount = claim.into_mount(device);
+    mount.widen_read_ahead();
     if !arguments.quiet {
-        let how = if context.is_read_only { ", read-only" } else { "" };
-        eprintln!(
-            "mounted {} at {}{how}",
-            text::printable(directory.as_str()),
-            mountpoint.display()
+        let (shown, how) = (
+            mountpoint.display(),
+            if context.is_read_only { ", read-only" } else { "" },
         );
+        eprintln!("mounted {} at {shown}{how}", text::printable(directory.as_str()));
+        if mount.hides_files {
+            eprintln!("warning: the local directory {shown} is not empty; its files are hidden until you unmount");
+        }
     }
     background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
     process::init_logging();
 
     let ended = runtime.block_on(async {
-        let served = tokio::task::spawn_blocking(mounted);
+        let served = tokio::task::spawn_blocking(serve);
         service::notify_ready();
-        let served = tokio::select! {
-            served = served => Some(served.unwrap_or_else(|error| Err(error.into()))),
-            _ = stop => None,
+        let (served, is_restart) = tokio::select! {
+            served = served => (served.unwrap_or_else(|error| Err(error.into())), false),
+            _ = terminate.recv() => (Ok(()), false),
+            _ = interrupt.recv() => (Ok(()), std::env::var_os(RESTART_ON_SIGINT).is_some()),
         };
         // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
         let stored = filesystem.finish().await;
-        let unmounted = match served {
-            Some(served) => served.map_err(|error| Failure::local("serve", mountpoint.display(), &error)),
-            None => mount_table::unmount(&mountpoint, true),
-        };
+        // A failure leaves a dead mount, as a crash does: a supervisor restarts the mount after both.
         stored.map_err(|errno| Failure::local("store", "what was written last", &errno.into()))?;
-        unmounted
+        served.map_err(|error| Failure::local("serve", mountpoint.display(), &error))?;
+        if is_restart { Ok(()) } else { mount.unmount() }
     });
     // The session lasts as long as any program has a file open.
     runtime.shutdown_background();

@@ -33,13 +33,18 @@ use crate::{errors, waiting};
 /// The unit in which free space is shown, and the size of a directory.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Mounts at `mountpoint`, and returns the function that serves requests until the mount ends. Dropping it unmounts.
+/// Mounts at `mountpoint`, unless `device` is the FUSE device of a mount that is there already. Returns the function that
+/// serves requests until the mount ends, and a duplicate of the device.
+///
+/// If `fuser` has mounted, it unmounts the path when the function is dropped, unless the connection has ended. So call
+/// the function without delay: it returns when the connection ends.
 pub(crate) fn mount(
     filesystem: &Arc<Filesystem>,
     arguments: &Arguments,
     mountpoint: &Path,
+    device: Option<std::os::fd::OwnedFd>,
     runtime: &tokio::runtime::Handle,
-) -> io::Result<impl FnOnce() -> io::Result<()> + use<>> {
+) -> io::Result<(impl FnOnce() -> io::Result<()> + use<>, std::os::fd::OwnedFd)> {
     let context = &filesystem.context;
     let mut config = Config::default();
     config.mount_options = vec![
@@ -72,13 +77,14 @@ pub(crate) fn mount(
         callers: Callers::new(),
         is_sync: arguments.flags.contains(&KernelFlag::Sync),
     };
-    let session = Session::new(
-        AsyncAdapter::with_runtime(requests, runtime.clone()),
-        mountpoint,
-        &config,
-    )?;
+    let adapter = AsyncAdapter::with_runtime(requests, runtime.clone());
+    let session = match device {
+        Some(device) => Session::from_fd(adapter, device, config.acl, config)?,
+        None => Session::new(adapter, mountpoint, &config)?,
+    };
+    let device = std::os::fd::AsFd::as_fd(&session).try_clone_to_owned()?;
     context.kernel.connect(session.notifier());
-    Ok(move || session.run())
+    Ok((move || session.run(), device))
 }
 
 struct Requests {
