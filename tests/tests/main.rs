@@ -65,6 +65,7 @@ mod sync;
 mod transfers;
 mod trash;
 mod trees;
+mod unknown_checksums;
 mod upgrade;
 mod verify;
 

@@ -13,6 +13,7 @@ use crate::tree::print;
 
 mod differences;
 mod restore;
+mod same_content;
 
 pub(crate) use differences::diff;
 pub(crate) use restore::restore;

@@ -8,6 +8,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::Entry;
 use serde::Serialize;
 
+use super::same_content::holds_same;
 use crate::args::{SnapshotDiff, SnapshotState};
 use crate::context::Context;
 use crate::print::Named;
@@ -32,12 +33,13 @@ pub(super) struct States {
 
 impl States {
     /// Calls `each` for all names that a directory has in either state, in name order. `is_in_newer` says whether the
-    /// newer state has the directory at all.
+    /// newer state has the directory at all. The last argument of `each` says whether both states have the name, with the
+    /// same content.
     pub(super) async fn names(
         &self,
         below: &str,
         is_in_newer: bool,
-        mut each: impl FnMut(Option<Entry>, Option<Entry>),
+        mut each: impl FnMut(Option<Entry>, Option<Entry>, bool),
     ) -> Result<(), Failure> {
         let list = |root, deepest| {
             let directory = remote_below(root, below)?;
@@ -61,7 +63,14 @@ impl States {
             if right.is_some() {
                 new = next(&mut news).await?;
             }
-            each(left, right);
+            let is_same = match (&left, &right) {
+                (Some(old), Some(new)) => {
+                    let roots = (&self.older, &self.newer);
+                    holds_same(&self.client, roots, &name_of(below, old), (old, new)).await?
+                }
+                _ => false,
+            };
+            each(left, right, is_same);
         }
     }
 }
@@ -75,20 +84,6 @@ pub(super) fn name_of(below: &str, entry: &Entry) -> String {
     match below {
         "" => entry.name.clone(),
         _ => format!("{below}/{}", entry.name),
-    }
-}
-
-/// Whether two entries of a kind have the same content, as far as that is known without reading them. For directories
-/// that is the case, for symlinks if they have the same target.
-pub(super) fn holds_same(old: &Entry, new: &Entry) -> bool {
-    if !old.is_file() {
-        return old.kind == new.kind;
-    }
-    // The number of chunks means nothing: compaction changes it.
-    let holds_same = (old.length, old.crc) == (new.length, new.crc);
-    match old.ino == new.ino {
-        true => holds_same && old.modified_ms == new.modified_ms,
-        false => holds_same && old.known_crc().is_some(),
     }
 }
 
@@ -107,7 +102,7 @@ pub(crate) async fn diff(context: &Context, diff: SnapshotDiff) -> Result<(), Fa
     // Directories still to be compared, by their paths below the two roots.
     let mut todo = vec![String::new()];
     while let Some(below) = todo.pop() {
-        let each = |old, new| compare(&below, old, new, &mut found, &mut todo);
+        let each = |old, new, is_same| compare(&below, (old, new), is_same, &mut found, &mut todo);
         context.until_stopped(states.names(&below, true, each)).await?;
         if format != Format::Json {
             found.drain(..).try_for_each(|one| print(&mut output, format, &one))?;
@@ -132,7 +127,13 @@ fn print(output: &mut Output, format: Format, difference: &Difference) -> Result
 }
 
 /// Records the differences of one name. A directory that was added or removed is reported alone, without its entries.
-fn compare(below: &str, old: Option<Entry>, new: Option<Entry>, found: &mut Vec<Difference>, todo: &mut Vec<String>) {
+fn compare(
+    below: &str,
+    (old, new): (Option<Entry>, Option<Entry>),
+    is_same: bool,
+    found: &mut Vec<Difference>,
+    todo: &mut Vec<String>,
+) {
     let mut note = |change, entry: &Entry| {
         found.push(Difference {
             change,
@@ -142,7 +143,7 @@ fn compare(below: &str, old: Option<Entry>, new: Option<Entry>, found: &mut Vec<
     };
     match (old, new) {
         (Some(old), Some(new)) if records::kind(&old.kind) == records::kind(&new.kind) => {
-            if (old.mode, old.modified_ms) != (new.mode, new.modified_ms) || !holds_same(&old, &new) {
+            if (old.mode, old.modified_ms) != (new.mode, new.modified_ms) || !is_same {
                 note("changed", &new);
             }
             if old.is_directory() {

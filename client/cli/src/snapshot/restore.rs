@@ -9,7 +9,7 @@ use gabion_client::terminal::{Failure, FileProgress, Output, Progress, Tally, te
 use gabion_client::{Attributes, CopyOptions, LinkAttributes, LinkOptions, snapshot_path};
 use gabion_protocol::messages::master::Entry;
 
-use super::differences::{States, holds_same, name_of};
+use super::differences::{States, name_of};
 use crate::args::SnapshotRestore;
 use crate::context::Context;
 use crate::each::finish;
@@ -96,17 +96,13 @@ impl Work<'_> {
         let mut todo = vec![(String::new(), is_there)];
         while let Some((below, is_there)) = todo.pop() {
             let mut plan = Plan::default();
-            let each = |old: Option<Entry>, new: Option<Entry>| {
+            let each = |old: Option<Entry>, new: Option<Entry>, is_same: bool| {
                 let Some(name) = old.as_ref().or(new.as_ref()).map(|entry| name_of(&below, entry)) else {
                     return;
                 };
                 if old.as_ref().is_some_and(Entry::is_directory) {
                     todo.push((name.clone(), new.as_ref().is_some_and(Entry::is_directory)));
                 }
-                let is_same = old
-                    .as_ref()
-                    .zip(new.as_ref())
-                    .is_none_or(|(old, new)| holds_same(old, new));
                 let difference = (!is_same).then(|| (Difference::Content, "changed".to_owned()));
                 plan.add(
                     &policy,

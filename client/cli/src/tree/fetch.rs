@@ -1,7 +1,6 @@
 //! Fetches one file, verifies it, and only then gives it its name.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use gabion_client::terminal::{Failure, FileProgress};
 use gabion_client::{DownloadOptions, FileReader, ResumedDownload};
@@ -9,7 +8,7 @@ use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use super::destination::Destination;
-use super::file_diff::checksum;
+use super::file_diff::is_same;
 use super::local;
 use super::run::Options;
 use crate::context::Context;
@@ -69,8 +68,8 @@ pub(super) async fn fetch(
     let reader = context.client.open(source).await?;
     let entry = reader.entry().clone();
     if options.is_resumed && found.is_some_and(|found| found.is_file() && found.len() == entry.length) {
-        let here = checksum(&target, entry.length, &Arc::new(bar.silent())).await?;
-        if here == Some(entry.crc) {
+        let compared = is_same(&context.client, (&target, source), &entry, &bar);
+        if context.until_stopped(compared).await? {
             ResumedDownload::forget(&target);
             bar.reach(entry.length);
             return Ok((entry.clone(), entry.length));

@@ -9,6 +9,7 @@ use gabion_client::terminal::{Failure, FileProgress};
 use gabion_client::{Client, local_crc};
 use gabion_protocol::FsPath;
 use gabion_protocol::checksum::{RunningCrc, crc};
+use gabion_protocol::messages::master::Entry;
 
 use super::compare::{Depth, Difference};
 use super::listing::Node;
@@ -72,8 +73,34 @@ impl FileDiff {
             at += remote.len() as u64;
             self.bar.advance(remote.len() as u64);
         }
+        if at != self.here.length {
+            let why = format!("{} bytes here, {at} on the cluster", self.here.length);
+            return Ok(Some((Difference::Length, why)));
+        }
         Ok(self.there.crc.and_then(|known| differs(local.crc.crc(), known)))
     }
+}
+
+/// Whether the file `local` has the same content as the file `remote`, whose entry is `entry`. The bytes are compared if
+/// the masters do not know the checksum.
+pub(super) async fn is_same(
+    client: &Client,
+    (local, remote): (&Path, &FsPath),
+    entry: &Entry,
+    bar: &FileProgress,
+) -> Result<bool, Failure> {
+    let found = std::fs::metadata(local).map_err(|error| Failure::local("read", local.display(), &error))?;
+    let diff = FileDiff {
+        client: client.clone(),
+        local: local.to_owned(),
+        remote: remote.clone(),
+        here: Node::from(&found),
+        there: entry.clone().into(),
+        depth: Depth::Checksums,
+        bar: Arc::new(bar.silent()),
+    };
+    let (difference, _) = Box::pin(diff.compare()).await?;
+    Ok(difference.is_none())
 }
 
 fn differs(here: u32, there: u32) -> Option<(Difference, String)> {
@@ -83,7 +110,7 @@ fn differs(here: u32, there: u32) -> Option<(Difference, String)> {
 }
 
 /// Returns the CRC of the first `length` bytes of a local file, or `None` if it has fewer.
-pub(crate) async fn checksum(path: &Path, length: u64, bar: &Arc<FileProgress>) -> Result<Option<u32>, Failure> {
+async fn checksum(path: &Path, length: u64, bar: &Arc<FileProgress>) -> Result<Option<u32>, Failure> {
     let cannot = |error: std::io::Error| Failure::local("read", path.display(), &error);
     let file = File::open(path).map_err(cannot)?;
     let bar = Arc::clone(bar);

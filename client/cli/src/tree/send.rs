@@ -12,7 +12,7 @@ use gabion_protocol::{ErrorCode, FsPath};
 
 use super::apply::with_advice;
 use super::changed;
-use super::file_diff::checksum;
+use super::file_diff::is_same;
 use super::local;
 use super::run::Options;
 use crate::context::Context;
@@ -116,8 +116,8 @@ async fn stored_before(
     let Some(entry) = there.filter(|entry| entry.is_file() && entry.length == length) else {
         return Ok(None);
     };
-    let here = checksum(source, length, &Arc::new(bar.silent())).await?;
-    Ok((here == Some(entry.crc)).then_some(entry))
+    let compared = is_same(&context.client, (source, target), &entry, bar);
+    Ok(context.until_stopped(compared).await?.then_some(entry))
 }
 
 async fn send_bytes(
