@@ -28,6 +28,7 @@ pub(crate) mod local;
 pub(crate) mod place;
 pub(crate) mod plan;
 pub(crate) mod preserve;
+mod read_only;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod send;

@@ -341,9 +341,13 @@ async fn read_remote(client: &Client, remote: &FsPath, local: PathBuf) -> Result
 /// Gives a local file, directory or symlink the metadata `wanted`.
 fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut SkippedMetadata) {
     let shown = path.display();
-    let Ok(found) = std::fs::symlink_metadata(path) else {
+    let found = match std::fs::symlink_metadata(path) {
+        Ok(found) => found,
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            return losses.add(format!("the attributes of {shown} are not kept: {error}"));
+        }
         // The file could not be fetched, which was reported already.
-        return;
+        Err(_) => return,
     };
     // Another program has put something else there meanwhile. Its metadata is not changed, and no symlink is followed.
     if found.is_symlink() != wanted.is_link {
@@ -352,12 +356,13 @@ fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut 
     }
     let is_owned = set_owner(path, &found, &wanted.attributes, people, losses);
     if !wanted.is_link {
-        for (name, value) in wanted
-            .attributes
-            .extended
-            .iter()
-            .filter(|(name, _)| name.starts_with(OF_USERS))
-        {
+        let extended = wanted.attributes.extended.iter();
+        let mut extended = extended.filter(|(name, _)| name.starts_with(OF_USERS)).peekable();
+        if extended.peek().is_some() && found.mode() & Mode::WUSR.bits() == 0 {
+            // Even the owner needs write permission to set an attribute. If this fails, that failure is reported.
+            let _ = rustix::fs::chmod(path, Mode::from_raw_mode(found.mode() & !SET_ID_BITS) | Mode::WUSR);
+        }
+        for (name, value) in extended {
             if let Err(error) = rustix::fs::lsetxattr(path, name, value, XattrFlags::empty()) {
                 losses.add(format!("the attribute {name} of {shown} is not kept: {error}"));
             }

@@ -16,6 +16,7 @@ use super::jobs::Jobs;
 use super::place::{Place, Route};
 use super::plan::{Act, Plan, Step};
 use super::preserve::{self, SkippedMetadata};
+use super::read_only::Unlocked;
 use super::{fetch, send};
 use crate::context::Context;
 use crate::each;
@@ -126,6 +127,7 @@ pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) ->
     for (name, failure) in std::mem::take(&mut plan.failures) {
         runner.done.tally.failed(name, failure);
     }
+    let unlocked = Unlocked::for_plan(options.root(), &plan);
     // Locally, the entries of a directory are removed before it.
     let mut removed = runner.change(plan.of(Act::Clear).rev()).await;
     runner.done.totals.directories = runner.change(plan.of(Act::Make)).await;
@@ -134,17 +136,19 @@ pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) ->
     runner.done.totals.links = links;
     runner.done.tally.done += links;
     runner.change(plan.of(Act::Touch)).await;
-    if !runner.done.tally.is_hopeless() {
-        let routes = plan.preserved.iter().filter_map(|(roots, name)| roots.join(name).ok());
-        preserve::preserve(context, options.root(), routes, &mut runner.done.losses).await?;
-    }
-    runner.done.took = progress.finish();
     if runner.done.tally.is_clean() {
         removed += runner.change(plan.of(Act::Remove).rev()).await;
     } else if plan.of(Act::Remove).next().is_some() {
         context.say("nothing was removed, because not everything went well before");
     }
     runner.done.removed = removed;
+    drop(unlocked);
+    // Metadata comes last, because every change in a directory moves its time, and its mode may forbid changes.
+    if !runner.done.tally.is_hopeless() {
+        let routes = plan.preserved.iter().filter_map(|(roots, name)| roots.join(name).ok());
+        preserve::preserve(context, options.root(), routes, &mut runner.done.losses).await?;
+    }
+    runner.done.took = progress.finish();
     Ok(runner.done)
 }
 
