@@ -1,23 +1,32 @@
 //! Who may do what, and when: the checks between a verified signature and its operation.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use hyper::http::Extensions;
+use hyper::header::TRANSFER_ENCODING;
 use hyper::{HeaderMap, Uri};
 use s3s::access::{S3Access, S3AccessContext};
-use s3s::auth::{S3Auth, SecretKey};
+use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use tokio::sync::Semaphore;
 
+use crate::dispatch::Verified;
 use crate::errors::from_cluster;
-use crate::headers::{header, parameters};
+use crate::headers::{body_length, parameters};
 use crate::keys::{AccessKey, KeyCache};
 use crate::memory::REQUEST_BYTES;
-use crate::request::RequestState;
+use crate::service::{WITH_DOCUMENT, WITHOUT_DOCUMENT};
+use crate::xml_input;
 
-/// The longest XML body. A list of 10,000 parts with checksums has about half of it.
-const XML_BYTES_MAX: u64 = 4 << 20;
+/// Parameters that name operations which `s3s` does not know. It would answer with a listing or an object.
+const UNKNOWN_SUBRESOURCES: [&str; 5] = [
+    "abac",
+    "annotation",
+    "default-storage-class",
+    "metadataConfiguration",
+    "part",
+];
 
 /// Supplies secrets to `s3s`, and admits the requests that it has verified.
 #[derive(Clone)]
@@ -34,6 +43,16 @@ impl Gatekeeper {
             keys: Arc::new(keys),
             running: Arc::new(Semaphore::new(requests)),
             wait,
+        }
+    }
+
+    /// Returns the key that has made a verified signature.
+    pub(crate) async fn signer(&self, credentials: Credentials) -> S3Result<AccessKey> {
+        let key = self.key(&credentials.access_key).await?;
+        // The name may have gone to another key since the signature was verified.
+        match key.secret == credentials.secret_key.expose() {
+            true => Ok(key),
+            false => Err(s3_error!(AccessDenied, "The request is not signed with a valid key.")),
         }
     }
 
@@ -57,16 +76,15 @@ impl S3Auth for Gatekeeper {
 #[async_trait::async_trait]
 impl S3Access for Gatekeeper {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result {
-        let not_signed = || s3_error!(AccessDenied, "The request is not signed with a valid key.");
-        let credentials = context.credentials().ok_or_else(not_signed)?;
-        let key = self.key(&credentials.access_key).await?;
-        // The name may have gone to another key since the signature was verified.
-        if key.secret != credentials.secret_key.expose() {
-            return Err(not_signed());
+        let request = Verified::of(context.extensions_mut());
+        // An admitted request comes again with its document.
+        if request.state.permit.get().is_some() {
+            return Ok(());
         }
+        let key = &request.key;
         let operation = context.s3_op().name();
         if let Some(bucket) = context.s3_path().get_bucket_name() {
-            check_bucket(&key, bucket)?;
+            check_bucket(key, bucket)?;
         }
         if key.is_read_only && !context.method().is_safe() {
             return Err(s3_error!(AccessDenied, "This access key is read-only."));
@@ -78,27 +96,32 @@ impl S3Access for Gatekeeper {
                 "An access key that is limited to a bucket cannot delete it."
             ));
         }
+        let has_document = WITH_DOCUMENT.contains(&operation);
+        if !has_document && !WITHOUT_DOCUMENT.contains(&operation) {
+            return Err(s3_error!(NotImplemented, "{operation} is not supported by Gabion."));
+        }
         check_parameters(operation, context.uri())?;
 
-        let turn = Arc::clone(&self.running).acquire_many_owned(weight(operation, context.headers())?);
+        let weight = if has_document {
+            document_weight(&request.headers)?
+        } else {
+            1
+        };
+        let turn = Arc::clone(&self.running).acquire_many_owned(weight);
         let Ok(Ok(permit)) = tokio::time::timeout(self.wait, turn).await else {
             return Err(s3_error!(
                 SlowDown,
                 "The gateway runs as many requests as its --memory allows."
             ));
         };
-        let extensions = context.extensions_mut();
-        if let Some(state) = extensions.get::<Arc<RequestState>>() {
-            state.permit.get_or_init(|| permit);
+        request.state.permit.get_or_init(|| permit);
+        request.has_document.store(has_document, Ordering::Relaxed);
+        match has_document {
+            // This stops s3s. The dispatcher discards the error, reads the document, and calls s3s again.
+            true => Err(s3_error!(MissingRequestBodyError)),
+            false => Ok(()),
         }
-        extensions.insert(key);
-        Ok(())
     }
-}
-
-/// Returns the key with which an admitted request was signed.
-pub(crate) fn signer(extensions: &Extensions) -> &AccessKey {
-    extensions.get().expect("the gatekeeper has admitted the request")
 }
 
 /// Fails with `AccessDenied` if `key` is limited to another bucket.
@@ -112,22 +135,23 @@ pub(crate) fn check_bucket(key: &AccessKey, bucket: &str) -> S3Result {
     }
 }
 
-/// Refuses what `s3s` has taken for a plain PUT or DELETE only because it does not know a parameter: `PUT
-/// ?renameObject` must not leave an empty object.
+/// Refuses a request that `s3s` has taken for a plain operation only because it does not know a parameter. For example,
+/// `PUT ?renameObject` must not leave an empty object.
 fn check_parameters(operation: &str, uri: &Uri) -> S3Result {
-    if !matches!(
+    let is_plain_change = matches!(
         operation,
         "PutObject" | "CopyObject" | "DeleteObject" | "CreateBucket" | "DeleteBucket"
-    ) {
-        return Ok(());
-    }
+    );
     let is_harmless = |name: &str| {
         let is_header = ["x-", "content-", "cache-"]
             .iter()
             .any(|prefix| name.starts_with(prefix));
-        (is_header && name != "x-amz-copy-source") || name == "versionid"
+        is_header || name == "versionid"
     };
-    match parameters(uri).find(|(name, _)| !is_harmless(&name.to_ascii_lowercase())) {
+    let is_refused = |name: &str| {
+        UNKNOWN_SUBRESOURCES.contains(&name) || (is_plain_change && !is_harmless(&name.to_ascii_lowercase()))
+    };
+    match parameters(uri).find(|(name, _)| is_refused(name)) {
         Some((name, _)) => Err(s3_error!(
             NotImplemented,
             "The parameter {name:?} is not supported in this request."
@@ -136,23 +160,14 @@ fn check_parameters(operation: &str, uri: &Uri) -> S3Result {
     }
 }
 
-/// Returns for how many requests this one counts. Fails if it has an XML body of unknown or excessive length.
-fn weight(operation: &str, headers: &HeaderMap) -> S3Result<u32> {
-    if matches!(operation, "PutObject" | "UploadPart") {
-        return Ok(1);
-    }
-    if headers.contains_key("transfer-encoding") || headers.contains_key("x-amz-decoded-content-length") {
-        return Err(s3_error!(
-            MissingContentLength,
-            "{operation} needs a Content-Length, and no chunks."
-        ));
-    }
-    match header(headers, "content-length").map_or(Ok(0), str::parse::<u64>) {
-        // XML is held as it arrives, in one piece, and parsed.
-        Ok(length @ ..=XML_BYTES_MAX) => Ok(1 + (3 * length / REQUEST_BYTES) as u32),
-        _ => Err(s3_error!(
-            MaxMessageLengthExceeded,
-            "The body of {operation} may have at most {XML_BYTES_MAX} bytes."
-        )),
-    }
+/// Returns for how many requests one with an XML document counts. Fails if the document is too long.
+fn document_weight(headers: &HeaderMap) -> S3Result<u32> {
+    let length = match body_length(headers)? {
+        Some(length) if length > xml_input::BYTES_MAX => return Err(xml_input::too_long(xml_input::BYTES_MAX)),
+        Some(length) => length,
+        None if headers.contains_key(TRANSFER_ENCODING) => xml_input::BYTES_MAX,
+        None => 0,
+    };
+    // The document is held as it was sent, as it is rewritten, and as it is parsed.
+    Ok(1 + (3 * length / REQUEST_BYTES) as u32)
 }

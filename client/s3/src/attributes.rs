@@ -1,18 +1,19 @@
 //! What an object has besides its bytes, as extended attributes of its file. Those that other programs share are named
 //! in [`gabion_client::objects`].
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS, USER_PREFIX};
 use gabion_client::{AttributeChange, Metadata};
+use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
-use hyper::{HeaderMap, Uri};
 use s3s::dto::{self, ETag, Timestamp};
 use s3s::{S3Result, s3_error};
 
 use crate::checksums::{Algorithm, Checksum, Digests};
-use crate::headers::{header, parameter, parameters};
+use crate::encoded_words;
+use crate::headers::header;
 
 /// The checksum with which a file was created: the algorithm, a space, and the value.
 pub(crate) const CHECKSUM: &str = "s3.checksum";
@@ -21,14 +22,19 @@ pub(crate) const ORIGIN: &str = "s3.origin";
 /// The MD5 of no bytes.
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 /// The headers that are stored with an object and returned with it.
-pub(crate) const STORED_HEADERS: [&str; 6] = [
+pub(crate) const STORED_HEADERS: [&str; 7] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
     "content-language",
     "content-type",
     "expires",
+    REDIRECT_HEADER,
 ];
+/// The stored header that a copy does not inherit, and that a read cannot override.
+pub(crate) const REDIRECT_HEADER: &str = "x-amz-website-redirect-location";
+/// Begins the names of the headers that hold user metadata.
+pub(crate) const USER_HEADER_PREFIX: &str = "x-amz-meta-";
 
 // The limits of S3.
 const HEADERS_BYTES_MAX: usize = 8 << 10;
@@ -74,30 +80,25 @@ pub(crate) fn replacing(file: &Metadata, new: Vec<AttributeChange>) -> Vec<Attri
         .collect()
 }
 
-/// Returns the attributes for the headers and the `user` metadata of a request. Fails if they are too large.
-pub(crate) fn for_metadata(
-    headers: &HeaderMap,
-    uri: &Uri,
-    user: Option<&dto::Metadata>,
-) -> S3Result<Vec<AttributeChange>> {
-    let mut user = user.cloned().unwrap_or_default();
-    // Some SDKs move headers into the query of a URL that they sign.
-    user.extend(parameters(uri).filter_map(|(name, value)| {
-        Some((
-            name.to_ascii_lowercase().strip_prefix("x-amz-meta-")?.to_owned(),
-            value.into_owned(),
-        ))
+/// Returns the attributes for the stored headers and the user metadata of a request. Fails if they are too large.
+pub(crate) fn for_metadata(headers: &HeaderMap) -> S3Result<Vec<AttributeChange>> {
+    let user = Vec::from_iter(headers.keys().filter_map(|name| {
+        let value = header(headers, name.as_str())?;
+        let name = name
+            .as_str()
+            .strip_prefix(USER_HEADER_PREFIX)
+            .filter(|name| !name.is_empty())?;
+        Some((name, encoded_words::decode(value).unwrap_or_else(|| value.to_owned())))
     }));
-    let stored = STORED_HEADERS.map(|name| match (name, header(headers, name).unwrap_or_default()) {
-        // This encoding is one of the request, not of the object.
-        ("content-encoding", value) => {
-            let others: Vec<_> = value
-                .split(',')
-                .filter(|coding| coding.trim() != "aws-chunked")
-                .collect();
-            (name, others.join(",").trim().to_owned())
+    let stored = STORED_HEADERS.map(|name| {
+        let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+        if name != "content-encoding" {
+            return (name, value.to_vec());
         }
-        (_, value) => (name, value.to_owned()),
+        // This encoding applies to the request, not to the object.
+        let codings = value.split(|byte| *byte == b',');
+        let others = codings.filter(|coding| !coding.trim_ascii().eq_ignore_ascii_case(b"aws-chunked"));
+        (name, Vec::from_iter(others).join(&b',').trim_ascii().to_vec())
     });
     if user.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > USER_BYTES_MAX
         || stored.iter().map(|(_, value)| value.len()).sum::<usize>() > HEADERS_BYTES_MAX
@@ -118,33 +119,37 @@ pub(crate) fn for_metadata(
 }
 
 /// Returns the attribute for the tags in `x-amz-tagging`, if there are any. Fails as [`for_tags`].
-pub(crate) fn for_tagging_header(headers: &HeaderMap, uri: &Uri) -> S3Result<Option<AttributeChange>> {
-    let encoded = header(headers, "x-amz-tagging")
-        .map(Into::into)
-        .or_else(|| parameter(uri, "x-amz-tagging"));
-    encoded
+pub(crate) fn for_tagging_header(headers: &HeaderMap) -> S3Result<Option<AttributeChange>> {
+    header(headers, "x-amz-tagging")
         .map(|encoded| for_tags(&decode_tags(encoded.as_bytes())))
         .transpose()
 }
 
-/// Returns the attribute for `tags`. Fails with `InvalidTag` beyond S3's limits.
+/// Returns the attribute for `tags`, sorted by key. Fails with `InvalidTag` beyond S3's limits.
 pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
-    let mut names = BTreeSet::new();
-    let mut encoded = form_urlencoded::Serializer::new(String::new());
+    let mut sorted = BTreeMap::new();
     for tag in tags {
         let [name, value] = [&tag.key, &tag.value].map(|text| text.as_deref().unwrap_or_default());
         let fits =
             (1..=TAG_NAME_CHARS_MAX).contains(&name.chars().count()) && value.chars().count() <= TAG_VALUE_CHARS_MAX;
-        if !fits || !names.insert(name) || names.len() > TAGS_MAX || [name, value].concat().contains(char::is_control) {
+        if !fits
+            || sorted.insert(name, value).is_some()
+            || sorted.len() > TAGS_MAX
+            || [name, value].concat().contains(char::is_control)
+        {
             return Err(s3_error!(
                 InvalidTag,
                 "An object may have {TAGS_MAX} tags, with different keys of 1 to {TAG_NAME_CHARS_MAX} printable \
                  characters and values of up to {TAG_VALUE_CHARS_MAX}."
             ));
         }
-        encoded.append_pair(name, value);
     }
-    Ok(set(TAGS, encoded.finish()))
+    Ok(set(
+        TAGS,
+        form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(sorted)
+            .finish(),
+    ))
 }
 
 pub(crate) fn tags(file: &Metadata) -> Vec<dto::Tag> {
@@ -194,6 +199,12 @@ pub(crate) fn etag(object: &Metadata) -> ETag {
     })
 }
 
+/// Returns the mode for a file that takes its bytes from `source`. It does not get the owner of `source`, so it must not
+/// get its setuid, setgid or sticky bit either.
+pub(crate) fn mode_of_copy(source: &Metadata) -> u32 {
+    source.entry.mode & 0o777
+}
+
 /// Returns the length of an object. A directory is an empty one, whatever it holds.
 pub(crate) fn length(object: &Metadata) -> u64 {
     if object.entry.is_file() { object.entry.length } else { 0 }
@@ -236,14 +247,7 @@ mod tests {
 
     #[test]
     fn the_encoding_of_the_request_is_not_stored() {
-        let stored = |value| {
-            for_metadata(
-                &crate::headers::of(&[("content-encoding", value)]),
-                &Uri::default(),
-                None,
-            )
-            .unwrap()
-        };
+        let stored = |value| for_metadata(&crate::headers::of(&[("content-encoding", value)])).unwrap();
         assert_eq!(stored("aws-chunked"), []);
         assert_eq!(stored("aws-chunked, gzip"), [set("s3.header.content-encoding", "gzip")]);
     }

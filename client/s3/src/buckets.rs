@@ -3,12 +3,12 @@
 use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
-use gabion_client::objects::DIRECTORY_MARKER;
-use gabion_client::{AttributeFilter, DirOptions, KeyQuery, Precondition};
+use gabion_client::{AttributeFilter, DirOptions};
 use gabion_protocol::process::wall_ms;
 use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
 use s3s::{S3Result, s3_error};
 
+use crate::empty_directories::{self, WithQuota};
 use crate::errors::from_cluster;
 use crate::keys::AccessKey;
 use crate::store::{self, Bucket, Store};
@@ -37,9 +37,27 @@ pub(crate) async fn create(bucket: &Bucket) -> S3Result {
     }
 }
 
-/// Returns a page of the buckets that `key` reaches.
-pub(crate) async fn list(store: &Store, key: &AccessKey, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
-    let limit = input.max_buckets.unwrap_or(PAGE_BUCKETS_MAX).clamp(1, PAGE_BUCKETS_MAX) as usize;
+/// Returns a page of the buckets that `key` reaches. All of them are in `region`.
+pub(crate) async fn list(
+    store: &Store,
+    key: &AccessKey,
+    region: &str,
+    input: ListBucketsInput,
+) -> S3Result<ListBucketsOutput> {
+    let limit = match input.max_buckets.unwrap_or(PAGE_BUCKETS_MAX) {
+        limit @ 1..=PAGE_BUCKETS_MAX => limit as usize,
+        _ => {
+            return Err(s3_error!(
+                InvalidArgument,
+                "max-buckets must be 1 to {PAGE_BUCKETS_MAX}."
+            ));
+        }
+    };
+    // S3 reports regions only if the request has a parameter.
+    let bucket_region = (input != ListBucketsInput::default()).then(|| region.to_owned());
+    let is_in_region = input
+        .bucket_region
+        .is_none_or(|asked| asked.is_empty() || asked == region);
     let prefix = input.prefix.as_deref().unwrap_or_default();
     let filter = AttributeFilter::Named(vec![CREATED.to_owned()]);
     let mut entries = pin!(store::entries_after(
@@ -49,7 +67,7 @@ pub(crate) async fn list(store: &Store, key: &AccessKey, input: ListBucketsInput
         filter
     ));
     let (mut buckets, mut continuation_token) = (Vec::<dto::Bucket>::new(), None);
-    while let Some(found) = entries.try_next().await.map_err(from_cluster)? {
+    while is_in_region && let Some(found) = entries.try_next().await.map_err(from_cluster)? {
         let name = &found.entry.name;
         if !(found.entry.is_directory()
             && s3s::path::check_bucket_name(name)
@@ -66,7 +84,7 @@ pub(crate) async fn list(store: &Store, key: &AccessKey, input: ListBucketsInput
         buckets.push(dto::Bucket {
             creation_date: Some(attributes::timestamp(created.unwrap_or(found.entry.modified_ms))),
             name: Some(found.entry.name),
-            bucket_region: None,
+            bucket_region: bucket_region.clone(),
         });
     }
     Ok(ListBucketsOutput {
@@ -81,41 +99,13 @@ pub(crate) async fn list(store: &Store, key: &AccessKey, input: ListBucketsInput
 /// which S3's clients can neither see nor remove.
 pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
     let directory = bucket.require().await?;
-    let not_empty = |what: &str| s3_error!(BucketNotEmpty, "The bucket {} still holds {what:?}.", bucket.name);
-    let query = KeyQuery {
-        limit: 1,
-        marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
-        ..Default::default()
-    };
-    if let Some(first) = bucket
-        .client
-        .list_keys(&bucket.path, query)
-        .await
-        .map_err(from_cluster)?
-        .keys
-        .first()
-    {
-        return Err(not_empty(&first.key));
-    }
-    // One by one, and never recursively: the masters refuse a directory into which an object was put meanwhile.
-    let names = bucket.names();
-    let mut ancestors = vec![(bucket.path.clone(), directory.entry.ino)];
-    while let Some((path, ino)) = ancestors.last() {
-        let page = names
-            .list(path, None, 1, AttributeFilter::All)
-            .await
-            .map_err(from_cluster)?;
-        let Some(first) = page.entries.first() else {
-            let change = store::change(Some(Precondition::Inode(*ino)), Vec::new());
-            names.delete(path, change).await.map_err(from_cluster)?;
-            ancestors.pop();
-            continue;
-        };
-        let path = store::child(path, &first.entry.name)?;
-        if !first.entry.is_directory() || first.attribute(DIRECTORY_MARKER).is_some() {
-            return Err(not_empty(path.as_str()));
-        }
-        ancestors.push((path, first.entry.ino));
+    let removed = empty_directories::remove(bucket, &bucket.path, directory.entry.ino, WithQuota::Remove).await;
+    if let Some(why) = removed.map_err(from_cluster)? {
+        return Err(s3_error!(
+            BucketNotEmpty,
+            "The bucket {} is not empty: {why}.",
+            bucket.name
+        ));
     }
     bucket.delete_tree(&bucket.uploads).await
 }

@@ -4,13 +4,14 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use crc_fast::CrcAlgorithm;
-use hyper::HeaderMap;
+use hyper::{HeaderMap, StatusCode};
 use s3s::checksum::ChecksumHasher;
-use s3s::crypto::{Checksum as _, Md5};
+use s3s::crypto::{Checksum as _, Md5, Sha256};
 use s3s::dto::{self, ChecksumType};
 use s3s::{S3Result, s3_error};
 
-use crate::headers::header;
+use crate::errors;
+use crate::headers::{header, is_aws_chunked};
 
 const HEADER_PREFIX: &str = "x-amz-checksum-";
 
@@ -75,6 +76,11 @@ impl Algorithm {
         }
     }
 
+    /// Returns the name of the header that holds such a checksum.
+    pub(crate) fn header_name(self) -> String {
+        format!("{HEADER_PREFIX}{}", self.name().to_ascii_lowercase())
+    }
+
     /// Returns the CRC and its length in bytes, if this is one.
     pub(crate) fn crc(self) -> Option<(CrcAlgorithm, usize)> {
         match self {
@@ -117,7 +123,7 @@ impl Checksum {
     pub(crate) fn from_headers(headers: &HeaderMap) -> S3Result<Option<Self>> {
         let mut found = headers.iter().filter_map(|(name, value)| {
             let name = name.as_str().strip_prefix(HEADER_PREFIX)?;
-            (!matches!(name, "algorithm" | "mode" | "type")).then_some((name, value))
+            (!matches!(name, "algorithm" | "mode" | "type") && !value.is_empty()).then_some((name, value))
         });
         match (found.next(), found.next()) {
             (None, _) => Ok(None),
@@ -139,6 +145,16 @@ impl Checksum {
         } else {
             ChecksumType::FULL_OBJECT
         })
+    }
+
+    pub(crate) fn is_of_no_bytes(&self) -> bool {
+        *self == self.algorithm.finish(self.algorithm.hasher())
+    }
+
+    /// Removes the number of parts from the end of a composite checksum.
+    pub(crate) fn without_part_count(mut self) -> Self {
+        self.value.truncate(self.value.find('-').unwrap_or(self.value.len()));
+        self
     }
 
     /// Fails with `BadDigest` unless the client has `sent` this checksum. It may leave out the number of parts.
@@ -176,6 +192,8 @@ pub(crate) struct Digests {
 pub(crate) struct Verifier {
     md5: Md5,
     hasher: Option<(Algorithm, Box<ChecksumHasher>)>,
+    /// The hash that the signature covers, in hexadecimal, and its hasher.
+    signed: Option<(String, Box<Sha256>)>,
     sent_md5: Option<Vec<u8>>,
     sent: Option<Checksum>,
     needs_trailer: bool,
@@ -207,7 +225,10 @@ impl Verifier {
                 other.name()
             ));
         }
+        let signed = header(headers, "x-amz-content-sha256")
+            .filter(|hash| *hash != "UNSIGNED-PAYLOAD" && !is_aws_chunked(headers));
         Ok(Self {
+            signed: signed.map(|hash| (hash.to_ascii_lowercase(), Box::new(Sha256::new()))),
             md5: Md5::new(),
             hasher: algorithm.map(|algorithm| (algorithm, Box::new(algorithm.hasher()))),
             sent_md5: sent_md5.transpose()?,
@@ -218,6 +239,9 @@ impl Verifier {
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.md5.update(bytes);
+        if let Some((_, hasher)) = &mut self.signed {
+            hasher.update(bytes);
+        }
         if let Some((_, hasher)) = &mut self.hasher {
             hasher.update(bytes);
         }
@@ -225,6 +249,16 @@ impl Verifier {
 
     /// Returns the digests. Fails if one differs from the client's, or an announced trailer is missing.
     pub(crate) fn finish(self, trailers: Option<HeaderMap>) -> S3Result<Digests> {
+        if self
+            .signed
+            .is_some_and(|(signed, hasher)| signed != hex(&hasher.finalize()))
+        {
+            return Err(errors::custom(
+                "XAmzContentSHA256Mismatch",
+                StatusCode::BAD_REQUEST,
+                "The body does not match x-amz-content-sha256.",
+            ));
+        }
         let md5 = self.md5.finalize();
         if self.sent_md5.is_some_and(|sent| sent != md5) {
             return Err(s3_error!(BadDigest, "The body does not match Content-MD5."));

@@ -1,9 +1,9 @@
 //! The conditions of reads, in the order of RFC 9110, section 13.2.2.
 
 use hyper::HeaderMap;
-use s3s::dto::{Timestamp, TimestampFormat};
+use s3s::dto::Timestamp;
 
-use crate::headers::header;
+use crate::headers::{date, header};
 
 /// What the conditions of a read say.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,10 +44,6 @@ pub(crate) fn is_range_valid(headers: &HeaderMap, etag: &str, modified: &Timesta
 /// Whether a `list` of ETags is `*` or holds `etag`. As in S3, the quotes may be missing.
 pub(crate) fn matches(list: &str, etag: &str) -> bool {
     list == "*" || list.split(',').any(|item| item.trim().trim_matches('"') == etag)
-}
-
-fn date(text: &str) -> Option<Timestamp> {
-    Timestamp::parse(TimestampFormat::HttpDate, text).ok()
 }
 
 #[cfg(test)]

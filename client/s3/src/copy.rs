@@ -1,16 +1,20 @@
 //! CopyObject. The copy shares the chunks of its source, so no byte is moved.
 
-use gabion_client::objects::{self, ETAG, TAGS};
+use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, ErrorCode, FileReader, Metadata, Precondition};
 use gabion_protocol::process::wall_ms;
+use hyper::HeaderMap;
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
-use s3s::{S3Request, S3Result, s3_error};
+use s3s::{S3Result, s3_error};
 
-use crate::attributes::{self, CHECKSUM, ORIGIN};
-use crate::checksums::{Algorithm, Digests, with_checksum};
+use crate::attributes::{self, CHECKSUM, ORIGIN, REDIRECT_HEADER};
+use crate::checksums::{Algorithm, Checksum, Digests, with_checksum};
 use crate::conditions::{self, Decision};
+use crate::destination::Destination;
+use crate::dispatch::Verified;
 use crate::errors::{from_cluster, precondition_failed};
 use crate::headers::header;
+use crate::part_sizes::PART_SIZES;
 use crate::payload::Payload;
 use crate::store::{self, Object, Store};
 use crate::{access, write};
@@ -24,15 +28,15 @@ pub(crate) struct Source {
 
 impl Source {
     /// Opens `source`. Fails if it is missing, the signer of `request` may not read it, or a condition on it is false.
-    pub(crate) async fn open<T>(store: &Store, source: &CopySource, request: &S3Request<T>) -> S3Result<Self> {
+    pub(crate) async fn open(store: &Store, source: &CopySource, request: &Verified) -> S3Result<Self> {
         let object = match source {
             CopySource::Bucket {
                 bucket,
                 key,
                 version_id,
             } if matches!(version_id.as_deref(), None | Some("null")) => {
-                access::check_bucket(access::signer(&request.extensions), bucket)?;
-                store.object(bucket, key)?
+                access::check_bucket(&request.key, bucket)?;
+                store.readable(bucket, key).await?
             }
             _ => {
                 return Err(s3_error!(
@@ -50,9 +54,9 @@ impl Source {
     }
 }
 
-pub(crate) async fn copy(store: &Store, request: S3Request<CopyObjectInput>) -> S3Result<CopyObjectOutput> {
-    let target = store.object(&request.input.bucket, &request.input.key)?;
-    let (made, digests) = match Box::pin(copy_to(store, &target, &request)).await {
+pub(crate) async fn copy(store: &Store, input: CopyObjectInput, request: &Verified) -> S3Result<CopyObjectOutput> {
+    let target = store.object(&input.bucket, &input.key)?;
+    let (made, digests) = match Box::pin(copy_to(store, &input.copy_source, &target, request)).await {
         Ok(copied) => copied,
         Err(error) => {
             let made = write::made_by(&target, write::origin(&request.headers))
@@ -65,6 +69,7 @@ pub(crate) async fn copy(store: &Store, request: S3Request<CopyObjectInput>) -> 
     let result = CopyObjectResult {
         e_tag: Some(ETag::Strong(digests.etag)),
         last_modified: Some(attributes::timestamp(made.entry.modified_ms)),
+        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
     Ok(CopyObjectOutput {
@@ -75,66 +80,45 @@ pub(crate) async fn copy(store: &Store, request: S3Request<CopyObjectInput>) -> 
 
 async fn copy_to(
     store: &Store,
+    source: &CopySource,
     target: &Object,
-    request: &S3Request<CopyObjectInput>,
+    request: &Verified,
 ) -> S3Result<(Metadata, Digests)> {
-    let input = &request.input;
-    let source = Source::open(store, &input.copy_source, request).await?;
-    let precondition = write::precondition(target, &request.headers).await?;
-    let change = store::change(precondition, new_attributes(&source.found, request)?);
+    let headers = &request.headers;
+    let source = Source::open(store, source, request).await?;
+    let destination = Destination::prepare(target, headers).await?;
+    let changes = new_attributes(&source.found, headers)?;
     let digests = attributes::digests(&source.found);
-    let algorithm = input
-        .checksum_algorithm
-        .as_ref()
-        .map(|name| Algorithm::parse(name.as_str()))
-        .transpose()?;
+    let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
+    let algorithm = algorithm.map(Algorithm::parse).transpose()?;
     let needs_checksum = algorithm.is_some() && algorithm != digests.checksum.as_ref().map(|sum| sum.algorithm);
     let whole = Payload::of_object(source.reader, 0..attributes::length(&source.found), algorithm)?;
     if needs_checksum || target.is_directory() || source.object.is_directory() {
-        return write::write(target, whole, change).await;
+        return Box::pin(destination.write(whole, changes)).await;
     }
 
-    let mut by_reference = change.clone();
     let has_digests = objects::stored_etag(&source.found).is_some();
-    let stored = attributes::copied(&source.found, |name| has_digests && [ETAG, CHECKSUM].contains(&name));
-    by_reference.attributes.changes.extend(stored);
-    let version = source.found.version();
+    let mut by_reference = attributes::copied(&source.found, |name| {
+        has_digests && [ETAG, CHECKSUM, PART_SIZES].contains(&name)
+    });
+    by_reference.extend_from_slice(&changes);
     let copied = if source.object.path == target.path {
-        if !is_replaced(request, "x-amz-metadata-directive")? && input.storage_class.is_none() {
-            return Err(s3_error!(
-                InvalidRequest,
-                "An object can be copied to itself only to replace its metadata."
-            ));
-        }
-        if ![None, Some(Precondition::Exists), Some(Precondition::Version(version))].contains(&precondition) {
-            return Err(precondition_failed());
-        }
-        by_reference.precondition = Some(Precondition::Version(version));
-        by_reference.attributes.modified_ms = Some(wall_ms());
-        by_reference.attributes.changes = attributes::replacing(&source.found, by_reference.attributes.changes);
-        target
-            .bucket
-            .names()
-            .update(&target.path, by_reference)
-            .await
-            .map_err(|error| match error.code() {
-                ErrorCode::NotFound | ErrorCode::PreconditionFailed => {
-                    s3_error!(SlowDown, "The object was changed meanwhile. Try again.")
-                }
-                _ => from_cluster(error),
-            })?
+        update_in_place(&destination, &source.found, by_reference, headers).await?
     } else {
-        match target
-            .bucket
-            .client
-            .copy_version(&source.object.path, &source.found, &target.path, by_reference)
+        destination.clear().await?;
+        let staged = target.bucket.new_staging_path()?;
+        let change = store::copy_change(&source.found, by_reference);
+        let client = &target.bucket.client;
+        match client
+            .copy_version(&source.object.path, &source.found, &staged, change)
             .await
         {
             // The source has just been replaced or removed. The reader still has the version that was checked.
             Err(error) if error.is_conflict() || error.is_not_found() => {
-                return write::write(target, whole, change).await;
+                return Box::pin(destination.write(whole, changes)).await;
             }
-            copied => copied.map_err(from_cluster)?,
+            Err(error) => return Err(from_cluster(error)),
+            Ok(_) => destination.move_in(&staged, Vec::new()).await?,
         }
     };
     let digests = if has_digests {
@@ -145,25 +129,61 @@ async fn copy_to(
     Ok((copied, digests))
 }
 
-/// Returns the metadata and tags of the copy, each from `source` or from `request`, as its directives say.
-fn new_attributes(source: &Metadata, request: &S3Request<CopyObjectInput>) -> S3Result<Vec<AttributeChange>> {
-    let S3Request {
-        input, headers, uri, ..
-    } = request;
-    let mut changes = match is_replaced(request, "x-amz-metadata-directive")? {
-        true => attributes::for_metadata(headers, uri, input.metadata.as_ref())?,
-        false => attributes::copied(source, attributes::is_metadata),
-    };
-    match is_replaced(request, "x-amz-tagging-directive")? {
-        true => changes.extend(attributes::for_tagging_header(headers, uri)?),
+/// Copies the object `found` to itself, which only replaces its attributes with `changes`.
+async fn update_in_place(
+    destination: &Destination<'_>,
+    found: &Metadata,
+    changes: Vec<AttributeChange>,
+    headers: &HeaderMap,
+) -> S3Result<Metadata> {
+    let changes_something = ["x-amz-storage-class", "x-amz-checksum-algorithm", REDIRECT_HEADER]
+        .iter()
+        .any(|name| headers.contains_key(*name));
+    if !is_replaced(headers, "x-amz-metadata-directive")? && !changes_something {
+        return Err(s3_error!(
+            InvalidRequest,
+            "An object can be copied to itself only to replace its metadata."
+        ));
+    }
+    let unchanged = Some(Precondition::Version(found.version()));
+    if ![None, Some(Precondition::Exists), unchanged].contains(&destination.precondition) {
+        return Err(precondition_failed());
+    }
+    let mut change = store::change(unchanged, attributes::replacing(found, changes));
+    change.attributes.modified_ms = Some(wall_ms());
+    let Object { bucket, path, .. } = destination.object;
+    let updated = bucket.names().update(path, change).await;
+    updated.map_err(|error| match error.code() {
+        ErrorCode::NotFound | ErrorCode::PreconditionFailed => {
+            s3_error!(SlowDown, "The object was changed meanwhile. Try again.")
+        }
+        _ => from_cluster(error),
+    })
+}
+
+/// Returns the metadata and tags of the copy, each from `source` or from `headers`, as the directives say.
+fn new_attributes(source: &Metadata, headers: &HeaderMap) -> S3Result<Vec<AttributeChange>> {
+    let mut changes = Vec::new();
+    if is_replaced(headers, "x-amz-metadata-directive")? {
+        changes.extend(attributes::for_metadata(headers)?);
+    } else {
+        let redirect = format!("{HEADER_PREFIX}{REDIRECT_HEADER}");
+        changes.extend(attributes::copied(source, |name| {
+            attributes::is_metadata(name) && name != redirect
+        }));
+        let location = headers.get(REDIRECT_HEADER).filter(|location| !location.is_empty());
+        changes.extend(location.map(|location| attributes::set(redirect, location.as_bytes())));
+    }
+    match is_replaced(headers, "x-amz-tagging-directive")? {
+        true => changes.extend(attributes::for_tagging_header(headers)?),
         false => changes.extend(attributes::copied(source, |name| name == TAGS)),
     }
     changes.extend(write::origin(headers).map(|id| attributes::set(ORIGIN, id)));
     Ok(changes)
 }
 
-fn is_replaced(request: &S3Request<CopyObjectInput>, directive: &str) -> S3Result<bool> {
-    match header(&request.headers, directive) {
+fn is_replaced(headers: &HeaderMap, directive: &str) -> S3Result<bool> {
+    match header(headers, directive) {
         None | Some("" | "COPY") => Ok(false),
         Some("REPLACE") => Ok(true),
         Some(_) => Err(s3_error!(InvalidArgument, "{directive} must be COPY or REPLACE.")),

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, stream};
 use gabion_client::{Precondition, objects};
 use s3s::dto::{self, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ObjectIdentifier};
-use s3s::{S3Result, s3_error};
+use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use crate::errors::from_cluster;
 use crate::store::{self, Object, Store};
@@ -21,9 +21,14 @@ pub(crate) enum Removal {
     ForGood,
 }
 
-/// Deletes `object`, and the directories that become empty by that. With `etags` it must exist and match them;
+/// Deletes the object `key`, and the directories that become empty by that. With `etags` it must exist and match them;
 /// otherwise a missing key is no error.
-pub(crate) async fn delete(object: &Object, etags: Option<&str>, removal: Removal) -> S3Result {
+pub(crate) async fn delete(store: &Store, bucket: &str, key: &str, etags: Option<&str>, removal: Removal) -> S3Result {
+    let etags = etags.filter(|etags| !etags.is_empty());
+    let object = &match store.readable(bucket, key).await {
+        Err(error) if etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(()),
+        object => object?,
+    };
     let Object { bucket, path, .. } = object;
     let found = match etags {
         Some(_) => object.require().await?,
@@ -108,8 +113,13 @@ async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, rem
             "Versions, and conditions on size or time, are not supported."
         ));
     }
+    if named.key.is_empty() {
+        return Err(s3_error!(InvalidArgument, "A key cannot be empty."));
+    }
     delete(
-        &store.object(bucket, &named.key)?,
+        store,
+        bucket,
+        &named.key,
         named.e_tag.as_ref().map(ETag::value),
         removal,
     )

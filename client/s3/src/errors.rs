@@ -2,12 +2,14 @@
 
 use gabion_client::terminal::text::printable;
 use gabion_client::{Error, ErrorCode};
+use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
-use hyper::{Method, StatusCode};
 use s3s::{HttpResponse, S3Error, S3ErrorCode, StdError, s3_error};
 
 pub(crate) const BUCKET_NAME_RULE: &str =
     "A bucket's name has 3 to 63 lower-case letters, digits, dots and hyphens, and a letter or digit at both ends.";
+pub(crate) const KEY_RULE: &str =
+    "Objects are files: the keys a and a/b cannot both exist, and no key leads over a symlink.";
 
 /// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only what may pass
 /// has one.
@@ -17,7 +19,7 @@ pub(crate) fn from_cluster(error: Error) -> S3Error {
         ErrorCode::NotFound => S3ErrorCode::NoSuchKey,
         ErrorCode::InvalidArgument | ErrorCode::InvalidPath | ErrorCode::LimitExceeded => S3ErrorCode::InvalidArgument,
         ErrorCode::Exists | ErrorCode::IsDirectory | ErrorCode::NotDirectory => {
-            message += ". Objects are files: the keys a and a/b cannot both exist, and no key leads over a symlink.";
+            message = format!("{message}. {KEY_RULE}");
             S3ErrorCode::InvalidRequest
         }
         ErrorCode::NotEmpty => S3ErrorCode::BucketNotEmpty,
@@ -38,13 +40,7 @@ pub(crate) fn from_cluster(error: Error) -> S3Error {
 /// Returns S3's error for a body that `s3s` has refused. The types of its errors are private, so their texts must do.
 pub(crate) fn from_body(error: &StdError) -> S3Error {
     let text = error.to_string();
-    if text.ends_with("Sha256Mismatch") {
-        custom(
-            "XAmzContentSHA256Mismatch",
-            StatusCode::BAD_REQUEST,
-            "The body does not match x-amz-content-sha256.",
-        )
-    } else if text.ends_with("SignatureMismatch") {
+    if text.ends_with("SignatureMismatch") {
         s3_error!(
             SignatureDoesNotMatch,
             "A chunk of the body does not match its signature."
@@ -61,7 +57,12 @@ pub(crate) fn custom(code: &'static str, status: StatusCode, message: impl Into<
     error
 }
 
-pub(crate) fn quota_exceeded(message: String) -> S3Error {
+/// Returns the error for an object or part that is longer than the `free` bytes of a quota.
+pub(crate) fn over_quota(free: u64) -> S3Error {
+    quota_exceeded(format!("The bucket's quota leaves room for only {free} bytes."))
+}
+
+fn quota_exceeded(message: String) -> S3Error {
     custom("QuotaExceeded", StatusCode::FORBIDDEN, message)
 }
 
@@ -74,8 +75,8 @@ pub(crate) fn response(error: S3Error) -> HttpResponse {
     error.to_http_response().expect("XML is written to memory")
 }
 
-/// If `answer` is an error, adds the id of the request, the region, and a message where `s3s` gives none.
-pub(crate) fn complete(answer: &mut HttpResponse, method: &Method, id: &str, region: &str) {
+/// If `answer` is an error, adds the path and the id of the request, the region, and a message where `s3s` gives none.
+pub(crate) fn complete(answer: &mut HttpResponse, path: &str, id: &str, region: &str) {
     if answer.status() < StatusCode::BAD_REQUEST {
         return;
     }
@@ -89,17 +90,12 @@ pub(crate) fn complete(answer: &mut HttpResponse, method: &Method, id: &str, reg
     let bare_code = document
         .strip_suffix("</Code>")
         .and_then(|text| text.rsplit('>').next());
-    // This is how s3s reports XML that does not match its signed hash. It is not the gateway's failure.
-    if bare_code == Some("InternalError") && !method.is_safe() {
-        *answer = response(s3_error!(BadDigest, "The body does not match x-amz-content-sha256."));
-        return complete(answer, method, id, region);
-    }
     let message = bare_code
         .map(|code| format!("<Message>{}</Message>", explain(code)))
         .unwrap_or_default();
-    let document = document.replace("is not implemented yet", "is not supported by Gabion.");
-    *answer.body_mut() =
-        format!("{document}{message}<Region>{region}</Region><RequestId>{id}</RequestId></Error>").into();
+    let path = quick_xml::escape::escape(path);
+    let context = format!("<Region>{region}</Region><Resource>{path}</Resource><RequestId>{id}</RequestId>");
+    *answer.body_mut() = format!("{document}{message}{context}</Error>").into();
     answer
         .headers_mut()
         .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static("application/xml"));

@@ -3,10 +3,31 @@
 use std::borrow::Cow;
 
 use hyper::{HeaderMap, Uri};
+use s3s::dto::{Timestamp, TimestampFormat};
+use s3s::{S3Result, s3_error};
 
 /// Returns the first header called `name`, if there is one and it is UTF-8.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     str::from_utf8(headers.get(name)?.as_bytes()).ok()
+}
+
+/// Parses a date in any of the three formats of RFC 9110.
+pub(crate) fn date(text: &str) -> Option<Timestamp> {
+    // The first parser also accepts dates before 1970.
+    let preferred = Timestamp::parse(TimestampFormat::HttpDate, text).ok();
+    preferred.or_else(|| httpdate::parse_http_date(text).ok().map(Timestamp::from))
+}
+
+/// Whether the body has the framing `aws-chunked`.
+pub(crate) fn is_aws_chunked(headers: &HeaderMap) -> bool {
+    header(headers, "x-amz-content-sha256").is_some_and(|kind| kind.starts_with("STREAMING-"))
+}
+
+/// Returns the announced length of the body without its framing. Fails if that is not a number.
+pub(crate) fn body_length(headers: &HeaderMap) -> S3Result<Option<u64>> {
+    let length = header(headers, "x-amz-decoded-content-length").or_else(|| header(headers, "content-length"));
+    let length = length.map(str::parse).transpose();
+    length.map_err(|_| s3_error!(InvalidArgument, "The length of the body is not a number."))
 }
 
 /// Returns the decoded names and values of the query.

@@ -8,17 +8,23 @@
 //! | module | task |
 //! |---|---|
 //! | [`server`] | connections and their limits |
+//! | [`normalize`] | one form for headers and parameters |
 //! | [`screen`] | what is refused before the signature is verified |
 //! | [`request`], [`chunked`] | the body: its pace and its framing |
+//! | [`dispatch`], [`signature`] | the two passes through `s3s` |
 //! | [`access`], [`keys`] | who may do what; a place among the running requests |
+//! | [`xml_input`], [`xml_output`] | corrections of the XML that `s3s` reads and writes |
 //! | [`service`] | the table of operations |
-//! | [`buckets`], [`listing`], [`read`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
+//! | [`buckets`], [`listing`], [`read`], [`object_attributes`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
 //! | [`store`], [`uploads`], [`payload`] | where objects and parts are in the cluster, and how bytes get there |
-//! | [`attributes`], [`checksums`], [`conditions`], [`errors`] | S3's rules, without input or output |
+//! | [`destination`], [`empty_directories`] | how a new object gets its key |
+//! | [`attributes`], [`checksums`], [`conditions`], [`encoded_words`], [`errors`], [`part_sizes`] | S3's rules, without input or output |
 //!
 //! Invariants:
 //! * An object appears whole, with its attributes, after all its checksums were compared, or not at all.
 //! * The masters check the condition of a write in the step that makes it.
+//! * Only CreateBucket creates a bucket.
+//! * A change that was admitted runs to its end, even if its client disconnects.
 //! * No symlink below the root is followed, so a key never leads out of its bucket.
 //! * Memory depends on [`memory::Budget`], not on the size or number of objects.
 
@@ -31,6 +37,10 @@ mod chunked;
 mod conditions;
 mod copy;
 mod delete;
+mod destination;
+mod dispatch;
+mod empty_directories;
+mod encoded_words;
 mod errors;
 mod headers;
 mod keys;
@@ -38,6 +48,9 @@ mod keys_command;
 mod listing;
 mod memory;
 mod multipart;
+mod normalize;
+mod object_attributes;
+mod part_sizes;
 mod payload;
 mod read;
 mod replays;
@@ -46,9 +59,12 @@ mod screen;
 mod serve_command;
 mod server;
 mod service;
+mod signature;
 mod store;
 mod uploads;
 mod write;
+mod xml_input;
+mod xml_output;
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! Both versions of ListObjects. The masters list in the order of keys and group by `/`; other delimiters are applied
-//! here.
+//! Both versions of ListObjects, and ListObjectVersions. The masters list in the order of keys and group by `/`; other
+//! delimiters are applied here.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -7,17 +7,21 @@ use gabion_client::objects::{DIRECTORY_MARKER, ETAG};
 use gabion_client::{AttributeFilter, KeyQuery, ListedKey};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::{
-    self, CommonPrefix, EncodingType, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output,
-    ObjectStorageClass, Owner,
+    self, ChecksumAlgorithm, CommonPrefix, EncodingType, Initiator, ListObjectVersionsInput, ListObjectVersionsOutput,
+    ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output, ObjectStorageClass, ObjectVersion,
+    ObjectVersionStorageClass, Owner,
 };
 use s3s::{S3Result, s3_error};
 
-use crate::attributes;
+use crate::attributes::{self, CHECKSUM};
+use crate::checksums::Checksum;
 use crate::errors::from_cluster;
-use crate::store::Bucket;
+use crate::store::{self, Bucket};
 
 /// The most keys, parts or uploads in one answer, as in S3.
 const PAGE_MAX: i32 = 1000;
+/// The id of the only version of an object in a bucket without versioning.
+const VERSION_ID: &str = "null";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 /// Which keys a listing shows, and how.
@@ -70,6 +74,20 @@ pub(crate) fn page_limit(asked: Option<i32>) -> S3Result<usize> {
         .map_err(|_| s3_error!(InvalidArgument, "The length of a page cannot be negative."))
 }
 
+/// Returns the number of the part after which a page begins. Fails with `InvalidArgument` if `asked` is negative.
+pub(crate) fn part_marker(asked: Option<i32>) -> S3Result<i32> {
+    match asked.unwrap_or(0) {
+        marker @ 0.. => Ok(marker),
+        _ => Err(s3_error!(InvalidArgument, "The part number marker cannot be negative.")),
+    }
+}
+
+/// Returns the initiator of every upload, who is the [`owner`].
+pub(crate) fn initiator() -> Initiator {
+    let Owner { display_name, id } = owner();
+    Initiator { display_name, id }
+}
+
 /// Returns the owner of everything: there are no accounts.
 pub(crate) fn owner() -> Owner {
     Owner {
@@ -102,7 +120,11 @@ pub(crate) async fn list_v1(bucket: &Bucket, input: ListObjectsInput) -> S3Resul
         marker: Some(selection.encode(&marker)),
         max_keys: Some(selection.limit as i32),
         is_truncated: Some(page.next.is_some()),
-        next_marker: page.next.map(|key| selection.encode(&key)),
+        // Without a delimiter, clients continue after the last key.
+        next_marker: page
+            .next
+            .filter(|_| selection.delimiter.is_some())
+            .map(|key| selection.encode(&key)),
         contents: Some(page.objects),
         common_prefixes: Some(page.prefixes),
         encoding_type: input.encoding_type,
@@ -151,6 +173,59 @@ pub(crate) async fn list_v2(bucket: &Bucket, input: ListObjectsV2Input) -> S3Res
     })
 }
 
+/// Lists each object as its only version.
+pub(crate) async fn list_versions(
+    bucket: &Bucket,
+    input: ListObjectVersionsInput,
+) -> S3Result<ListObjectVersionsOutput> {
+    let selection = Selection::new(
+        input.prefix,
+        input.delimiter,
+        input.max_keys,
+        input.encoding_type.as_ref(),
+    )?;
+    let key_marker = input.key_marker.unwrap_or_default();
+    let version_marker = input.version_id_marker.unwrap_or_default();
+    if !version_marker.is_empty() && (version_marker != VERSION_ID || key_marker.is_empty()) {
+        return Err(s3_error!(
+            InvalidArgument,
+            "A version-id-marker must be {VERSION_ID}, and needs a key-marker."
+        ));
+    }
+    let page = page(bucket, &selection, &key_marker, Some(owner())).await?;
+    let ends_with_version = page.next.as_ref().is_some_and(|key| selection.group_of(key).is_none());
+    let versions = page.objects.into_iter().map(|object| ObjectVersion {
+        key: object.key,
+        version_id: Some(VERSION_ID.to_owned()),
+        is_latest: Some(true),
+        e_tag: object.e_tag,
+        checksum_algorithm: object.checksum_algorithm,
+        checksum_type: object.checksum_type,
+        size: object.size,
+        last_modified: object.last_modified,
+        storage_class: Some(ObjectVersionStorageClass::from_static(
+            ObjectVersionStorageClass::STANDARD,
+        )),
+        owner: object.owner,
+        restore_status: None,
+    });
+    Ok(ListObjectVersionsOutput {
+        name: Some(input.bucket),
+        prefix: Some(selection.encode(&selection.prefix)),
+        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
+        key_marker: Some(selection.encode(&key_marker)),
+        version_id_marker: Some(version_marker),
+        max_keys: Some(selection.limit as i32),
+        is_truncated: Some(page.next.is_some()),
+        next_key_marker: page.next.map(|key| selection.encode(&key)),
+        next_version_id_marker: ends_with_version.then(|| VERSION_ID.to_owned()),
+        versions: Some(versions.collect()),
+        common_prefixes: Some(page.prefixes),
+        encoding_type: input.encoding_type,
+        ..Default::default()
+    })
+}
+
 async fn page(bucket: &Bucket, selection: &Selection, after: &str, owner: Option<Owner>) -> S3Result<Page> {
     bucket.require().await?;
     if selection.limit == 0 {
@@ -163,18 +238,22 @@ async fn page(bucket: &Bucket, selection: &Selection, after: &str, owner: Option
     };
     for ListedKey { key, metadata } in keys {
         let key = Some(selection.encode(&key));
-        match metadata {
-            None => page.prefixes.push(CommonPrefix { prefix: key }),
-            Some(found) => page.objects.push(dto::Object {
-                key,
-                e_tag: Some(attributes::etag(&found)),
-                size: Some(attributes::length(&found) as i64),
-                last_modified: Some(attributes::timestamp(found.entry.modified_ms)),
-                storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
-                owner: owner.clone(),
-                ..Default::default()
-            }),
-        }
+        let Some(found) = metadata else {
+            page.prefixes.push(CommonPrefix { prefix: key });
+            continue;
+        };
+        let checksum = attributes::digests(&found).checksum;
+        page.objects.push(dto::Object {
+            key,
+            e_tag: Some(attributes::etag(&found)),
+            checksum_type: checksum.as_ref().map(Checksum::kind),
+            checksum_algorithm: checksum.map(|sum| vec![ChecksumAlgorithm::from_static(sum.algorithm.name())]),
+            size: Some(attributes::length(&found) as i64),
+            last_modified: Some(attributes::timestamp(found.entry.modified_ms)),
+            storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
+            owner: owner.clone(),
+            restore_status: None,
+        });
     }
     Ok(page)
 }
@@ -187,13 +266,16 @@ async fn keys(bucket: &Bucket, selection: &Selection, after: &str) -> S3Result<(
             after: Some(after).filter(|after| !after.is_empty()),
             is_recursive: selection.delimiter.as_deref() != Some("/"),
             marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
-            attributes: AttributeFilter::Named(vec![ETAG.to_owned()]),
+            attributes: AttributeFilter::Named(vec![ETAG.to_owned(), CHECKSUM.to_owned()]),
             limit: selection.limit as u32,
         };
-        bucket.client.list_keys(&bucket.path, query)
+        async move {
+            let page = store::optional(bucket.client.list_keys(&bucket.path, query).await);
+            page.map_err(from_cluster)?.ok_or_else(|| bucket.missing())
+        }
     };
     if matches!(selection.delimiter.as_deref(), None | Some("/")) {
-        let page = list(after.to_owned()).await.map_err(from_cluster)?;
+        let page = list(after.to_owned()).await?;
         return Ok((page.keys, page.next.is_some()));
     }
     let mut keys = Vec::<ListedKey>::new();
@@ -201,9 +283,7 @@ async fn keys(bucket: &Bucket, selection: &Selection, after: &str) -> S3Result<(
     while let Some(cursor) = next {
         // The rest of a group is skipped, not read.
         let group_end = selection.group_of(&cursor).map(|group| format!("{group}{}", char::MAX));
-        let page = list(cursor.max(group_end.unwrap_or_default()))
-            .await
-            .map_err(from_cluster)?;
+        let page = list(cursor.max(group_end.unwrap_or_default())).await?;
         for mut listed in page.keys {
             if let Some(group) = selection.group_of(&listed.key) {
                 listed = ListedKey {

@@ -12,45 +12,47 @@ use s3s::dto::{
     CopyPartResult, CreateMultipartUploadInput, CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput,
     Part, Range, StorageClass, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
 };
-use s3s::{S3Error, S3Request, S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
 use crate::attributes::{self, ORIGIN};
 use crate::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
 use crate::copy::Source;
+use crate::destination::Destination;
+use crate::dispatch::Verified;
 use crate::headers::header;
 use crate::payload::Payload;
-use crate::store::{self, Object, Store};
-use crate::uploads::Upload;
-use crate::{listing, write};
+use crate::store::{Object, Store};
+use crate::uploads::{self, Upload};
+use crate::{destination, listing, part_sizes, write};
 
 pub(crate) async fn create(
     store: &Store,
-    request: S3Request<CreateMultipartUploadInput>,
+    input: CreateMultipartUploadInput,
+    headers: &HeaderMap,
 ) -> S3Result<CreateMultipartUploadOutput> {
-    let S3Request {
-        input, headers, uri, ..
-    } = request;
     let object = store.object(&input.bucket, &input.key)?;
     if object.is_directory() {
-        return Err(write::directory_with_bytes());
+        return Err(destination::directory_with_bytes());
     }
-    let kind = input.checksum_type.as_ref().map(ChecksumType::as_str);
-    let scheme = input
-        .checksum_algorithm
-        .as_ref()
-        .map(|name| Scheme::parse(name.as_str(), kind))
+    let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
+    let scheme = algorithm
+        .map(|name| Scheme::parse(name, checksum_type(headers)))
         .transpose()?;
-    let mut changes = attributes::for_metadata(&headers, &uri, input.metadata.as_ref())?;
-    changes.extend(attributes::for_tagging_header(&headers, &uri)?);
+    let mut changes = attributes::for_metadata(headers)?;
+    changes.extend(attributes::for_tagging_header(headers)?);
     object.bucket.require().await?;
     Ok(CreateMultipartUploadOutput {
         upload_id: Some(Upload::create(&object, scheme, changes).await?),
         bucket: Some(input.bucket),
         key: Some(echo(&input.key)),
-        checksum_algorithm: input.checksum_algorithm,
+        checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
         checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
         ..Default::default()
     })
+}
+
+fn checksum_type(headers: &HeaderMap) -> Option<&str> {
+    header(headers, "x-amz-checksum-type").filter(|kind| !kind.is_empty())
 }
 
 /// Returns `key` without what XML cannot hold, for answers that only repeat it and must stay readable.
@@ -58,15 +60,15 @@ fn echo(key: &str) -> String {
     key.replace(|c| c < ' ' && !"\t\n\r".contains(c), "\u{fffd}")
 }
 
-pub(crate) async fn upload_part(store: &Store, mut request: S3Request<UploadPartInput>) -> S3Result<UploadPartOutput> {
-    let object = store.object(&request.input.bucket, &request.input.key)?;
-    let upload = Upload::open(&object, &request.input.upload_id).await?;
-    let payload = Payload::of_request(
-        request.input.body.take(),
-        &request,
-        upload.scheme().map(|scheme| scheme.algorithm),
-    )?;
-    let (_, digests) = upload.store_part(request.input.part_number, payload).await?;
+pub(crate) async fn upload_part(
+    store: &Store,
+    input: UploadPartInput,
+    request: &Verified,
+) -> S3Result<UploadPartOutput> {
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    let upload = Upload::open(&object, &input.upload_id).await?;
+    let payload = Payload::of_request(request, upload.scheme().map(|scheme| scheme.algorithm))?;
+    let (_, digests) = upload.store_part(input.part_number, payload).await?;
     let output = UploadPartOutput {
         e_tag: Some(ETag::Strong(digests.etag)),
         ..Default::default()
@@ -77,14 +79,15 @@ pub(crate) async fn upload_part(store: &Store, mut request: S3Request<UploadPart
 /// Makes a part of a range of an object.
 pub(crate) async fn copy_part(
     store: &Store,
-    request: S3Request<UploadPartCopyInput>,
+    input: UploadPartCopyInput,
+    request: &Verified,
 ) -> S3Result<UploadPartCopyOutput> {
-    let input = &request.input;
-    let object = store.object(&input.bucket, &input.key)?;
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
     let upload = Upload::open(&object, &input.upload_id).await?;
-    let source = Source::open(store, &input.copy_source, &request).await?;
+    let source = Source::open(store, &input.copy_source, request).await?;
     let length = attributes::length(&source.found);
-    let range = match input.copy_source_range.as_deref().map(Range::parse) {
+    let range = header(&request.headers, "x-amz-copy-source-range").filter(|text| !text.is_empty());
+    let range = match range.map(Range::parse) {
         None => 0..length,
         Some(Ok(Range::Int {
             first,
@@ -110,11 +113,11 @@ pub(crate) async fn copy_part(
 }
 
 pub(crate) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result<ListPartsOutput> {
-    let object = store.object(&input.bucket, &input.key)?;
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
     let upload = Upload::open(&object, &input.upload_id).await?;
     let (limit, after) = (
         listing::page_limit(input.max_parts)?,
-        input.part_number_marker.unwrap_or(0),
+        listing::part_marker(input.part_number_marker)?,
     );
     let parts = upload.parts(after).take(limit + 1).map_ok(|(number, file)| {
         let digests = attributes::digests(&file);
@@ -136,13 +139,14 @@ pub(crate) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result
         upload_id: Some(input.upload_id),
         max_parts: Some(limit as i32),
         part_number_marker: Some(after),
-        next_part_number_marker: parts.last().and_then(|last| last.part_number),
+        next_part_number_marker: Some(parts.last().and_then(|last| last.part_number).unwrap_or(0)),
         is_truncated: Some(is_truncated),
         parts: Some(parts),
         checksum_algorithm: upload
             .scheme()
             .map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
         checksum_type: upload.scheme().map(|scheme| ChecksumType::from_static(scheme.kind())),
+        initiator: Some(listing::initiator()),
         owner: Some(listing::owner()),
         storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
         ..Default::default()
@@ -152,13 +156,12 @@ pub(crate) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result
 /// Makes the object of an upload. A repeated request gets the same answer as long as that object exists.
 pub(crate) async fn complete(
     store: &Store,
-    request: S3Request<CompleteMultipartUploadInput>,
+    input: CompleteMultipartUploadInput,
+    request: &Verified,
     part_bytes_min: u64,
 ) -> S3Result<CompleteMultipartUploadOutput> {
-    let S3Request {
-        input, headers, uri, ..
-    } = request;
-    let object = store.object(&input.bucket, &input.key)?;
+    let Verified { headers, uri, .. } = request;
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
     let listed = input
         .multipart_upload
         .and_then(|upload| upload.parts)
@@ -166,7 +169,7 @@ pub(crate) async fn complete(
     let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
     let (joined, upload) = match Upload::open(&object, &input.upload_id).await {
         Ok(upload) => (
-            join(&object, &upload, listed, &headers, part_bytes_min).await,
+            Box::pin(join(&object, &upload, listed, headers, part_bytes_min)).await,
             Some(upload),
         ),
         Err(error) => (Err(error), None),
@@ -176,16 +179,18 @@ pub(crate) async fn complete(
         Err(error) => {
             let earlier = write::made_by(&object, Some(&input.upload_id)).await?;
             let earlier = earlier.as_ref().map(attributes::digests);
-            earlier
-                .filter(|earlier| Some(&earlier.etag) == listed_etag.as_ref())
-                .ok_or(error)?
+            match earlier.filter(|earlier| Some(&earlier.etag) == listed_etag.as_ref()) {
+                Some(earlier) => earlier,
+                // The parts are gone if the bucket was deleted meanwhile.
+                None => return Err(object.bucket.require().await.err().unwrap_or(error)),
+            }
         }
     };
     if let Some(upload) = upload {
         upload.remove().await?;
     }
     let output = CompleteMultipartUploadOutput {
-        location: header(&headers, "host").map(|host| format!("http://{host}{}", uri.path())),
+        location: header(headers, "host").map(|host| format!("http://{host}{}", uri.path())),
         bucket: Some(input.bucket),
         key: Some(echo(&input.key)),
         e_tag: Some(ETag::Strong(digests.etag)),
@@ -202,7 +207,7 @@ async fn join(
     headers: &HeaderMap,
     part_bytes_min: u64,
 ) -> S3Result<Digests> {
-    let precondition = write::precondition(object, headers).await?;
+    let destination = Destination::prepare(object, headers).await?;
     let Parts {
         sources,
         contents,
@@ -228,12 +233,17 @@ async fn join(
     }
     let sent = Checksum::from_headers(headers)?;
     let scheme = match (upload.scheme(), &sent) {
-        (None, Some(sent)) => Some(Scheme::parse(
-            sent.algorithm.name(),
-            header(headers, "x-amz-checksum-type"),
-        )?),
+        (None, Some(sent)) => Some(Scheme::parse(sent.algorithm.name(), checksum_type(headers))?),
+        (Some(scheme), _) if checksum_type(headers).is_some_and(|kind| kind != scheme.kind()) => {
+            return Err(s3_error!(
+                BadDigest,
+                "The upload was created with the checksum type {}.",
+                scheme.kind()
+            ));
+        }
         (scheme, _) => scheme,
     };
+    let sizes = Vec::from_iter(contents.iter().map(|(_, length)| *length));
     // Combining thousands of CRCs would hold up other requests.
     let digests = tokio::task::spawn_blocking(move || checksums::join(&contents, scheme)).await;
     let digests = digests.map_err(S3Error::internal_error)?;
@@ -245,9 +255,8 @@ async fn join(
     let mut changes = attributes::copied(&upload.directory, |name| attributes::is_metadata(name) || name == TAGS);
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
-    upload
-        .publish(&sources, &object.path, store::change(precondition, changes))
-        .await?;
+    changes.extend(part_sizes::attribute(&sizes));
+    upload.publish(&sources, &destination, changes).await?;
     Ok(digests)
 }
 

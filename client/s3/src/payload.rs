@@ -1,59 +1,86 @@
-//! The bytes of a new object or part, on their way from a request or from another object into a file.
+//! The bytes of a new object, a part or a document, on their way from a request or from another object.
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::{ChangeOptions, Client, CreateOptions, FileReader, FileWriter, FsPath, Metadata};
 use hyper::HeaderMap;
-use s3s::dto::StreamingBlob;
-use s3s::{S3Request, S3Result, TrailingHeaders, s3_error};
+use hyper::header::TRANSFER_ENCODING;
+use s3s::{S3Error, S3Result, TrailingHeaders, s3_error};
 
-use crate::attributes;
-use crate::checksums::{Algorithm, Digests, Verifier};
+use crate::checksums::{Algorithm, Checksum, Digests, Verifier};
+use crate::dispatch::Verified;
 use crate::errors::{from_body, from_cluster};
-use crate::headers::header;
+use crate::headers::{body_length, parameter};
+use crate::{attributes, xml_input};
 
 /// The longest body. S3 takes 5 GiB in one request; nothing here needs a limit below the 5 TiB of its objects.
 const BYTES_MAX: u64 = 5 << 40;
 
-/// Bytes of a known length that have not been read yet.
+/// Bytes that have not been read yet.
 pub(crate) struct Payload {
-    pub(crate) length: u64,
+    /// `None` for a body with `Transfer-Encoding: chunked`, whose length is known only at its end.
+    length: Option<u64>,
+    bytes_max: u64,
+    /// Returns the error for a payload that is longer than its argument.
+    too_long: fn(u64) -> S3Error,
     bytes: BoxStream<'static, S3Result<Bytes>>,
+    bytes_read: u64,
+    crc: crc32fast::Hasher,
     verifier: Verifier,
     trailers: Option<TrailingHeaders>,
 }
 
 impl Payload {
-    /// Returns the `body` of `request`, for which the checksum `required` will be computed. Fails if its length is
-    /// unknown or too great, and as [`Verifier::new`].
-    pub(crate) fn of_request<T>(
-        body: Option<StreamingBlob>,
-        request: &S3Request<T>,
-        required: Option<Algorithm>,
-    ) -> S3Result<Self> {
-        let headers = &request.headers;
-        let length = header(headers, "x-amz-decoded-content-length").or_else(|| header(headers, "content-length"));
-        let Some(Ok(length)) = length.map(str::parse) else {
+    fn new(length: Option<u64>, bytes: BoxStream<'static, S3Result<Bytes>>, verifier: Verifier) -> Self {
+        Self {
+            length,
+            bytes_max: u64::MAX,
+            too_long: too_large,
+            bytes,
+            bytes_read: 0,
+            crc: crc32fast::Hasher::new(),
+            verifier,
+            trailers: None,
+        }
+    }
+
+    fn of_body(request: &Verified, verifier: Verifier) -> S3Result<Self> {
+        let bytes = request.take_body().map_err(|error| from_body(&error)).boxed();
+        Ok(Self {
+            trailers: request.trailers.clone(),
+            ..Self::new(body_length(&request.headers)?, bytes, verifier)
+        })
+    }
+
+    /// Returns the object or part in `request`, for which the checksum `required` will be computed. Fails if the request
+    /// announces no body or one that is too long, and as [`Verifier::new`].
+    pub(crate) fn of_request(request: &Verified, required: Option<Algorithm>) -> S3Result<Self> {
+        let mut payload = Self::of_body(request, Verifier::new(&request.headers, required)?)?;
+        if payload.length.is_none() && !request.headers.contains_key(TRANSFER_ENCODING) {
             return Err(s3_error!(
                 MissingContentLength,
-                "Send a Content-Length, or use a multipart upload."
-            ));
-        };
-        if length > BYTES_MAX {
-            return Err(s3_error!(
-                EntityTooLarge,
-                "A request may carry at most {BYTES_MAX} bytes."
+                "Send a Content-Length, or Transfer-Encoding: chunked."
             ));
         }
-        Ok(Self {
-            length,
-            bytes: stream::iter(body).flatten().map_err(|error| from_body(&error)).boxed(),
-            verifier: Verifier::new(headers, required)?,
-            trailers: request.trailing_headers.clone(),
-        })
+        payload.limit(BYTES_MAX, too_large)?;
+        Ok(payload)
+    }
+
+    /// Returns the XML document in `request`. Fails if it is too long, and as [`Verifier::new`].
+    pub(crate) fn of_document(request: &Verified) -> S3Result<Self> {
+        let mut headers = request.headers.clone();
+        // The checksum header of CompleteMultipartUpload describes the object, not the document.
+        if parameter(&request.uri, "uploadId").is_some()
+            && let Some(checksum) = Checksum::from_headers(&headers)?
+        {
+            headers.remove(checksum.algorithm.header_name());
+        }
+        let mut payload = Self::of_body(request, Verifier::new(&headers, None)?)?;
+        payload.limit(xml_input::BYTES_MAX, xml_input::too_long)?;
+        Ok(payload)
     }
 
     /// Returns a `range` of an object, for which the checksum `required` will be computed. A directory has no `reader`.
@@ -64,12 +91,38 @@ impl Payload {
     ) -> S3Result<Self> {
         let length = range.end - range.start;
         let bytes = reader.map(|reader| reader.stream_range(range.start, length).into_bytes_stream());
-        Ok(Self {
-            length,
-            bytes: stream::iter(bytes).flatten().map_err(from_cluster).boxed(),
-            verifier: Verifier::new(&HeaderMap::new(), required)?,
-            trailers: None,
-        })
+        let bytes = stream::iter(bytes).flatten().map_err(from_cluster).boxed();
+        let verifier = Verifier::new(&HeaderMap::new(), required)?;
+        Ok(Self::new(Some(length), bytes, verifier))
+    }
+
+    /// Refuses more than `bytes_max` bytes with the error `too_long`: now if the length is known, or else when they
+    /// arrive.
+    pub(crate) fn limit(&mut self, bytes_max: u64, too_long: fn(u64) -> S3Error) -> S3Result {
+        if bytes_max < self.bytes_max {
+            (self.bytes_max, self.too_long) = (bytes_max, too_long);
+        }
+        match self.length {
+            Some(length) if length > bytes_max => Err(too_long(bytes_max)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the payload has at most `bytes_max` bytes. If its length is unknown, that many bytes are read ahead.
+    pub(crate) async fn has_at_most(&mut self, bytes_max: u64) -> S3Result<bool> {
+        if let Some(length) = self.length {
+            return Ok(length <= bytes_max);
+        }
+        let mut ahead = BytesMut::new();
+        let mut rest = std::mem::replace(&mut self.bytes, stream::empty().boxed()).fuse();
+        while ahead.len() as u64 <= bytes_max
+            && let Some(bytes) = rest.try_next().await?
+        {
+            ahead.extend_from_slice(&bytes);
+        }
+        let is_short = ahead.len() as u64 <= bytes_max;
+        self.bytes = stream::iter([Ok(ahead.freeze())]).chain(rest).boxed();
+        Ok(is_short)
     }
 
     /// Makes the bytes the file `path` with their digests as attributes, and returns both. If length or checksums are
@@ -81,8 +134,11 @@ impl Payload {
         options: CreateOptions,
         mut change: ChangeOptions,
     ) -> S3Result<(Metadata, Digests)> {
-        let options = options.replace(true).length_hint(self.length);
-        if self.length == 0 {
+        let options = CreateOptions {
+            length_hint: self.length,
+            ..options.replace(true)
+        };
+        if self.length == Some(0) {
             let digests = self.digest().await?;
             change
                 .attributes
@@ -110,27 +166,46 @@ impl Payload {
 
     /// Writes the bytes to `file` if there is one, and returns their digests and the CRC that a file of them has.
     pub(crate) async fn read_into(mut self, mut file: Option<&mut FileWriter>) -> S3Result<(Digests, u32)> {
-        let mut crc = crc32fast::Hasher::new();
-        let wrong_length = || {
-            s3_error!(
-                IncompleteBody,
-                "The body does not have the announced {} bytes.",
-                self.length
-            )
-        };
-        let mut left = self.length;
-        while let Some(bytes) = self.bytes.try_next().await? {
-            left = left.checked_sub(bytes.len() as u64).ok_or_else(wrong_length)?;
-            self.verifier.update(&bytes);
-            crc.update(&bytes);
+        while let Some(bytes) = self.next().await? {
             if let Some(file) = &mut file {
                 file.write(bytes).await.map_err(from_cluster)?;
             }
         }
-        if left > 0 {
-            return Err(wrong_length());
-        }
-        let trailers = self.trailers.and_then(|trailers| trailers.take());
-        Ok((self.verifier.finish(trailers)?, crc.finalize()))
+        self.finish()
     }
+
+    /// Returns all bytes, with their digests and their CRC. The caller must have made sure that they are few.
+    pub(crate) async fn into_bytes(mut self) -> S3Result<(Bytes, Digests, u32)> {
+        let mut all = BytesMut::with_capacity(self.length.unwrap_or(0) as usize);
+        while let Some(bytes) = self.next().await? {
+            all.extend_from_slice(&bytes);
+        }
+        let (digests, crc) = self.finish()?;
+        Ok((all.freeze(), digests, crc))
+    }
+
+    async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        let bytes = self.bytes.try_next().await?;
+        if let Some(bytes) = &bytes {
+            self.bytes_read += bytes.len() as u64;
+            self.verifier.update(bytes);
+            self.crc.update(bytes);
+        }
+        match self.length {
+            Some(length) if self.bytes_read > length || (bytes.is_none() && self.bytes_read < length) => Err(
+                s3_error!(IncompleteBody, "The body does not have the announced {length} bytes."),
+            ),
+            _ if self.bytes_read > self.bytes_max => Err((self.too_long)(self.bytes_max)),
+            _ => Ok(bytes),
+        }
+    }
+
+    fn finish(self) -> S3Result<(Digests, u32)> {
+        let trailers = self.trailers.and_then(|trailers| trailers.take());
+        Ok((self.verifier.finish(trailers)?, self.crc.finalize()))
+    }
+}
+
+fn too_large(bytes_max: u64) -> S3Error {
+    s3_error!(EntityTooLarge, "A request may carry at most {bytes_max} bytes.")
 }

@@ -7,29 +7,25 @@ use gabion_client::{FileReader, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderName, HeaderValue, LAST_MODIFIED};
-use hyper::{HeaderMap, StatusCode};
+use hyper::{HeaderMap, StatusCode, Uri};
 use s3s::dto::{self, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, TimestampFormat};
-use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 
-use crate::attributes;
+use crate::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::conditions::{self, Decision};
+use crate::dispatch::Verified;
 use crate::errors::{self, from_cluster};
 use crate::headers::{header, parameters};
 use crate::store::Store;
+use crate::{part_sizes, uploads};
 
-pub(crate) async fn get(store: &Store, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
-    let input = &request.input;
-    let (reader, found) = store.object(&input.bucket, &input.key)?.open().await?;
-    let (mut headers, range) = describe(&found, &request.headers, input.range, input.part_number)?;
-    // s3s sets the headers that the query overrides, and these would replace them.
-    for (name, _) in parameters(&request.uri) {
-        if let Some(name) = name
-            .strip_prefix("response-")
-            .filter(|name| attributes::STORED_HEADERS.contains(name))
-        {
-            headers.remove(name);
-        }
-    }
+pub(crate) async fn get(
+    store: &Store,
+    input: GetObjectInput,
+    request: &Verified,
+) -> S3Result<S3Response<GetObjectOutput>> {
+    let (reader, found) = store.readable(&input.bucket, &input.key).await?.open().await?;
+    let (headers, range) = describe(&found, request, input.part_number)?;
     let output = GetObjectOutput {
         body: match reader {
             Some(reader) => Some(body(&reader, range).await?.into()),
@@ -41,10 +37,13 @@ pub(crate) async fn get(store: &Store, request: S3Request<GetObjectInput>) -> S3
     Ok(S3Response::with_headers(output, headers))
 }
 
-pub(crate) async fn head(store: &Store, request: S3Request<HeadObjectInput>) -> S3Result<S3Response<HeadObjectOutput>> {
-    let input = &request.input;
-    let found = store.object(&input.bucket, &input.key)?.require().await?;
-    let (headers, _) = describe(&found, &request.headers, input.range, input.part_number)?;
+pub(crate) async fn head(
+    store: &Store,
+    input: HeadObjectInput,
+    request: &Verified,
+) -> S3Result<S3Response<HeadObjectOutput>> {
+    let found = store.readable(&input.bucket, &input.key).await?.require().await?;
+    let (headers, _) = describe(&found, request, input.part_number)?;
     let output = HeadObjectOutput {
         metadata: Some(attributes::user_metadata(&found)),
         ..Default::default()
@@ -68,12 +67,7 @@ async fn body(reader: &FileReader, range: Range<u64>) -> S3Result<Body> {
 
 /// Returns the headers of the answer to a `request` for `object`, and the bytes that it selects. Fails if a condition
 /// does not hold or the range lies outside the object.
-fn describe(
-    object: &Metadata,
-    request: &HeaderMap,
-    range: Option<dto::Range>,
-    part: Option<i32>,
-) -> S3Result<(HeaderMap, Range<u64>)> {
+fn describe(object: &Metadata, request: &Verified, part: Option<i32>) -> S3Result<(HeaderMap, Range<u64>)> {
     let (digests, length) = (attributes::digests(object), attributes::length(object));
     let modified = attributes::timestamp(object.entry.modified_ms);
     let mut date = Vec::new();
@@ -81,48 +75,38 @@ fn describe(
         .format(TimestampFormat::HttpDate, &mut date)
         .map_err(S3Error::internal_error)?;
     let mut headers = attributes::headers(object);
+    override_headers(&mut headers, &request.uri)?;
     headers.insert(LAST_MODIFIED, value(date)?);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
-    match conditions::decide(request, "", &digests.etag, &modified) {
+    match conditions::decide(&request.headers, "", &digests.etag, &modified) {
         Decision::Proceed => {}
         Decision::Failed => return Err(errors::precondition_failed()),
         Decision::NotModified => return Err(with_headers(s3_error!(NotModified), headers)),
     }
-    let range = match (range, part) {
-        (range, None) => range.filter(|_| conditions::is_range_valid(request, &digests.etag, &modified)),
+    // RFC 9110 lets a server ignore a Range that is invalid or has several ranges, and S3 does so.
+    let range = header(&request.headers, "range")
+        .and_then(|text| dto::Range::parse(&text.to_ascii_lowercase()).ok())
+        .filter(|_| conditions::is_range_valid(&request.headers, &digests.etag, &modified));
+    let selected = match (range, part) {
+        (None, None) => None,
+        (Some(range), None) => Some(select_range(range, length)?),
+        (None, Some(number)) => Some(select_part(object, number, &mut headers)?),
         (Some(_), Some(_)) => {
             return Err(s3_error!(
                 InvalidRequest,
                 "A request cannot name both a range and a part."
             ));
         }
-        // A file does not remember its parts. Clients are told of none, and take it for a single one.
-        (None, Some(1)) => (length > 0).then_some(dto::Range::Int { first: 0, last: None }),
-        (None, Some(_)) => {
-            let message = "A finished object has only the part 1. Ask for a range instead.";
-            return Err(errors::custom(
-                "InvalidPartNumber",
-                StatusCode::RANGE_NOT_SATISFIABLE,
-                message,
-            ));
-        }
     };
-    let Ok(selected) = range.map_or(Ok(0..length), |range| range.check(length)) else {
-        let headers = HeaderMap::from_iter([(CONTENT_RANGE, value(format!("bytes */{length}"))?)]);
-        return Err(with_headers(
-            s3_error!(InvalidRange, "The object has {length} bytes."),
-            headers,
-        ));
-    };
-    if range.is_some() && !selected.is_empty() {
-        headers.insert(
-            CONTENT_RANGE,
-            value(format!("bytes {}-{}/{length}", selected.start, selected.end - 1))?,
-        );
-    } else if let Some(checksum) = digests.checksum
-        && header(request, "x-amz-checksum-mode") == Some("ENABLED")
+    if let Some(Range { start, end }) = selected.as_ref().filter(|selected| !selected.is_empty()) {
+        headers.insert(CONTENT_RANGE, value(format!("bytes {start}-{}/{length}", end - 1))?);
+    }
+    let selected = selected.unwrap_or(0..length);
+    if let Some(checksum) = digests.checksum
+        && selected == (0..length)
+        && header(&request.headers, "x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED"))
     {
-        let name = HeaderName::try_from(format!("x-amz-checksum-{}", checksum.algorithm.name()));
+        let name = HeaderName::try_from(checksum.algorithm.header_name());
         headers.insert("x-amz-checksum-type", value(checksum.kind().as_str())?);
         headers.insert(name.map_err(S3Error::internal_error)?, value(checksum.value)?);
     }
@@ -132,6 +116,46 @@ fn describe(
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, (selected.end - selected.start).into());
     Ok((headers, selected))
+}
+
+/// Replaces the stored headers for which the query has a `response-*` parameter.
+fn override_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result {
+    for (parameter, text) in parameters(uri) {
+        let is_named = |name: &&str| parameter.strip_prefix("response-") == Some(*name) && *name != REDIRECT_HEADER;
+        if let Some(name) = STORED_HEADERS.into_iter().find(is_named) {
+            let value = HeaderValue::from_bytes(text.as_bytes())
+                .map_err(|_| s3_error!(InvalidArgument, "{parameter} cannot hold control characters."))?;
+            headers.insert(name, value);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the bytes that `range` selects in an object of `length` bytes.
+fn select_range(range: dto::Range, length: u64) -> S3Result<Range<u64>> {
+    let Ok(selected) = range.check(length) else {
+        let headers = HeaderMap::from_iter([(CONTENT_RANGE, value(format!("bytes */{length}"))?)]);
+        let error = s3_error!(InvalidRange, "The object has {length} bytes.");
+        return Err(with_headers(error, headers));
+    };
+    Ok(selected)
+}
+
+/// Returns the bytes of the part `number`, and adds the number of parts to `headers`. An object whose parts are not known
+/// counts as a single part.
+fn select_part(object: &Metadata, number: i32, headers: &mut HeaderMap) -> S3Result<Range<u64>> {
+    let index = uploads::check_part_number(number)? as usize - 1;
+    let sizes = part_sizes::of(object);
+    if let Some(sizes) = &sizes {
+        headers.insert("x-amz-mp-parts-count", sizes.len().into());
+    }
+    let sizes = sizes.unwrap_or_else(|| vec![attributes::length(object)]);
+    let size = sizes.get(index).ok_or_else(|| {
+        let message = format!("The last part of the object has the number {}.", sizes.len());
+        errors::custom("InvalidPartNumber", StatusCode::RANGE_NOT_SATISFIABLE, message)
+    })?;
+    let start = sizes[..index].iter().sum();
+    Ok(start..start + size)
 }
 
 fn value(text: impl AsRef<[u8]>) -> S3Result<HeaderValue> {

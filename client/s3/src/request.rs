@@ -8,16 +8,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
-use hyper::Method;
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use s3s::{Body, S3Error, S3Result, StdError, s3_error};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::checksums::Verifier;
 use crate::chunked::ChunkSplitter;
-use crate::headers::{header, parameter};
+use crate::headers::is_aws_chunked;
 
 /// What a client must send within each timeout. A byte now and then does not keep a request alive.
 const PROGRESS_BYTES_MIN: usize = 4096;
@@ -44,32 +42,18 @@ impl RequestState {
     }
 }
 
-/// Returns `body` in a form that is safe to give to `s3s`. Fails if a checksum header that applies here is malformed.
-pub(crate) fn guard_body(head: &Parts, body: Incoming, timeout: Duration, state: Arc<RequestState>) -> S3Result<Body> {
+/// Returns `body` with a minimum pace, and with chunks that are short enough for `s3s` to hold.
+pub(crate) fn guard_body(head: &Parts, body: Incoming, timeout: Duration, state: Arc<RequestState>) -> Body {
     if body.is_end_stream() {
-        return Ok(Body::empty());
+        return Body::empty();
     }
-    let is_chunked = header(&head.headers, "x-amz-content-sha256").is_some_and(|kind| kind.starts_with("STREAMING-"));
-    // These operations get their XML parsed, and cannot compare its checksums themselves.
-    let is_xml = parameter(
-        &head.uri,
-        if head.method == Method::POST {
-            "delete"
-        } else {
-            "tagging"
-        },
-    )
-    .is_some();
     let reader = BodyReader {
         body,
         timeout,
         waited: Duration::ZERO,
         progress_bytes: 0,
         received: Bytes::new(),
-        splitter: is_chunked.then(ChunkSplitter::default),
-        verifier: (is_xml && !is_chunked)
-            .then(|| Verifier::new(&head.headers, None))
-            .transpose()?,
+        splitter: is_aws_chunked(&head.headers).then(ChunkSplitter::default),
     };
     let frames = stream::try_unfold((Box::new(reader), state), |(mut reader, state)| async move {
         match reader.next().await {
@@ -84,7 +68,7 @@ pub(crate) fn guard_body(head: &Parts, body: Incoming, timeout: Duration, state:
             }
         }
     });
-    Ok(Body::http_body_unsync(StreamBody::new(frames.fuse())))
+    Body::http_body_unsync(StreamBody::new(frames.fuse()))
 }
 
 struct BodyReader {
@@ -96,7 +80,6 @@ struct BodyReader {
     /// Bytes that the splitter has not taken yet.
     received: Bytes,
     splitter: Option<ChunkSplitter>,
-    verifier: Option<Verifier>,
 }
 
 impl BodyReader {
@@ -111,12 +94,8 @@ impl BodyReader {
             }
             let Some(bytes) = self.receive().await? else {
                 self.splitter.as_ref().map(ChunkSplitter::finish).transpose()?;
-                self.verifier.take().map(|verifier| verifier.finish(None)).transpose()?;
                 return Ok(None);
             };
-            if let Some(verifier) = &mut self.verifier {
-                verifier.update(&bytes);
-            }
             self.received = bytes;
         }
     }

@@ -24,8 +24,9 @@ const UNSUPPORTED: [(&str, &str); 7] = [
 /// given, and asks for nothing unsupported. Whether the signature is right is not checked here.
 pub(crate) fn check(head: &Parts, region: Option<&str>) -> S3Result {
     let is_form = |value: &[u8]| value.to_ascii_lowercase().starts_with(b"multipart/form-data");
-    // The content type of a POST that begins a multipart upload is the object's, but s3s reads that as a form too.
+    // The content type of a POST that begins a multipart upload is the object's.
     if head.method == Method::POST
+        && parameter(&head.uri, "uploads").is_none()
         && head
             .headers
             .get_all("content-type")
@@ -50,17 +51,25 @@ pub(crate) fn check(head: &Parts, region: Option<&str>) -> S3Result {
             "The region {signed_region:?} is wrong; expecting {own:?}."
         ));
     }
+    // For the service "sts", s3s would hash the body itself, which it does not receive.
+    if credential.split('/').nth(3) != Some("s3") {
+        return Err(s3_error!(
+            AuthorizationHeaderMalformed,
+            "The request must be signed for the service s3."
+        ));
+    }
     // Otherwise the holder of a URL for one PUT could add x-amz-copy-source, and get at any object of its signer.
     for (name, value) in &head.headers {
         let name = name.as_str();
         let must_be_signed = name == "host" || (name.starts_with("x-amz-") && name != "x-amz-content-sha256");
         // s3s leaves a value that is not UTF-8 out of the signature.
         let value = str::from_utf8(value.as_bytes());
-        if must_be_signed && (value.is_err() || !signed_headers.split(';').any(|signed| signed == name)) {
-            return Err(s3_error!(
-                AccessDenied,
-                "The header {name} is not signed, or is not UTF-8."
-            ));
+        let is_signed = |value| {
+            signed_headers.split(';').any(|signed| signed == name)
+                || parameters(&head.uri).any(|signed| signed.0.eq_ignore_ascii_case(name) && signed.1 == value)
+        };
+        if must_be_signed && !value.is_ok_and(is_signed) {
+            return Err(s3_error!(AccessDenied, "The header {name} is not signed."));
         }
         check_supported(name, value.unwrap_or_default())?;
     }
@@ -123,7 +132,7 @@ fn check_supported(name: &str, value: &str) -> S3Result {
     let feature = match name {
         "x-amz-acl" if !matches!(value, "" | "private") && !value.starts_with("bucket-owner-") => Some("Access by ACL"),
         "versionid" if !matches!(value, "" | "null") => Some("Versioning"),
-        _ if value.eq_ignore_ascii_case("false") => None,
+        _ if value.is_empty() || value.eq_ignore_ascii_case("false") => None,
         _ => UNSUPPORTED
             .iter()
             .find(|(prefix, _)| name.starts_with(prefix))
@@ -162,6 +171,19 @@ mod tests {
             "AuthorizationHeaderMalformed"
         );
         assert_eq!(outcome(&url("US", 1), &[], None), "AuthorizationHeaderMalformed");
+    }
+
+    #[test]
+    fn only_signatures_for_s3_count() {
+        let other = url("r", 1).replace("/s3", "/sts");
+        assert_eq!(outcome(&other, &[], None), "AuthorizationHeaderMalformed");
+    }
+
+    #[test]
+    fn a_header_may_repeat_a_signed_parameter() {
+        let target = url("r", 1) + "&X-Amz-Meta-A=1";
+        assert_eq!(outcome(&target, &[("x-amz-meta-a", "1")], None), "ok");
+        assert_eq!(outcome(&target, &[("x-amz-meta-a", "2")], None), "AccessDenied");
     }
 
     #[test]

@@ -1,17 +1,18 @@
 //! `gabion serve s3`: puts the parts of a gateway together, and runs it until it is told to stop.
 
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use gabion_client::Client;
 use gabion_client::terminal::{Failure, Output};
+use gabion_client::{Client, ErrorCode};
 use gabion_protocol::process;
-use s3s::service::S3ServiceBuilder;
 use tokio::net::TcpListener;
 
 use crate::access::Gatekeeper;
 use crate::args::{Common, Serve};
+use crate::dispatch::Dispatcher;
 use crate::keys::{FIRST_KEY, KeyCache, KeyStore};
 use crate::keys_command::ClientSettings;
 use crate::memory::Budget;
@@ -27,10 +28,7 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     let budget = Budget::new(serve.memory.0, process::raise_file_limit());
     let mut config = common.config()?;
     config.memory_bytes_max = budget.client_bytes;
-    let cannot_listen = |error| {
-        let message = format!("cannot listen on {}: {error}", serve.listen);
-        Failure::usage(message, "name a free address of this machine with --listen HOST:PORT")
-    };
+    let cannot_listen = |error| cannot_listen(&serve.listen, &error);
     let listener = TcpListener::bind(&serve.listen).await.map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
 
@@ -41,21 +39,19 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     announce(common, &serve, address, &keys).await?;
 
     let gatekeeper = Gatekeeper::new(KeyCache::new(keys), budget.requests, config.wait);
-    let mut service = S3ServiceBuilder::new(Operations {
+    let operations = Operations {
         store: Arc::clone(&store),
         region: common.region_name().to_owned(),
+        is_region_fixed: common.region.is_some(),
         removal: match serve.now {
             true => crate::delete::Removal::ForGood,
             false => crate::delete::Removal::ToTrash,
         },
         part_bytes_min: serve.min_part_size.0,
-    });
-    service.set_auth(gatekeeper.clone());
-    service.set_access(gatekeeper);
-    service.set_host(Domain::new(&serve.domain));
+    };
     tokio::spawn(uploads::remove_idle_periodically(store, serve.keep_uploads.0));
     let server = Server::new(
-        service.build(),
+        Dispatcher::new(operations, gatekeeper, Domain::new(&serve.domain)),
         common.region.clone(),
         serve.client_timeout.0,
         budget.connections,
@@ -63,6 +59,18 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     gabion_protocol::service::notify_ready();
     let stopped = server.run(listener, process::stop_requested()).await;
     stopped.map_err(|error| Failure::local("watch for", "signals", &error))
+}
+
+/// Returns the failure for an address that cannot be bound. Its exit code tells a supervisor whether to try again: a port
+/// may become free, and an address may appear once the network is up.
+fn cannot_listen(address: &str, error: &io::Error) -> Failure {
+    let message = format!("cannot listen on {address}: {error}");
+    let help = "name a free address of this machine with --listen HOST:PORT";
+    match error.kind() {
+        io::ErrorKind::InvalidInput | io::ErrorKind::PermissionDenied => Failure::usage(message, help),
+        io::ErrorKind::AddrInUse => Failure::code(ErrorCode::Busy, message, help),
+        _ => Failure::code(ErrorCode::Unreachable, message, help),
+    }
 }
 
 /// Prints the endpoint, which tells scripts that the gateway is ready, and the settings for clients.

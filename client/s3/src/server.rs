@@ -16,8 +16,7 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use s3s::region::Region;
-use s3s::service::S3Service;
-use s3s::{Body, HttpResponse, S3Result, s3_error};
+use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -26,73 +25,78 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::args::DEFAULT_REGION;
+use crate::dispatch::Dispatcher;
 use crate::memory::CONNECTION_BYTES;
 use crate::replays::{Signature, SpentSignatures};
 use crate::request::{self, RequestState};
-use crate::{errors, screen, store};
+use crate::{errors, normalize, screen, store, xml_output};
 
 /// How long running requests may take after the gateway was told to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long bytes are discarded that arrive after the last response.
 const LINGER_TIME: Duration = Duration::from_secs(5);
+/// The most headers in a request. The 2 KiB of user metadata that S3 allows can be spread over hundreds.
+const HEADERS_MAX: usize = 1000;
 /// The path that load balancers ask for. It is no valid name of a bucket.
 const HEALTH_PATH: &str = "/_health";
 
 /// The HTTP server of a gateway.
 pub(crate) struct Server {
-    service: S3Service,
+    dispatcher: Dispatcher,
     region: Option<Region>,
     client_timeout: Duration,
     connections: Arc<Semaphore>,
     spent: Mutex<SpentSignatures>,
     stopping: CancellationToken,
+    /// The connections, and the changes that are running.
+    tasks: TaskTracker,
 }
 
 impl Server {
     pub(crate) fn new(
-        service: S3Service,
+        dispatcher: Dispatcher,
         region: Option<Region>,
         client_timeout: Duration,
         connections: usize,
     ) -> Arc<Self> {
         Arc::new(Self {
-            service,
+            dispatcher,
             region,
             client_timeout,
             connections: Arc::new(Semaphore::new(connections)),
             spent: Mutex::default(),
             stopping: CancellationToken::new(),
+            tasks: TaskTracker::new(),
         })
     }
 
     /// Serves until `stop` is ready, lets running requests finish, and returns the output of `stop`.
     pub(crate) async fn run<T>(self: Arc<Self>, listener: TcpListener, stop: impl Future<Output = T>) -> T {
-        let tasks = TaskTracker::new();
         let stopped = tokio::select! {
             stopped = stop => stopped,
-            never = self.accept_all(listener, &tasks) => match never {},
+            never = self.accept_all(listener) => match never {},
         };
         self.stopping.cancel();
-        tasks.close();
-        if timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await.is_err() {
-            tracing::warn!(connections = tasks.len(), "stopping with unfinished requests");
+        self.tasks.close();
+        if timeout(SHUTDOWN_TIMEOUT, self.tasks.wait()).await.is_err() {
+            tracing::warn!(tasks = self.tasks.len(), "stopping with unfinished requests");
         }
         stopped
     }
 
-    async fn accept_all(self: &Arc<Self>, listener: TcpListener, tasks: &TaskTracker) -> Infallible {
+    async fn accept_all(self: &Arc<Self>, listener: TcpListener) -> Infallible {
         loop {
             let (socket, _) = next_socket(&listener).await;
             let permit = Arc::clone(&self.connections).acquire_owned().await;
             let server = Arc::clone(self);
-            tasks.spawn(async move {
+            self.tasks.spawn(async move {
                 server.serve_connection(socket).await;
                 drop(permit);
             });
         }
     }
 
-    async fn serve_connection(&self, mut socket: TcpStream) {
+    async fn serve_connection(self: &Arc<Self>, mut socket: TcpStream) {
         // Both fail only for a connection that has ended. With the second, the kernel ends one whose client does not
         // take its response.
         let _ = socket.set_nodelay(true);
@@ -110,11 +114,12 @@ impl Server {
         self.stopping.run_until_cancelled(linger).await;
     }
 
-    async fn serve_requests(&self, socket: &mut TcpStream) -> hyper::Result<()> {
+    async fn serve_requests(self: &Arc<Self>, socket: &mut TcpStream) -> hyper::Result<()> {
         let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request).await) });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.client_timeout)
+            .max_headers(HEADERS_MAX)
             .max_buf_size(CONNECTION_BYTES)
             .serve_connection(TokioIo::new(socket), service);
         let mut connection = pin!(connection);
@@ -125,23 +130,26 @@ impl Server {
         connection.await
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> HttpResponse {
+    async fn respond(self: &Arc<Self>, request: Request<Incoming>) -> HttpResponse {
         let id = store::random_hex::<8>().unwrap_or_default();
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let announces_body = !request.body().is_end_stream() || request.headers().contains_key(EXPECT);
         let state = Arc::new(RequestState::default());
-        let answered = self.call(request, &state).await;
+        let answered = match method.is_safe() {
+            true => Box::pin(self.call(request, &state)).await,
+            false => self.call_detached(request, Arc::clone(&state)).await,
+        };
         let mut response = state
             .take_body_error()
             .map_or(answered, Err)
             .unwrap_or_else(errors::response);
         errors::complete(
             &mut response,
-            &method,
+            uri.path(),
             &id,
             self.region.as_ref().map_or(DEFAULT_REGION, Region::as_str),
         );
-        escape_carriage_returns(&mut response);
+        xml_output::correct(&mut response);
         // s3s ignores the status that an operation returns.
         if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -170,33 +178,44 @@ impl Server {
         })
     }
 
+    /// Runs a change in a task of its own, because hyper drops the future of a request whose client disconnects. A change
+    /// may take several steps, so it continues once it has been admitted. One that is still waiting is abandoned.
+    async fn call_detached(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+        state: Arc<RequestState>,
+    ) -> S3Result<HttpResponse> {
+        let (server, disconnected) = (Arc::clone(self), CancellationToken::new());
+        let _connected = disconnected.clone().drop_guard();
+        let task = self.tasks.spawn(async move {
+            let mut call = Box::pin(server.call(request, &state));
+            match disconnected.run_until_cancelled(&mut call).await {
+                Some(answered) => answered,
+                None if state.permit.get().is_some() => call.await,
+                None => Err(s3_error!(RequestTimeout, "The client has disconnected.")),
+            }
+        });
+        task.await.map_err(S3Error::internal_error)?
+    }
+
     async fn call(&self, request: Request<Incoming>, state: &Arc<RequestState>) -> S3Result<HttpResponse> {
         let (mut head, body) = request.into_parts();
         if head.method.is_safe() && head.uri == HEALTH_PATH && !head.headers.contains_key("authorization") {
             return Ok(HttpResponse::new("ok\n".to_owned().into()));
         }
+        head.headers = normalize::headers(&head.headers);
         screen::check(&head, self.region.as_ref().map(Region::as_str))?;
         let signature = Signature::of_change(&head);
         if let Some(signature) = signature {
             self.spent.lock().check(signature, monotonic())?;
         }
-        let body = request::guard_body(&head, body, self.client_timeout, Arc::clone(state))?;
-        head.extensions.insert(Arc::clone(state));
-        let response = Box::pin(self.service.call(Request::from_parts(head, body))).await;
-        let response = response.map_err(|error| s3_error!(InternalError, "Cannot write the response: {error:?}"))?;
+        let body = request::guard_body(&head, body, self.client_timeout, Arc::clone(state));
+        let response = self.dispatcher.call(head, body, Arc::clone(state)).await?;
         if let Some(signature) = signature.filter(|_| response.status().is_success()) {
             self.spent
                 .lock()
                 .spend(signature, monotonic().saturating_add(self.client_timeout));
         }
         Ok(response)
-    }
-}
-
-/// Escapes what `s3s` leaves bare in an XML document: parsers would read a line feed, and so another key. The bytes of
-/// an object are never touched, because they are a stream.
-fn escape_carriage_returns(response: &mut HttpResponse) {
-    if let Some(document) = response.body().bytes().filter(|bytes| bytes.contains(&b'\r')) {
-        *response.body_mut() = String::from_utf8_lossy(&document).replace('\r', "&#13;").into();
     }
 }

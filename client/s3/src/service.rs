@@ -1,25 +1,66 @@
-//! The operations of S3 that the gateway has. `s3s` answers all others with 501.
+//! The operations of S3 that the gateway has. All others are answered with 501.
 
 use std::sync::Arc;
 
 use s3s::dto::*;
 use s3s::host::{S3Host, VirtualHost};
-use s3s::{S3, S3Request, S3Response, S3Result};
+use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::args::DEFAULT_REGION;
-use crate::checksums::with_checksum;
 use crate::delete::Removal;
+use crate::dispatch::Verified;
 use crate::headers::header;
 use crate::store::Store;
 use crate::uploads::Upload;
-use crate::{access, attributes, buckets, copy, delete, listing, multipart, read, uploads, write};
+use crate::{attributes, buckets, copy, delete, listing, multipart, object_attributes, read, uploads, write};
+
+/// The supported operations whose body is an XML document.
+pub(crate) const WITH_DOCUMENT: [&str; 4] = [
+    "CompleteMultipartUpload",
+    "CreateBucket",
+    "DeleteObjects",
+    "PutObjectTagging",
+];
+/// The other supported operations.
+pub(crate) const WITHOUT_DOCUMENT: [&str; 22] = [
+    "AbortMultipartUpload",
+    "CopyObject",
+    "CreateMultipartUpload",
+    "DeleteBucket",
+    "DeleteObject",
+    "DeleteObjectTagging",
+    "GetBucketLocation",
+    "GetBucketVersioning",
+    "GetObject",
+    "GetObjectAttributes",
+    "GetObjectTagging",
+    "HeadBucket",
+    "HeadObject",
+    "ListBuckets",
+    "ListMultipartUploads",
+    "ListObjectVersions",
+    "ListObjects",
+    "ListObjectsV2",
+    "ListParts",
+    "PutObject",
+    "UploadPart",
+    "UploadPartCopy",
+];
 
 type Answer<T> = S3Result<S3Response<T>>;
+
+/// Returns the input that `s3s` has parsed from the path, the query and the document, and the request as it was sent. The
+/// fields of the input that stand for headers are empty, except for the source of a copy.
+fn split<T>(request: S3Request<T>) -> (T, Arc<Verified>) {
+    (request.input, Verified::of(&request.extensions))
+}
 
 /// Carries out the requests that were admitted.
 pub(crate) struct Operations {
     pub(crate) store: Arc<Store>,
     pub(crate) region: String,
+    /// Whether `region` was configured. If not, clients may name any region.
+    pub(crate) is_region_fixed: bool,
     pub(crate) removal: Removal,
     pub(crate) part_bytes_min: u64,
 }
@@ -27,12 +68,24 @@ pub(crate) struct Operations {
 #[async_trait::async_trait]
 impl S3 for Operations {
     async fn list_buckets(&self, request: S3Request<ListBucketsInput>) -> Answer<ListBucketsOutput> {
-        buckets::list(&self.store, access::signer(&request.extensions), request.input)
+        let (input, request) = split(request);
+        buckets::list(&self.store, &request.key, &self.region, input)
             .await
             .map(S3Response::new)
     }
 
     async fn create_bucket(&self, request: S3Request<CreateBucketInput>) -> Answer<CreateBucketOutput> {
+        let configuration = request.input.create_bucket_configuration;
+        if let Some(asked) = configuration.and_then(|configuration| configuration.location_constraint)
+            && self.is_region_fixed
+            && !["", &self.region].contains(&asked.as_str())
+        {
+            return Err(s3_error!(
+                IllegalLocationConstraintException,
+                "This endpoint serves only the region {}.",
+                self.region
+            ));
+        }
         buckets::create(&self.store.bucket(&request.input.bucket)?).await?;
         let location = Some(format!("/{}", request.input.bucket));
         Ok(S3Response::new(CreateBucketOutput { location }))
@@ -42,6 +95,7 @@ impl S3 for Operations {
         self.store.bucket(&request.input.bucket)?.require().await?;
         Ok(S3Response::new(HeadBucketOutput {
             bucket_region: Some(self.region.clone()),
+            access_point_alias: Some(false),
             ..Default::default()
         }))
     }
@@ -78,51 +132,49 @@ impl S3 for Operations {
             .map(S3Response::new)
     }
 
+    async fn list_object_versions(
+        &self,
+        request: S3Request<ListObjectVersionsInput>,
+    ) -> Answer<ListObjectVersionsOutput> {
+        listing::list_versions(&self.store.bucket(&request.input.bucket)?, request.input)
+            .await
+            .map(S3Response::new)
+    }
+
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> Answer<GetObjectOutput> {
-        read::get(&self.store, request).await
+        let (input, request) = split(request);
+        read::get(&self.store, input, &request).await
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> Answer<HeadObjectOutput> {
-        read::head(&self.store, request).await
+        let (input, request) = split(request);
+        read::head(&self.store, input, &request).await
     }
 
     async fn get_object_attributes(
         &self,
         request: S3Request<GetObjectAttributesInput>,
     ) -> Answer<GetObjectAttributesOutput> {
-        let found = self
-            .store
-            .object(&request.input.bucket, &request.input.key)?
-            .require()
-            .await?;
-        let checksum = attributes::digests(&found).checksum.map(|checksum| {
-            let output = Checksum {
-                checksum_type: Some(checksum.kind()),
-                ..Default::default()
-            };
-            with_checksum!(output, Some(checksum))
-        });
-        Ok(S3Response::new(GetObjectAttributesOutput {
-            checksum,
-            e_tag: Some(attributes::etag(&found)),
-            object_size: Some(attributes::length(&found) as i64),
-            last_modified: Some(attributes::timestamp(found.entry.modified_ms)),
-            storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-            ..Default::default()
-        }))
+        let (input, request) = split(request);
+        object_attributes::get(&self.store, input, &request.headers)
+            .await
+            .map(S3Response::new)
     }
 
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> Answer<PutObjectOutput> {
-        write::put(&self.store, request).await.map(S3Response::new)
+        let (input, request) = split(request);
+        write::put(&self.store, input, &request).await.map(S3Response::new)
     }
 
     async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> Answer<CopyObjectOutput> {
-        copy::copy(&self.store, request).await.map(S3Response::new)
+        let (input, request) = split(request);
+        copy::copy(&self.store, input, &request).await.map(S3Response::new)
     }
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> Answer<DeleteObjectOutput> {
-        let object = self.store.object(&request.input.bucket, &request.input.key)?;
-        delete::delete(&object, header(&request.headers, "if-match"), self.removal).await?;
+        let (input, request) = split(request);
+        let etags = header(&request.headers, "if-match");
+        delete::delete(&self.store, &input.bucket, &input.key, etags, self.removal).await?;
         Ok(S3Response::new(Default::default()))
     }
 
@@ -133,7 +185,7 @@ impl S3 for Operations {
     }
 
     async fn get_object_tagging(&self, request: S3Request<GetObjectTaggingInput>) -> Answer<GetObjectTaggingOutput> {
-        let object = self.store.object(&request.input.bucket, &request.input.key)?;
+        let object = self.store.readable(&request.input.bucket, &request.input.key).await?;
         Ok(S3Response::new(GetObjectTaggingOutput {
             tag_set: attributes::tags(&object.require().await?),
             version_id: None,
@@ -141,7 +193,7 @@ impl S3 for Operations {
     }
 
     async fn put_object_tagging(&self, request: S3Request<PutObjectTaggingInput>) -> Answer<PutObjectTaggingOutput> {
-        let object = self.store.object(&request.input.bucket, &request.input.key)?;
+        let object = self.store.readable(&request.input.bucket, &request.input.key).await?;
         write::set_tags(&object, &request.input.tagging.tag_set).await?;
         Ok(S3Response::new(Default::default()))
     }
@@ -150,7 +202,11 @@ impl S3 for Operations {
         &self,
         request: S3Request<DeleteObjectTaggingInput>,
     ) -> Answer<DeleteObjectTaggingOutput> {
-        write::set_tags(&self.store.object(&request.input.bucket, &request.input.key)?, &[]).await?;
+        write::set_tags(
+            &self.store.readable(&request.input.bucket, &request.input.key).await?,
+            &[],
+        )
+        .await?;
         Ok(S3Response::new(Default::default()))
     }
 
@@ -158,15 +214,24 @@ impl S3 for Operations {
         &self,
         request: S3Request<CreateMultipartUploadInput>,
     ) -> Answer<CreateMultipartUploadOutput> {
-        multipart::create(&self.store, request).await.map(S3Response::new)
+        let (input, request) = split(request);
+        multipart::create(&self.store, input, &request.headers)
+            .await
+            .map(S3Response::new)
     }
 
     async fn upload_part(&self, request: S3Request<UploadPartInput>) -> Answer<UploadPartOutput> {
-        multipart::upload_part(&self.store, request).await.map(S3Response::new)
+        let (input, request) = split(request);
+        multipart::upload_part(&self.store, input, &request)
+            .await
+            .map(S3Response::new)
     }
 
     async fn upload_part_copy(&self, request: S3Request<UploadPartCopyInput>) -> Answer<UploadPartCopyOutput> {
-        multipart::copy_part(&self.store, request).await.map(S3Response::new)
+        let (input, request) = split(request);
+        multipart::copy_part(&self.store, input, &request)
+            .await
+            .map(S3Response::new)
     }
 
     async fn list_parts(&self, request: S3Request<ListPartsInput>) -> Answer<ListPartsOutput> {
@@ -179,7 +244,8 @@ impl S3 for Operations {
         &self,
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> Answer<CompleteMultipartUploadOutput> {
-        multipart::complete(&self.store, request, self.part_bytes_min)
+        let (input, request) = split(request);
+        multipart::complete(&self.store, input, &request, self.part_bytes_min)
             .await
             .map(S3Response::new)
     }
@@ -188,7 +254,7 @@ impl S3 for Operations {
         &self,
         request: S3Request<AbortMultipartUploadInput>,
     ) -> Answer<AbortMultipartUploadOutput> {
-        let object = self.store.object(&request.input.bucket, &request.input.key)?;
+        let object = uploads::object(&self.store, &request.input.bucket, &request.input.key).await?;
         Upload::open(&object, &request.input.upload_id).await?.remove().await?;
         Ok(S3Response::new(Default::default()))
     }

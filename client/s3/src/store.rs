@@ -5,13 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::{Stream, TryStreamExt as _, stream};
 use gabion_client::objects::{self, DIRECTORY_MARKER};
 use gabion_client::{
-    At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath,
-    Ino, Metadata, Precondition,
+    At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
+    FileReader, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::errors::from_cluster;
+
+/// Begins the name of a file in the directory of uploads that is about to become an object. No bucket's name begins so.
+pub(crate) const STAGED_PREFIX: &str = ".staged-";
 
 /// The directory that a gateway serves.
 pub(crate) struct Store {
@@ -83,6 +86,15 @@ impl Store {
             path,
         })
     }
+
+    /// As [`Self::object`], for a request that needs the object to exist. A key that no file can have is simply absent, so
+    /// this fails with `NoSuchKey` or `NoSuchBucket` for it.
+    pub(crate) async fn readable(&self, bucket: &str, key: &str) -> S3Result<Object> {
+        match self.object(bucket, key) {
+            Ok(object) => Ok(object),
+            Err(_) => Err(self.bucket(bucket)?.lacks(key).await),
+        }
+    }
 }
 
 impl Bucket {
@@ -108,7 +120,54 @@ impl Bucket {
             .lookup(&self.path)
             .await?
             .filter(|found| found.entry.is_directory());
-        found.ok_or_else(|| s3_error!(NoSuchBucket, "There is no bucket {}.", self.name))
+        found.ok_or_else(|| self.missing())
+    }
+
+    /// Returns the error that says that the bucket does not exist.
+    pub(crate) fn missing(&self) -> S3Error {
+        s3_error!(NoSuchBucket, "There is no bucket {}.", self.name)
+    }
+
+    /// Returns the error for a `key` that was not found: `NoSuchKey`, or `NoSuchBucket` if that is the reason.
+    async fn lacks(&self, key: &str) -> S3Error {
+        let no_key = || s3_error!(NoSuchKey, "The bucket {} has no key {key:?}.", self.name);
+        self.require().await.err().unwrap_or_else(no_key)
+    }
+
+    /// Creates the directory `path` in the bucket with its parents, unless it exists, and applies `change` to it. Fails with
+    /// `NoSuchBucket` rather than create the bucket.
+    pub(crate) async fn create_directory(&self, path: &FsPath, change: ChangeOptions) -> S3Result<Metadata> {
+        let top = self.require().await?;
+        if *path == self.path {
+            return Ok(top);
+        }
+        let relative = FsPath::parse(&path.as_str()[self.path.as_str().len()..]).map_err(S3Error::internal_error)?;
+        let names = self.client.at(top.entry.ino).no_symlinks();
+        match names
+            .create_dir(&relative, DirOptions::default().parents(true), change)
+            .await
+        {
+            Err(error) if error.is_not_found() => Err(self.missing()),
+            created => created.map_err(from_cluster),
+        }
+    }
+
+    /// Returns how many more bytes the quotas allow in `directory`, or in the bucket if `directory` is missing.
+    pub(crate) async fn free_bytes(&self, directory: &FsPath) -> S3Result<u64> {
+        for path in [directory, &self.path] {
+            if let Some(report) = optional(self.client.quota(path).await).map_err(from_cluster)? {
+                let quotas = report.above.iter().chain([&report.own]);
+                let free = quotas.filter_map(|quota| Some(quota.limits.bytes?.saturating_sub(quota.bytes)));
+                return Ok(free.min().unwrap_or(u64::MAX));
+            }
+        }
+        Err(self.missing())
+    }
+
+    /// Returns an unused path outside the bucket, for a file that is about to become an object.
+    pub(crate) fn new_staging_path(&self) -> S3Result<FsPath> {
+        let (all_uploads, _) = self.uploads.parent_and_name().expect("it is named after the bucket");
+        child(&all_uploads, &format!("{STAGED_PREFIX}{}", objects::new_upload_id()))
     }
 }
 
@@ -134,7 +193,7 @@ impl Object {
     pub(crate) async fn require(&self) -> S3Result<Metadata> {
         match self.find().await? {
             Some(found) => Ok(found),
-            None => Err(self.missing().await),
+            None => Err(self.bucket.lacks(&self.key).await),
         }
     }
 
@@ -146,13 +205,8 @@ impl Object {
         match optional(self.bucket.names().open(&self.path, AttributeFilter::All).await) {
             Ok(Some((reader, found))) => Ok((Some(reader), found)),
             Err(error) if error.code() != ErrorCode::IsDirectory => Err(from_cluster(error)),
-            _ => Err(self.missing().await),
+            _ => Err(self.bucket.lacks(&self.key).await),
         }
-    }
-
-    async fn missing(&self) -> S3Error {
-        let no_key = || s3_error!(NoSuchKey, "The bucket {} has no key {:?}.", self.bucket.name, self.key);
-        self.bucket.require().await.err().unwrap_or_else(no_key)
     }
 }
 
@@ -172,6 +226,13 @@ pub(crate) fn change(precondition: Option<Precondition>, changes: Vec<AttributeC
         no_symlinks: true,
         ..Default::default()
     }
+}
+
+/// Returns the options of a change that creates a file from the bytes of `source`.
+pub(crate) fn copy_change(source: &Metadata, changes: Vec<AttributeChange>) -> ChangeOptions {
+    let mut change = change(None, changes);
+    change.attributes.mode = Some(crate::attributes::mode_of_copy(source));
+    change
 }
 
 /// Returns `None` in place of the errors that say that a path leads to nothing.

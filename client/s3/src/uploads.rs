@@ -1,7 +1,8 @@
 //! Unfinished multipart uploads, as they are kept in the cluster.
 //!
 //! An upload is the directory `ROOT/.uploads/BUCKET/ID`, outside its bucket. Its attributes are those of the future
-//! object, and the ones below. A part is a file in it, named by its number in five digits.
+//! object, and the ones below. A part is a file in it, named by its number in five digits. `ROOT/.uploads` also holds
+//! the files that [`crate::destination`] stages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,22 +13,24 @@ use std::time::Duration;
 use futures_util::{Stream, TryStreamExt as _, future};
 use gabion_client::objects::{UPLOAD_KEY, new_upload_id, upload_began_ms};
 use gabion_client::{
-    AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
-    Metadata, SourceRange,
+    AttributeChange, AttributeFilter, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath, Metadata,
+    SourceRange,
 };
 use gabion_protocol::process::wall_ms;
 use s3s::dto::{
-    CommonPrefix, Initiator, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload, StorageClass,
+    ChecksumAlgorithm, ChecksumType, CommonPrefix, ListMultipartUploadsInput, ListMultipartUploadsOutput,
+    MultipartUpload, StorageClass,
 };
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::attributes;
 use crate::checksums::{Digests, Scheme};
 use crate::copy::Source;
+use crate::destination::Destination;
 use crate::errors::{self, from_cluster};
 use crate::listing::{self, Selection};
 use crate::payload::Payload;
-use crate::store::{self, Bucket, Object, Store};
+use crate::store::{self, Bucket, Object, STAGED_PREFIX, Store};
 
 /// The number of replicas of all parts. Files are joined only if they agree in it, and the default may change.
 const REPLICAS: &str = "s3.upload.replicas";
@@ -35,10 +38,12 @@ const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
 const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
 
 /// The highest number of a part, as in S3.
-const PARTS_MAX: i32 = 10_000;
+pub(crate) const PARTS_MAX: i32 = 10_000;
 /// Parts that are joined by one command.
 const GROUP_PARTS: usize = 250;
 const SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// The age at which a staged file counts as abandoned. A running gateway renames it within moments.
+const STAGED_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// An upload that existed a moment ago.
 pub(crate) struct Upload<'a> {
@@ -74,45 +79,45 @@ impl<'a> Upload<'a> {
             .create_dir(&path, options, store::change(None, changes))
             .await
             .map_err(from_cluster)?;
+        // DeleteBucket removes the uploads after the bucket. If it has missed this one, the bucket is gone by now.
+        if let Err(error) = bucket.require().await {
+            bucket.delete_tree(&path).await?;
+            return Err(error);
+        }
         Ok(id)
     }
 
-    /// Returns the upload `id` of `object`. Fails with `NoSuchUpload` if there is none.
+    /// Returns the upload `id` of `object`. Fails with `NoSuchUpload` or `NoSuchBucket` if there is none.
     pub(crate) async fn open(object: &'a Object, id: &str) -> S3Result<Self> {
         let bucket = &object.bucket;
-        let path = upload_began_ms(id)
-            .and_then(|_| bucket.uploads.join(id).ok())
-            .ok_or_else(no_such_upload)?;
-        let found = bucket
-            .lookup(&path)
-            .await?
-            .filter(|found| attributes::text(found, UPLOAD_KEY) == Some(&object.key));
-        Ok(Self {
-            bucket,
-            path,
-            directory: found.ok_or_else(no_such_upload)?,
-        })
+        if let Some(path) = upload_began_ms(id).and_then(|_| bucket.uploads.join(id).ok())
+            && let Some(directory) = bucket.lookup(&path).await?
+            && attributes::text(&directory, UPLOAD_KEY) == Some(&object.key)
+        {
+            return Ok(Self {
+                bucket,
+                path,
+                directory,
+            });
+        }
+        Err(no_such_upload(bucket).await)
     }
 
     /// Returns the kind of checksum with which the upload was begun.
     pub(crate) fn scheme(&self) -> Option<Scheme> {
-        let text = |name| attributes::text(&self.directory, name);
-        Scheme::parse(text(CHECKSUM_ALGORITHM)?, text(CHECKSUM_TYPE)).ok()
+        scheme(&self.directory)
     }
 
-    /// Returns the path of a part. Fails with `InvalidArgument` if `number` is out of range.
+    /// Returns the path of a part. Fails as [`check_part_number`].
     fn part_path(&self, number: i32) -> S3Result<FsPath> {
-        match number {
-            1..=PARTS_MAX => store::child(&self.path, &part_name(number)),
-            _ => Err(s3_error!(InvalidArgument, "Parts have the numbers 1 to {PARTS_MAX}.")),
-        }
+        store::child(&self.path, &part_name(check_part_number(number)?))
     }
 
     /// Stores a part, in place of an earlier one with its `number`. Fails as [`Payload::store`], or if the upload has
     /// ended meanwhile.
-    pub(crate) async fn store_part(&self, number: i32, payload: Payload) -> S3Result<(Metadata, Digests)> {
+    pub(crate) async fn store_part(&self, number: i32, mut payload: Payload) -> S3Result<(Metadata, Digests)> {
         let path = self.part_path(number)?;
-        self.check_quota(payload.length).await?;
+        self.apply_quota(&mut payload).await?;
         let options = CreateOptions {
             replicas: self.replicas(),
             ..Default::default()
@@ -121,7 +126,7 @@ impl<'a> Upload<'a> {
             .store(&self.bucket.client, &path, options, store::change(None, Vec::new()))
             .await
         {
-            Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload()),
+            Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload(self.bucket).await),
             stored => stored,
         }
     }
@@ -138,8 +143,9 @@ impl<'a> Upload<'a> {
         let bytes = || Payload::of_object(source.reader.clone(), range.clone(), algorithm);
         if self.replicas() == Some(source.found.entry.replicas) {
             let (offset, length) = (range.start, range.end - range.start);
-            self.check_quota(length).await?;
-            let (digests, crc) = bytes()?.read_into(None).await?;
+            let mut payload = bytes()?;
+            self.apply_quota(&mut payload).await?;
+            let (digests, crc) = payload.read_into(None).await?;
             let shared = SourceRange {
                 path: source.object.path,
                 version: source.found.version(),
@@ -147,7 +153,7 @@ impl<'a> Upload<'a> {
                 length,
                 crc,
             };
-            let change = store::change(None, attributes::for_digests(&digests, length, crc));
+            let change = store::copy_change(&source.found, attributes::for_digests(&digests, length, crc));
             match store::optional(self.bucket.names().copy_range(shared, &path, change).await) {
                 Ok(Some(part)) => return Ok((part, digests)),
                 Err(error) if !matches!(error.code(), ErrorCode::InvalidArgument | ErrorCode::Conflict) => {
@@ -165,21 +171,8 @@ impl<'a> Upload<'a> {
     }
 
     /// Refuses a part for which the bucket has no room. The masters count parts only when they become an object.
-    async fn check_quota(&self, length: u64) -> S3Result {
-        let quota = self
-            .bucket
-            .client
-            .quota(&self.bucket.path)
-            .await
-            .map_err(from_cluster)?
-            .own;
-        match quota.limits.bytes {
-            Some(limit) if quota.bytes.saturating_add(length) > limit => Err(errors::quota_exceeded(format!(
-                "The bucket holds {} bytes, and may hold {limit}.",
-                quota.bytes
-            ))),
-            _ => Ok(()),
-        }
+    async fn apply_quota(&self, payload: &mut Payload) -> S3Result {
+        payload.limit(self.bucket.free_bytes(&self.bucket.path).await?, errors::over_quota)
     }
 
     /// Returns the parts whose numbers are greater than `after`, in order.
@@ -190,8 +183,15 @@ impl<'a> Upload<'a> {
             .try_filter_map(|part| future::ok(part.entry.name.parse().ok().map(|number| (number, part))))
     }
 
-    /// Joins `parts`, each given by number and version, into the file `to`. Fails if one has another version by now.
-    pub(crate) async fn publish(&self, parts: &[(i32, FileVersion)], to: &FsPath, change: ChangeOptions) -> S3Result {
+    /// Joins `parts`, each given by number and version, into the object `to` with the attributes `changes`. Fails if a
+    /// part has another version by now.
+    pub(crate) async fn publish(
+        &self,
+        parts: &[(i32, FileVersion)],
+        to: &Destination<'_>,
+        changes: Vec<AttributeChange>,
+    ) -> S3Result {
+        to.clear().await?;
         // A late repetition of a part causes this. The client's next attempt finds out whether its list still holds.
         let changed = || s3_error!(SlowDown, "A part was replaced or removed meanwhile. Try again.");
         let failed = |error: Error| {
@@ -226,7 +226,15 @@ impl<'a> Upload<'a> {
         {
             return Err(changed());
         }
-        client.compose(&groups, to, change).await.map(drop).map_err(failed)
+        let staged = match groups.as_slice() {
+            [only] => only.clone(),
+            _ => {
+                let path = store::child(&self.path, &format!("object-{attempt}"))?;
+                let joined = client.compose(&groups, &path, store::change(None, Vec::new())).await;
+                joined.map(|_| path).map_err(failed)?
+            }
+        };
+        to.move_in(&staged, changes).await.map(drop)
     }
 
     /// Deletes the upload and its parts for good.
@@ -235,9 +243,35 @@ impl<'a> Upload<'a> {
     }
 }
 
-/// Returns the directories of the uploads in `bucket`, each with the key of its object.
+/// Returns the place of the object that an existing upload is for. No upload exists for a key that no file can have, so
+/// this fails with `NoSuchUpload` or `NoSuchBucket` for such a key.
+pub(crate) async fn object(store: &Store, bucket: &str, key: &str) -> S3Result<Object> {
+    match store.object(bucket, key) {
+        Ok(object) => Ok(object),
+        Err(_) => Err(no_such_upload(&store.bucket(bucket)?).await),
+    }
+}
+
+/// Returns `number`. Fails with `InvalidArgument` if no part can have it.
+pub(crate) fn check_part_number(number: i32) -> S3Result<i32> {
+    match number {
+        1..=PARTS_MAX => Ok(number),
+        _ => Err(s3_error!(InvalidArgument, "Parts have the numbers 1 to {PARTS_MAX}.")),
+    }
+}
+
+fn scheme(directory: &Metadata) -> Option<Scheme> {
+    let text = |name| attributes::text(directory, name);
+    Scheme::parse(text(CHECKSUM_ALGORITHM)?, text(CHECKSUM_TYPE)).ok()
+}
+
+/// Returns the directories of the uploads in `bucket`, each with the key of its object and its kind of checksum.
 fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
-    let filter = AttributeFilter::Named(vec![UPLOAD_KEY.to_owned()]);
+    let filter = AttributeFilter::Named(
+        [UPLOAD_KEY, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]
+            .map(str::to_owned)
+            .into(),
+    );
     store::entries(&bucket.client, &bucket.uploads, filter)
 }
 
@@ -245,11 +279,14 @@ fn part_name(number: i32) -> String {
     format!("{number:05}")
 }
 
-fn no_such_upload() -> S3Error {
-    s3_error!(
-        NoSuchUpload,
-        "This key has no such upload. It may have been completed, aborted, or idle for too long."
-    )
+/// Returns the error for an upload that was not found: `NoSuchUpload`, or `NoSuchBucket` if that is the reason.
+async fn no_such_upload(bucket: &Bucket) -> S3Error {
+    bucket.require().await.err().unwrap_or_else(|| {
+        s3_error!(
+            NoSuchUpload,
+            "This key has no such upload. It may have been completed, aborted, or idle for too long."
+        )
+    })
 }
 
 /// Returns a page of the uploads in `bucket`, by key and age. All are read for it, but only a page is held.
@@ -276,30 +313,28 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
             None => (key.to_owned(), Some(found.entry.name.clone())),
         };
         if key > key_marker || (key == key_marker && id_marker.is_some() && id > id_marker) {
-            page.insert((key, id), upload_began_ms(&found.entry.name));
+            page.insert((key, id), (upload_began_ms(&found.entry.name), scheme(&found)));
         }
         if page.len() > selection.limit {
             page.pop_last();
             is_truncated = !page.is_empty();
         }
     }
-    let last = page.keys().next_back().cloned();
+    let (last_key, last_id) = page.keys().next_back().cloned().unwrap_or_default();
     let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
-    for ((key, upload_id), began_ms) in page {
-        let (key, owner) = (Some(selection.encode(&key)), listing::owner());
+    for ((key, upload_id), (began_ms, scheme)) in page {
+        let key = Some(selection.encode(&key));
         match upload_id {
             None => prefixes.push(CommonPrefix { prefix: key }),
             Some(_) => uploads.push(MultipartUpload {
                 key,
                 upload_id,
                 initiated: began_ms.map(attributes::timestamp),
-                initiator: Some(Initiator {
-                    display_name: owner.display_name.clone(),
-                    id: owner.id.clone(),
-                }),
-                owner: Some(owner),
+                initiator: Some(listing::initiator()),
+                owner: Some(listing::owner()),
                 storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-                ..Default::default()
+                checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
+                checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
             }),
         }
     }
@@ -308,9 +343,9 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
         prefix: Some(selection.encode(&selection.prefix)),
         delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
         key_marker: Some(selection.encode(&key_marker)),
-        upload_id_marker: id_marker,
-        next_key_marker: last.as_ref().map(|(key, _)| selection.encode(key)),
-        next_upload_id_marker: last.and_then(|(_, id)| id),
+        upload_id_marker: Some(id_marker.unwrap_or_default()),
+        next_key_marker: Some(selection.encode(&last_key)),
+        next_upload_id_marker: Some(last_id.unwrap_or_default()),
         max_uploads: Some(selection.limit as i32),
         is_truncated: Some(is_truncated),
         uploads: Some(uploads),
@@ -320,7 +355,8 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
     })
 }
 
-/// Removes uploads that have got no part for the time `keep`, and never returns. Every gateway does this.
+/// Removes uploads that have received no part for the time `keep`, and the staged files of gateways that were killed. Every
+/// gateway runs this, and it never returns.
 pub(crate) async fn remove_idle_periodically(store: Arc<Store>, keep: Duration) {
     loop {
         if let Err(error) = remove_idle(&store, keep).await {
@@ -330,15 +366,25 @@ pub(crate) async fn remove_idle_periodically(store: Arc<Store>, keep: Duration) 
     }
 }
 
+fn idle_time(found: &Metadata) -> Duration {
+    Duration::from_millis(wall_ms().saturating_sub(found.entry.modified_ms).max(0) as u64)
+}
+
 async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
     let all = store.uploads()?;
     let mut buckets = pin!(store::entries(store.client(), &all, AttributeFilter::None));
     while let Some(found) = buckets.try_next().await.map_err(from_cluster)? {
         let bucket = &store.bucket(&found.entry.name)?;
+        if found.entry.name.starts_with(STAGED_PREFIX) {
+            if idle_time(&found) > STAGED_TIME_MAX {
+                tracing::info!(name = found.entry.name, "removing an abandoned staged object");
+                bucket.delete_tree(&store::child(&all, &found.entry.name)?).await?;
+            }
+            continue;
+        }
         let mut uploads = pin!(directories(bucket));
         while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
-            let idle = Duration::from_millis(wall_ms().saturating_sub(directory.entry.modified_ms).max(0) as u64);
-            if let Some(key) = attributes::text(&directory, UPLOAD_KEY).filter(|_| idle > keep) {
+            if let Some(key) = attributes::text(&directory, UPLOAD_KEY).filter(|_| idle_time(&directory) > keep) {
                 tracing::info!(bucket = bucket.name, key, "removing an idle multipart upload");
                 let path = store::child(&bucket.uploads, &directory.entry.name)?;
                 bucket.delete_tree(&path).await?;

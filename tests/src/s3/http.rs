@@ -82,6 +82,24 @@ impl Request {
             .header("content-length", length)
     }
 
+    /// Sends the body with `Transfer-Encoding: chunked` instead of a length.
+    pub fn without_length(mut self) -> Self {
+        self.headers.remove("content-length");
+        let mut framed = Vec::new();
+        for chunk in self.body.chunks(50_000).chain([&[][..]]) {
+            framed.extend([format!("{:x}\r\n", chunk.len()).as_bytes(), chunk, b"\r\n"].concat());
+        }
+        self.body = framed;
+        self.header("transfer-encoding", "chunked")
+    }
+
+    /// Sends the time of the signature in `Date` instead of `x-amz-date`.
+    pub fn with_date_header(mut self) -> Self {
+        self.headers.remove("x-amz-date");
+        let date = self.time.strftime("%a, %d %b %Y %H:%M:%S GMT");
+        self.header("date", date)
+    }
+
     /// Signs with another key.
     pub fn key(mut self, key: &Key) -> Self {
         self.key = key.clone();
@@ -101,7 +119,10 @@ impl Request {
 
     fn sign(&self, algorithm: &str, subject: &str) -> String {
         let scope = self.scope();
-        let text = format!("{algorithm}\n{}\n{scope}\n{subject}", self.headers["x-amz-date"]);
+        let text = format!(
+            "{algorithm}\n{}\n{scope}\n{subject}",
+            self.time.strftime("%Y%m%dT%H%M%SZ")
+        );
         let mut key = format!("AWS4{}", self.key.secret).into_bytes();
         for step in scope.split('/').chain([text.as_str()]) {
             let mac = Hmac::<Sha256>::new_from_slice(&key).expect("a key may have any length");
@@ -157,8 +178,9 @@ impl Request {
     /// Returns the head of the same request with a signature in its URL, which lasts for `seconds`.
     #[must_use]
     pub fn presigned_head(mut self, seconds: u32) -> String {
+        let separator = if self.target.contains('?') { '&' } else { '?' };
         self.target += &format!(
-            "?X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={}/{}&X-Amz-Date={}&X-Amz-Expires={seconds}&X-Amz-SignedHeaders=host",
+            "{separator}X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={}/{}&X-Amz-Date={}&X-Amz-Expires={seconds}&X-Amz-SignedHeaders=host",
             self.key.id,
             self.scope(),
             self.headers["x-amz-date"]
@@ -256,9 +278,13 @@ impl Exchange {
         bytes
     }
 
-    /// Returns the response without its body.
+    /// Returns the response without its body. A header that is not UTF-8 is read as Latin-1.
     pub fn response_head(&mut self) -> Response {
-        let mut lines = (&mut self.0).lines().map(|line| line.expect("the gateway answers"));
+        let mut lines = (&mut self.0).split(b'\n').map(|line| {
+            let text = String::from_utf8(line.expect("the gateway answers"))
+                .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect());
+            text.trim_end_matches('\r').to_owned()
+        });
         let status = lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok());
         let headers = lines.map_while(|line| {
             line.split_once(": ")

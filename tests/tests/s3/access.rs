@@ -148,11 +148,11 @@ fn neither_symlinks_nor_dots_lead_out_of_a_bucket() {
         "%00",
         &"n".repeat(256),
     ] {
-        for method in ["GET", "PUT", "DELETE"] {
-            s3.request(method, &format!("/data/{key}"))
-                .fails(400, "InvalidArgument");
-        }
-        copy(&s3, &format!("data/{key}"), "/data/stolen").fails(400, "InvalidArgument");
+        let path = &format!("/data/{key}");
+        s3.request("GET", path).fails(404, "NoSuchKey");
+        s3.request("PUT", path).fails(400, "InvalidArgument");
+        s3.request("DELETE", path).ok();
+        copy(&s3, path, "/data/stolen").fails(404, "NoSuchKey");
     }
     s3.request("GET", "/.keys/gabion").fails(400, "InvalidBucketName");
     assert_eq!(get(&s3, "/data").all("Key"), ["own"]);

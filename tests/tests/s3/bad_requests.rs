@@ -18,6 +18,8 @@ fn what_is_not_supported_is_a_501_and_changes_nothing() {
         s3.request("PUT", "/data?versioning")
             .body("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
         s3.request("GET", "/data?lifecycle"),
+        s3.request("GET", "/data?abac"),
+        s3.request("GET", "/data/k?annotation"),
         s3.request("PUT", "/data?policy").body("{}"),
         s3.request("POST", "/data")
             .header("content-type", "multipart/form-data; boundary=x"),
@@ -43,13 +45,10 @@ fn what_is_too_large_is_refused_before_it_has_arrived() {
     let (write, delete) = (|| s3.request("PUT", "/data/k"), || s3.request("POST", "/data?delete"));
     write().announce(1 << 50).fails(400, "EntityTooLarge");
     delete().announce(GIB).fails(400, "MaxMessageLengthExceeded");
-    for request in [write(), delete()] {
-        let endless = request
-            .announce(0)
-            .head()
-            .replace("content-length: 0", "transfer-encoding: chunked");
-        raw(&s3, &endless).fails(411, "MissingContentLength");
-    }
+    raw(&s3, &write().head().replace("content-length: 0\r\n", "")).fails(411, "MissingContentLength");
+    let mut endless = delete().announce(0).without_length().begin();
+    endless.write(format!("{GIB:x}\r\n{}", " ".repeat(5 * MIB as usize)));
+    endless.response().fails(400, "MaxMessageLengthExceeded");
     for (beginning, code) in [
         ("fffffff;chunk-signature=0\r\n".to_owned(), "InvalidRequest"),
         ("0".repeat(1000), "InvalidRequest"),

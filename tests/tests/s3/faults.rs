@@ -129,3 +129,15 @@ fn a_gateway_that_is_stopped_finishes_its_requests() {
     assert_eq!(cluster.stat("/s3/data/k").unwrap().length, 4);
     assert!(!s3.process.log().contains(&s3.key.secret));
 }
+
+/// The systemd unit restarts a gateway after the exit code 5, but not after 2.
+#[test]
+fn a_gateway_whose_port_is_taken_asks_to_be_started_again() {
+    let (cluster, s3) = start(&[]);
+    let exit_code = |address: &str| {
+        let gateway = cluster.access().tool(&cluster.program("gabion-s3"));
+        gateway.args(["--listen", address]).run().code()
+    };
+    assert_eq!(exit_code(&s3.address.to_string()), 5);
+    assert_eq!(exit_code("no port"), 2);
+}

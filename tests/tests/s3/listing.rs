@@ -42,7 +42,11 @@ fn list(s3: &Gateway, query: &str, limit: usize, (parameter, element): (&str, &s
             return all;
         }
         assert!(names.len() == limit && all.len() <= KEYS.len(), "{query}: {all:?}");
-        cursor = format!("&{parameter}={}", page.one(element));
+        let next = match element {
+            "NextMarker" if page.all("Delimiter").is_empty() => page.all("Key").pop().unwrap(),
+            _ => page.one(element),
+        };
+        cursor = format!("&{parameter}={next}");
     }
 }
 
@@ -62,6 +66,8 @@ fn every_page_size_prefix_and_delimiter_gives_the_keys_in_order() {
                 });
             let expected = Vec::from_iter(shown.collect::<BTreeSet<_>>());
             let query = format!("prefix={prefix}&delimiter={delimiter}");
+            let (versions, cursor) = (format!("{query}&versions"), ("key-marker", "NextKeyMarker"));
+            assert_eq!(list(&s3, &versions, 3, cursor), expected, "{versions}");
             for limit in [1, 3, 1000] {
                 assert_eq!(list(&s3, &query, limit, ("marker", "NextMarker")), expected, "{query}");
                 let cursor = ("continuation-token", "NextContinuationToken");

@@ -3,8 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod access;
+mod answers;
 mod bad_requests;
+mod documents;
 mod faults;
+mod headers;
+mod keys;
 mod listing;
 mod multipart;
 mod objects;

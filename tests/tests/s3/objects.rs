@@ -244,7 +244,7 @@ fn bytes_that_do_not_match_their_checksum_replace_nothing() {
         .fails(400, "BadDigest");
     delete_many(&s3, &["k"])
         .header("x-amz-content-sha256", "0".repeat(64))
-        .fails(400, "BadDigest");
+        .fails(400, "XAmzContentSHA256Mismatch");
     let found = get(&s3, "/data/k");
     assert_eq!(
         (found.text().as_str(), found.header("content-encoding")),
@@ -264,7 +264,7 @@ fn deleting_leaves_no_directories_but_the_bucket_and_marked_ones() {
         s3.request("DELETE", beside).ok();
     }
     assert_eq!(get(&s3, "/data").all("Key").len(), 5);
-    let deleted = delete_many(&s3, &["a/b/c/1", "a/b/2", "kept/x/3", "top", "missing", "../x"]).ok();
+    let deleted = delete_many(&s3, &["a/b/c/1", "a/b/2", "kept/x/3", "top", "missing", ""]).ok();
     assert_eq!(
         (deleted.all("Deleted").len(), deleted.one("Code").as_str()),
         (5, "InvalidArgument")

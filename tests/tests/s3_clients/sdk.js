@@ -3,7 +3,7 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const path = require("node:path");
 const { pipeline } = require("node:stream/promises");
-const { S3, GetObjectCommand, paginateListObjectsV2 } = require("@aws-sdk/client-s3");
+const { S3, GetObjectCommand, PutObjectCommand, UploadPartCopyCommand, paginateListObjectsV2 } = require("@aws-sdk/client-s3");
 const { Upload } = require("@aws-sdk/lib-storage");
 const { getSignedUrl } = require("@aws-sdk/s3-request-presigner");
 
@@ -34,7 +34,22 @@ async function download() {
   }
 }
 
+// The SDK moves all x-amz-* headers into the query of a URL that it presigns.
+async function presigned() {
+  const send = async (command, body) => fetch(await getSignedUrl(client, command), { method: "PUT", body });
+  const object = { Bucket, Key: "by url" };
+  assert.equal((await send(new PutObjectCommand(object), "any body")).status, 200);
+  const summed = new PutObjectCommand({ ...object, ChecksumCRC32: "y/Q5Jg==" });
+  assert.equal((await send(summed, "123456789")).status, 200);
+  assert.equal((await send(summed, "forged")).status, 400);
+  const { UploadId } = await client.createMultipartUpload(object);
+  const source = { CopySource: `${Bucket}/by%20url`, CopySourceRange: "bytes=2-4" };
+  await send(new UploadPartCopyCommand({ ...object, ...source, UploadId, PartNumber: 1 }));
+  assert.equal((await client.listParts({ ...object, UploadId })).Parts[0].Size, 3);
+}
+
 async function tour() {
+  await presigned();
   // aws-chunked is an encoding of the request, not of the object.
   assert.equal((await client.headObject({ Bucket, Key: "tree/large" })).ContentEncoding, undefined);
   const object = { Bucket, Key: "in parts" };

@@ -103,6 +103,9 @@ def resumed_upload():
     stored = [{"PartNumber": part["PartNumber"], "ETag": part["ETag"]} for part in s3.list_parts(**found)["Parts"]]
     s3.complete_multipart_upload(**found, MultipartUpload={"Parts": stored})
     assert read("resumed") == parts[1] + parts[2]
+    assert read("resumed", PartNumber=2) == parts[2]
+    found = s3.get_object_attributes(**at("resumed"), ObjectAttributes=["ETag", "ObjectParts"])
+    assert found["ETag"].endswith("-2") and found["ObjectParts"]["TotalPartsCount"] == 2, found
 
 
 def presigned():
@@ -114,7 +117,10 @@ def tour():
     for step in [listings, conditions, checksums, metadata, resumed_upload, presigned]:
         step()
     assert refusal(s3.delete_bucket, Bucket=BUCKET) == "BucketNotEmpty"
-    s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key} for key in listed()]})
+    # This is how Terraform empties a bucket.
+    for page in s3.get_paginator("list_object_versions").paginate(Bucket=BUCKET, PaginationConfig={"PageSize": 5}):
+        versions = [{"Key": found["Key"], "VersionId": found["VersionId"]} for found in page["Versions"]]
+        s3.delete_objects(Bucket=BUCKET, Delete={"Objects": versions})
     s3.delete_bucket(Bucket=BUCKET)
 
 

@@ -1,0 +1,66 @@
+//! Removes directories that hold no object. S3's clients can neither see nor remove them, so they must not block a key
+//! or keep a bucket from being deleted.
+
+use gabion_client::objects::DIRECTORY_MARKER;
+use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits};
+
+use crate::store::{self, Bucket};
+
+/// What happens to an empty directory that has a quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WithQuota {
+    Keep,
+    Remove,
+}
+
+/// Removes the directory `top`, which has the inode `ino`, with the empty directories in it. If it must stay, this
+/// returns the reason.
+pub(crate) async fn remove(
+    bucket: &Bucket,
+    top: &FsPath,
+    ino: Ino,
+    with_quota: WithQuota,
+) -> Result<Option<String>, Error> {
+    let query = KeyQuery {
+        limit: 1,
+        marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
+        ..Default::default()
+    };
+    let page = store::optional(bucket.client.list_keys(top, query).await)?.unwrap_or_default();
+    if let Some(first) = page.keys.first() {
+        return Ok(Some(format!("the object {:?} exists", format!("{top}/{}", first.key))));
+    }
+    // Directories are removed one by one, so that the masters refuse one that has received an object meanwhile.
+    let names = bucket.names();
+    let mut ancestors = vec![(top.clone(), ino)];
+    while let Some((path, ino)) = ancestors.last() {
+        let page = store::optional(names.list(path, None, 1, AttributeFilter::All).await)?;
+        if let Some(first) = page.and_then(|page| page.entries.into_iter().next()) {
+            let path = path.join(&first.entry.name)?;
+            if !first.entry.is_directory() || first.attribute(DIRECTORY_MARKER).is_some() {
+                return Ok(Some(format!("{:?} exists", path.as_str())));
+            }
+            ancestors.push((path, first.entry.ino));
+            continue;
+        }
+        if with_quota == WithQuota::Keep
+            && store::optional(bucket.client.quota(path).await)?
+                .is_some_and(|quota| quota.own.limits != QuotaLimits::default())
+        {
+            return Ok(Some(format!("the directory {:?} has a quota", path.as_str())));
+        }
+        let change = store::change(Some(Precondition::Inode(*ino)), Vec::new());
+        match store::optional(names.delete(path, change).await) {
+            Err(error) if error.code() == ErrorCode::NotEmpty => {
+                return Ok(Some(format!(
+                    "the directory {:?} has entries or snapshots",
+                    path.as_str()
+                )));
+            }
+            Err(error) if error.code() != ErrorCode::PreconditionFailed => return Err(error),
+            // Another client may have removed or replaced it first.
+            _ => drop(ancestors.pop()),
+        }
+    }
+    Ok(None)
+}
