@@ -21,6 +21,7 @@ mod downloads;
 mod drain;
 mod edits;
 mod examples;
+mod filters;
 mod followers;
 mod full_disk;
 mod garbage;

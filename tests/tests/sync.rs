@@ -2,11 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+use std::fs::Permissions;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::left_in;
-use gabion_tests::content;
+use gabion_tests::{content, skip};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
 
 fn write(path: &Path, text: &str) {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -298,4 +301,125 @@ fn what_is_excluded_is_not_removed() {
     let refused = sync().arg(&source).arg("gabion:/target").run();
     refused.fails(8, &["old is a file in the source and a directory in the target"]);
     assert!(cluster.stat("/target/old/deep/kept.log").is_some());
+}
+
+/// A new or wrong disk is rarely empty: its file system and the desktops that have seen it leave entries on it.
+#[test]
+fn a_source_with_only_system_files_counts_as_empty() {
+    let cluster = Cluster::borrowed();
+    let (photos, disk) = (cluster.scratch("photos"), cluster.scratch("disk"));
+    write(&photos.join("2026/a.jpg"), "1");
+    let sync = |options: &[&str]| cluster.gabion().args(["sync", "--delete"]).args(options);
+    sync(&[]).arg(&photos).arg("gabion:/photos").run().ok();
+    for name in ["lost+found/", "2026/", ".Trash-1000/files/old", "2026/.DS_Store"] {
+        match name.ends_with('/') {
+            true => std::fs::create_dir_all(disk.join(name)).unwrap(),
+            false => write(&disk.join(name), "x"),
+        }
+        let refusal = ["no files", "--force"];
+        sync(&[]).arg(&disk).arg("gabion:/photos").run().fails(4, &refusal);
+        sync(&[]).arg(&disk).arg("gabion:/disk").run().ok();
+        sync(&[]).arg("gabion:/disk").arg(&photos).run().fails(4, &refusal);
+    }
+    cluster.gabion().arg("check").arg(&photos).arg("/photos").run().ok();
+    sync(&["--force"]).arg(&disk).arg("gabion:/photos").run().ok();
+    assert_eq!(cluster.stat("/photos/2026/a.jpg"), None);
+}
+
+/// Storage servers show their own snapshots in directories of this name.
+#[test]
+fn a_local_snapshot_directory_is_reported_as_a_reserved_name() {
+    let cluster = Cluster::borrowed();
+    let here = cluster.scratch("here");
+    write(&here.join("d/file"), "now");
+    write(&here.join("d/.snapshot/hourly/file"), "then");
+    let run = |line: &str| cluster.gabion().directory(&here).args(line.split(' ')).run();
+    for line in ["sync -n . gabion:/a", "sync . gabion:/a", "upload -r . /b"] {
+        let outcome = run(line).fails(8, &["reserved", "--exclude .snapshot"]);
+        assert!(!outcome.stderr.contains("hourly"), "{outcome}");
+    }
+    assert!(run("check . /b").fails(8, &[]).text().contains("reserved"));
+    run("upload -r d/.snapshot /b").fails(2, &["reserved", "--exclude .snapshot"]);
+    run("sync --exclude .snapshot . gabion:/a").ok();
+    run("upload -r d/.snapshot /renamed").ok();
+    assert_eq!(
+        run("cat /a/d/file /b/d/file /renamed/hourly/file").ok().text(),
+        "nownowthen"
+    );
+    // The cluster can never have this name, so its absence there is no reason to remove it here.
+    run("sync --delete gabion:/a .").ok();
+    assert!(here.join("d/.snapshot/hourly/file").exists());
+}
+
+/// Go's module cache, for example, has directories of mode 555 and files of mode 444.
+#[test]
+fn read_only_directories_are_updated_without_the_privileges_of_root() {
+    if let Some(why) = skip::missing(&["setpriv"]).or_else(|| (!skip::is_root()).then(|| "needs root".to_owned())) {
+        return skip::skip("read_only_directories_are_updated_without_the_privileges_of_root", &why);
+    }
+    let cluster = Cluster::borrowed();
+    let (source, copy) = (cluster.scratch("source"), cluster.scratch("copy"));
+    // Without these capabilities, permission bits apply to root as they do to any owner.
+    let unprivileged = |line: &str| {
+        let dropped = "-dac_override,-dac_read_search,-fowner";
+        let tool = cluster.access().tool(Path::new("setpriv"));
+        let tool = tool.args(["--bounding-set", dropped, "--inh-caps", dropped]);
+        tool.arg(cluster.program("gabion"))
+            .args(line.split(' '))
+            .arg(&copy)
+            .run()
+    };
+    let metadata = |root: &Path| -> Vec<_> {
+        let names = left_in(root).into_iter().map(|(name, _)| name).chain(["".into()]);
+        let found = names.map(|name| (root.join(&name).symlink_metadata().unwrap(), name));
+        found
+            .map(|(found, name)| (name, found.mode(), found.modified().unwrap()))
+            .collect()
+    };
+    let publish = || {
+        for (name, ..) in metadata(&source) {
+            let path = source.join(name);
+            let mode = if path.is_dir() { 0o555 } else { 0o444 };
+            std::fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+        }
+        let sync = cluster.gabion().args(["sync", "-p", "--delete"]).arg(&source);
+        sync.arg("gabion:/t").run().ok();
+    };
+    for name in ["d/changes", "d/goes", "gone/deep/file", "turns/file"] {
+        write(&source.join(name), "first");
+    }
+    let tag = |value: &[u8]| setxattr(source.join("d/changes"), "user.tag", value, XattrFlags::empty());
+    let has_attributes = tag(b"1").is_ok();
+    publish();
+    unprivileged("sync -p gabion:/t").ok();
+
+    std::fs::remove_file(source.join("d/goes")).unwrap();
+    for name in ["gone", "turns"] {
+        std::fs::remove_dir_all(source.join(name)).unwrap();
+    }
+    for name in ["d/changes", "d/new/file", "turns"] {
+        write(&source.join(name), "second");
+    }
+    std::os::unix::fs::symlink("changes", source.join("d/link")).unwrap();
+    publish();
+    // Without -p, the modes are the user's choice.
+    unprivileged("sync gabion:/t").fails(8, &["permission denied"]);
+    // This directory is not in the source, and stays because of the excluded file.
+    write(&copy.join("own/excluded"), "");
+    write(&copy.join("own/goes"), "");
+    std::fs::set_permissions(copy.join("own"), Permissions::from_mode(0o555)).unwrap();
+    unprivileged("sync -p --delete --exclude excluded gabion:/t").ok();
+    assert_eq!(copy.join("own").metadata().unwrap().mode() & 0o777, 0o555);
+    assert_eq!(left_in(&copy.join("own")), [("excluded".into(), 0)]);
+    let mut found = metadata(&copy);
+    found.retain(|(name, ..)| !name.starts_with("own"));
+    assert_eq!(found, metadata(&source));
+
+    std::fs::remove_dir_all(copy.join("own")).unwrap();
+    unprivileged("download -r -p --force /t/.").ok();
+    assert_eq!(metadata(&copy), metadata(&source));
+    let mut value = [0];
+    let kept = getxattr(copy.join("d/changes"), "user.tag", &mut value);
+    assert_eq!(kept.is_ok() && value == *b"1", has_attributes);
+    cluster.gabion().arg("check").arg(&copy).arg("/t").run().ok();
 }

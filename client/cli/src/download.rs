@@ -34,9 +34,11 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
     let taking = Taking {
         is_recursive: download.recursive,
         preserves: download.moving.preserve,
+        has_one_source: sources.len() == 1,
         selection: download.patterns.selection(download.moving.dereference),
     };
     let plan = plan(context, &sources, target, taking).await?;
+    plan.notes.iter().for_each(|note| context.say(&text::printable(note)));
     if download.dry_run {
         return report::show_plan(plan, download.printing.output, "downloaded");
     }

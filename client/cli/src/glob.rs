@@ -57,39 +57,19 @@ fn is_meant(inside: &[char]) -> bool {
 
 /// Whether a pattern matches a whole text. Slashes are characters like others.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
-    is_match(pattern, text, false)
-}
-
-/// Whether a pattern matches a whole path. Only `**` and a slash itself match a slash.
-pub(crate) fn matches_path(pattern: &str, path: &str) -> bool {
-    is_match(pattern, path, true)
-}
-
-fn is_match(pattern: &str, name: &str, is_path: bool) -> bool {
-    let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
+    let (pattern, text): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
     let (mut at, mut seen) = (0, 0);
-    // Where to continue if the part after the last star does not match here, and the same for the last double star. Those
-    // before need no second try: what follows them was found as early as possible.
-    let (mut star, mut double) = (None, None);
-    while seen < name.len() {
-        let stars = pattern[at..].iter().take_while(|c| **c == '*').count();
-        if stars > 0 {
-            at += stars;
-            match is_path && stars == 1 {
-                true => star = Some((at, seen)),
-                false => (star, double) = (None, Some((at, seen))),
-            }
-            continue;
-        }
-        let is_wildcard = !matches!(pattern.get(at), Some('/' | '\\'));
-        let next = step(&pattern, at, name[seen]).filter(|_| !(is_path && is_wildcard && name[seen] == '/'));
-        if let Some(next) = next {
+    // Where to continue if the part after the last star does not match here. Earlier stars need no second try: what
+    // follows them was found as early as possible.
+    let mut star = None;
+    while seen < text.len() {
+        if pattern.get(at) == Some(&'*') {
+            at += 1;
+            star = Some((at, seen));
+        } else if let Some(next) = step(&pattern, at, text[seen]) {
             (at, seen) = (next, seen + 1);
-        } else if let Some((after, from)) = star.filter(|(_, from)| name[*from] != '/') {
+        } else if let Some((after, from)) = star {
             star = Some((after, from + 1));
-            (at, seen) = (after, from + 1);
-        } else if let Some((after, from)) = double {
-            (star, double) = (None, Some((after, from + 1)));
             (at, seen) = (after, from + 1);
         } else {
             return false;
@@ -278,33 +258,12 @@ mod tests {
         }
     }
 
-    #[test]
-    fn wildcards_stop_at_the_slashes_of_paths() {
-        for (pattern, yes, no) in [
-            ("/a/*", &["/a/b", "/a/"][..], &["/a/b/c", "/a"][..]),
-            ("/**/b*c", &["/a/bc", "/a/x/byc"], &["/bc", "/a/b/c"]),
-            ("/a?b[!x]c", &["/a.b.c"], &["/a/b.c", "/a.b/c"]),
-        ] {
-            yes.iter()
-                .for_each(|path| assert!(matches_path(pattern, path), "{pattern} {path}"));
-            no.iter()
-                .for_each(|path| assert!(!matches_path(pattern, path), "{pattern} {path}"));
-        }
-    }
-
     /// The definition, without a thought for time.
-    fn naive(pattern: &[char], name: &[char], is_path: bool) -> bool {
-        let stars = pattern.iter().take_while(|c| **c == '*').count();
+    fn naive(pattern: &[char], name: &[char]) -> bool {
         match (pattern.split_first(), name.split_first()) {
             (None, None) => true,
-            (Some(('*', _)), next) => {
-                naive(&pattern[stars..], name, is_path)
-                    || next
-                        .is_some_and(|(c, name)| (!is_path || stars > 1 || *c != '/') && naive(pattern, name, is_path))
-            }
-            (Some((p, pattern)), Some((c, name))) if *p == '?' && !(is_path && *c == '/') || p == c => {
-                naive(pattern, name, is_path)
-            }
+            (Some(('*', rest)), next) => naive(rest, name) || next.is_some_and(|(_, name)| naive(pattern, name)),
+            (Some((p, pattern)), Some((c, name))) if *p == '?' || p == c => naive(pattern, name),
             _ => false,
         }
     }
@@ -313,8 +272,7 @@ mod tests {
         #[test]
         fn stars_match_as_defined(pattern in "[ab/?*]{0,8}", name in "[ab/]{0,8}") {
             let (p, n): (Vec<_>, Vec<_>) = (pattern.chars().collect(), name.chars().collect());
-            prop_assert_eq!(matches(&pattern, &name), naive(&p, &n, false));
-            prop_assert_eq!(matches_path(&pattern, &name), naive(&p, &n, true));
+            prop_assert_eq!(matches(&pattern, &name), naive(&p, &n));
         }
 
         #[test]

@@ -13,8 +13,9 @@ use serde::Serialize;
 use crate::args::{self, Sync};
 use crate::context::Context;
 use crate::tree::compare::{self, Depth};
+use crate::tree::empty_source;
 use crate::tree::jobs::Jobs;
-use crate::tree::listing::Listing;
+use crate::tree::listing::{Listing, Selection};
 use crate::tree::place::Place;
 use crate::tree::plan::{Act, Plan, Policy};
 use crate::tree::report;
@@ -111,6 +112,15 @@ impl<'a> Trees<'a> {
         if self.is_up { (local, remote) } else { (remote, local) }
     }
 
+    /// Returns the name of the source directory, unless `written`, its argument, ends in `/` or `/.`. With these endings,
+    /// rsync also starts its patterns inside the directory.
+    fn source_name(&self, written: &Path) -> Option<&str> {
+        let written = written.as_os_str().as_encoded_bytes();
+        let local = self.local.file_name().and_then(|name| name.to_str());
+        let (name, _) = self.in_order(local, self.remote.name());
+        name.filter(|name| written.ends_with(name.as_bytes()))
+    }
+
     /// Returns the source and the target.
     fn places(&self) -> (Place, Place) {
         self.in_order(Place::Local(self.local.to_owned()), Place::Cluster(self.remote.clone()))
@@ -121,8 +131,11 @@ impl<'a> Trees<'a> {
 async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) -> Result<Plan, Failure> {
     let (local, remote) = (trees.local, &trees.remote);
     // In the target, symlinks are never followed.
-    let of_local = sync.patterns.selection(sync.moving.dereference && trees.is_up);
-    let of_remote = sync.patterns.selection(sync.moving.dereference && !trees.is_up);
+    let selection = |is_source: bool| Selection {
+        is_target: !is_source,
+        ..sync.patterns.selection(sync.moving.dereference && is_source)
+    };
+    let (of_local, of_remote) = (selection(trees.is_up), selection(!trees.is_up));
     // Only a target may be absent.
     let has_remote = !trees.is_up || context.find(remote).await?.is_some();
     let mut here = match trees.is_up || local.symlink_metadata().is_ok() {
@@ -146,17 +159,19 @@ async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) ->
             ));
         }
     }
-    // A source that holds nothing but a pipe counts as empty: it may be an unmounted disk.
-    let (in_source, in_target) = trees.in_order(here.nodes.len(), there.nodes.len());
-    if sync.delete && in_source <= 1 && in_target > 1 && !sync.force {
+    let (in_source, in_target) = trees.in_order(&here, &there);
+    if let Some(name) = trees.source_name(&sync.source) {
+        in_source.require_same_start(&of_local.filter, name, &sync.source.display())?;
+    }
+    if sync.delete && !sync.force && empty_source::would_empty(in_source, in_target) {
         return Err(Failure::code(
             ErrorCode::NotEmpty,
             format!(
-                "cannot sync {}: it is empty, and all of {} would be removed",
+                "cannot sync {}: it is empty or has no files of yours, and everything in {} would be removed",
                 sync.source.display(),
                 sync.target.display()
             ),
-            "see whether a disk is not mounted; if it shall be so: --force",
+            "check that the right disk is mounted; to remove everything anyway, add --force",
         ));
     }
     let mut pairs = compare::pair_up(here.nodes, there.nodes);

@@ -50,6 +50,7 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
     let taking = Taking {
         is_recursive: upload.recursive,
         preserves: upload.moving.preserve,
+        has_one_source: sources.len() == 1,
         selection: upload.patterns.selection(upload.moving.dereference),
     };
     let plan = plan(sources, &target, found.map(|entry| entry.is_directory()), slash, taking)?;

@@ -3,16 +3,18 @@
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use crate::tree::Selection;
-use crate::tree::filter::{Filter, Rule, parse_file};
+use crate::tree::filter::{Filter, Rule};
+use crate::tree::filter_file;
 
 /// Returns the text at the end of the help of a command that takes patterns.
 pub(crate) fn with_patterns(text: &str) -> String {
     format!(
         "{text}
 
-Patterns: the first one that matches a name decides; what none matches is taken. *.o matches at any depth, /build only
-directly in the tree, cache/ only directories. * and ? match no slash, ** does. Of an excluded directory nothing is taken.
-In a file of patterns, lines that begin with # or ; are comments, and + before a pattern includes what it matches."
+Patterns are those of rsync. The first one that matches a name decides, and a name that none matches is included.
+*.o matches at any depth, /build only at the top of the tree, cache/ only directories, and doc/*** a directory with its
+contents. * and ? do not match a slash, but ** does. Nothing in an excluded directory is included. In a file of patterns,
+lines that begin with # or ; are comments, and a + and a space before a pattern include what it matches."
     )
 }
 
@@ -39,16 +41,16 @@ struct Options {
 struct Rules(Vec<Rule>);
 
 fn excluded(text: &str) -> Result<Rules, String> {
-    Rule::parse(text, true).map(|rule| Rules(vec![rule]))
+    Rule::parse(text, true).map(Rules)
 }
 
 fn included(text: &str) -> Result<Rules, String> {
-    Rule::parse(text, false).map(|rule| Rules(vec![rule]))
+    Rule::parse(text, false).map(Rules)
 }
 
 fn excluded_from(file: &str) -> Result<Rules, String> {
     let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-    parse_file(&bytes).map(Rules)
+    filter_file::parse(&bytes).map(Rules)
 }
 
 impl Patterns {
@@ -57,6 +59,7 @@ impl Patterns {
         Selection {
             dereference,
             filter: Filter::new(self.0.clone()),
+            is_target: false,
         }
     }
 }

@@ -146,7 +146,7 @@ pub(crate) struct Sync {
     /// Remove what only DST has
     #[arg(long)]
     pub(crate) delete: bool,
-    /// Remove with --delete also if SRC is empty, and all of DST would go
+    /// Let --delete empty DST even if SRC has no files, apart from system files such as those in lost+found
     #[arg(short, long, requires = "delete")]
     pub(crate) force: bool,
     /// Take files of equal size and modification time as equal, without reading them

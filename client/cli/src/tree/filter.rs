@@ -1,93 +1,177 @@
-//! Patterns that say which names of a tree are left out.
+//! Patterns that say which names of a tree are left out. They mean what they mean to rsync's `--exclude`.
 //!
 //! The first pattern that matches decides, and what none matches is taken. A pattern matches the end of a path, from a
 //! name on; with a slash at its beginning, it matches the whole path below the root of the tree. With a slash at its
 //! end, it only matches directories.
 
-use crate::glob;
+use super::wildcard::Wildcard;
 
-/// A pattern, and what becomes of the names that it matches.
+/// The part of a path that a pattern must match.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// All of it.
+    Whole,
+    /// All of it, after a slash. So `**/a` also matches an `a` at the top of the tree.
+    Rooted,
+    /// This many names at its end.
+    Names(usize),
+    /// Any number of names at its end.
+    AnyEnd,
+}
+
+/// A parsed pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Rule {
-    /// What [`glob::matches_path`] compares with a path that begins with a slash.
-    pattern: String,
+pub(crate) struct Pattern {
+    /// The pattern as the user wrote it.
+    text: String,
+    wildcard: Wildcard,
+    scope: Scope,
     is_for_directories: bool,
     excludes: bool,
 }
 
+impl Pattern {
+    /// Whether it matches an entry. `slashed` is the path of the entry with a slash before and after it.
+    fn matches(&self, slashed: &[u8], is_directory: bool) -> bool {
+        if self.is_for_directories && !is_directory {
+            return false;
+        }
+        // With the slash after it, a directory matches `directory/***`.
+        let keeps_slash = is_directory && self.text.trim_end_matches('/').ends_with("***");
+        let path = &slashed[..slashed.len() - usize::from(!keeps_slash)];
+        let slashes = (0..path.len()).rev().filter(|at| path[*at] == b'/');
+        let mut ends = slashes.map(|at| &path[at + 1..]);
+        match self.scope {
+            Scope::Whole => self.wildcard.matches(&path[1..]),
+            Scope::Rooted => self.wildcard.matches(path),
+            Scope::Names(count) => ends.nth(count - 1).is_some_and(|end| self.wildcard.matches(end)),
+            Scope::AnyEnd => ends.any(|end| self.wildcard.matches(end)),
+        }
+    }
+
+    /// Whether its first name is `name`, and more names follow.
+    fn begins_with(&self, name: &str) -> bool {
+        let first = self.text.trim_matches('/').split_once('/');
+        first.is_some_and(|(first, _)| first == name)
+    }
+}
+
+/// One step of a filter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// Includes or excludes what a pattern matches.
+    Match(Pattern),
+    /// Discards the rules before it.
+    Clear,
+}
+
 impl Rule {
-    /// Parses a pattern of a user.
+    /// Parses an argument or a line into the rules that it stands for. `excludes` applies unless `text` begins with `+ `
+    /// or `- `.
     ///
     /// # Errors
-    /// A description of a pattern that could not match anything.
-    pub(crate) fn parse(text: &str, excludes: bool) -> Result<Self, String> {
+    /// The reason why the pattern is malformed or could not match anything.
+    pub(crate) fn parse(text: &str, excludes: bool) -> Result<Vec<Self>, String> {
+        let (text, excludes) = match text.split_at_checked(2) {
+            _ if text == "!" => return Ok(vec![Self::Clear]),
+            Some(("+ ", pattern)) => (pattern, false),
+            Some(("- ", pattern)) => (pattern, true),
+            _ => (text, excludes),
+        };
         let pattern = text.strip_suffix('/').unwrap_or(text);
         let names = pattern.strip_prefix('/').unwrap_or(pattern);
         if names.split('/').any(|name| matches!(name, "" | "." | "..")) {
             return Err(format!("{text:?} matches nothing: no name is empty, . or .."));
         }
-        let is_whole = pattern.starts_with('/') || pattern.starts_with("**/");
-        Ok(Self {
-            pattern: if is_whole {
-                pattern.to_owned()
-            } else {
-                format!("**/{pattern}")
-            },
-            is_for_directories: text.ends_with('/'),
-            excludes,
-        })
+        let scope = if pattern.starts_with('/') {
+            Scope::Whole
+        } else if pattern.starts_with("**") {
+            Scope::Rooted
+        } else if pattern.contains("**") {
+            Scope::AnyEnd
+        } else {
+            Scope::Names(pattern.split('/').count())
+        };
+        let wildcards = readings(names).map_err(|why| format!("cannot use the pattern {text}: {why}"))?;
+        let rule = |wildcard| {
+            Self::Match(Pattern {
+                text: text.to_owned(),
+                wildcard,
+                scope,
+                is_for_directories: text.ends_with('/'),
+                excludes,
+            })
+        };
+        Ok(wildcards.into_iter().map(rule).collect())
     }
+}
+
+/// Returns the ways to read `pattern`. There are two if it has a backslash and no wildcard: rsync then takes the
+/// backslash literally, while users who write `my\ file` or `\#notes` mean an escape.
+fn readings(pattern: &str) -> Result<Vec<Wildcard>, String> {
+    let escaped = Wildcard::parse(pattern)?;
+    if pattern.contains(['*', '?', '[']) || !pattern.contains('\\') {
+        return Ok(vec![escaped]);
+    }
+    let mut after_backslashes = pattern.split(r"\\").flat_map(|part| part.split('\\').skip(1));
+    if after_backslashes.any(|rest| rest.starts_with(|c: char| c.is_alphanumeric() || matches!(c, '.' | '_'))) {
+        return Err(r"a \ does not separate directories; write / for that, or \\ to match a \".to_owned());
+    }
+    Ok(vec![escaped, Wildcard::literal(pattern)])
 }
 
 /// The patterns of a user, in their order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Filter(Vec<Rule>);
+pub(crate) struct Filter(Vec<Pattern>);
 
 impl Filter {
     pub(crate) fn new(rules: Vec<Rule>) -> Self {
-        Self(rules)
+        let mut patterns = Vec::new();
+        for rule in rules {
+            match rule {
+                Rule::Match(pattern) => patterns.push(pattern),
+                Rule::Clear => patterns.clear(),
+            }
+        }
+        Self(patterns)
     }
 
     /// Whether the entry `name` is left out, with all below it.
-    pub(crate) fn excludes(&self, name: &str, is_directory: bool) -> bool {
-        if self.0.is_empty() {
-            return false;
-        }
-        let path = format!("/{name}");
-        let mut rules = self.0.iter().filter(|rule| is_directory || !rule.is_for_directories);
-        rules
-            .find(|rule| glob::matches_path(&rule.pattern, &path))
-            .is_some_and(|rule| rule.excludes)
+    pub(crate) fn excludes(&self, name: impl AsRef<[u8]>, is_directory: bool) -> bool {
+        self.first_match(name.as_ref(), is_directory)
+            .is_some_and(|pattern| pattern.excludes)
     }
-}
 
-/// Parses a file of patterns to exclude, one on each line. Lines that are empty or begin with `#` or `;` are comments.
-/// As for rsync, `+ ` before a pattern includes what it matches, and `- ` excludes it.
-///
-/// # Errors
-/// The number of the first line that is wrong, and why.
-pub(crate) fn parse_file(bytes: &[u8]) -> Result<Vec<Rule>, String> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let mut rules = Vec::new();
-    for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n')) {
-        let parse = || {
-            let line = std::str::from_utf8(line).map_err(|_| "it is not UTF-8".to_owned())?;
-            let line = line.trim_end();
-            if line.is_empty() || line.starts_with(['#', ';']) {
-                return Ok(None);
-            }
-            if line.starts_with('!') {
-                return Err("a ! is not known here: + PATTERN, before the others, keeps what they exclude".to_owned());
-            }
-            let (pattern, excludes) = match line.strip_prefix("+ ") {
-                Some(pattern) => (pattern, false),
-                None => (line.strip_prefix("- ").unwrap_or(line), true),
-            };
-            Rule::parse(pattern, excludes).map(Some)
-        };
-        rules.extend(parse().map_err(|why| format!("line {number}: {why}"))?);
+    /// Whether a directory that the user has named as a source is left out. A pattern that matches everything does not
+    /// count, so that `--include '*.jpg' --exclude '*'` takes the pictures from that directory.
+    pub(crate) fn excludes_source(&self, name: &str) -> bool {
+        self.first_match(name.as_bytes(), true)
+            .is_some_and(|pattern| pattern.excludes && pattern.text.contains(|c| !matches!(c, '*' | '/')))
     }
-    Ok(rules)
+
+    /// Looks for a pattern that begins with `root`, the name of a tree, and that would decide differently about one of
+    /// `entries` if their paths began with `root` too. Returns the pattern and the entry.
+    pub(crate) fn starts_above<'a>(
+        &self,
+        root: &str,
+        entries: impl Iterator<Item = (&'a String, bool)>,
+    ) -> Option<(&str, &'a str)> {
+        self.0.iter().find(|pattern| pattern.begins_with(root))?;
+        let mut entries = entries.filter(|(name, _)| !name.is_empty());
+        entries.find_map(|(name, is_directory)| {
+            let pattern = self.first_match(format!("{root}/{name}").as_bytes(), is_directory)?;
+            let differs = pattern.begins_with(root) && pattern.excludes != self.excludes(name, is_directory);
+            differs.then_some((pattern.text.as_str(), name.as_str()))
+        })
+    }
+
+    fn first_match(&self, name: &[u8], is_directory: bool) -> Option<&Pattern> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let slashed = [b"/", name, b"/"].concat();
+        self.0.iter().find(|pattern| pattern.matches(&slashed, is_directory))
+    }
 }
 
 #[cfg(test)]
@@ -96,7 +180,7 @@ mod tests {
 
     /// Patterns to exclude; those after a `+` are included.
     fn filter(patterns: &[&str]) -> Filter {
-        let rules = patterns.iter().map(|pattern| match pattern.strip_prefix('+') {
+        let rules = patterns.iter().flat_map(|pattern| match pattern.strip_prefix('+') {
             Some(pattern) => Rule::parse(pattern, false).unwrap(),
             None => Rule::parse(pattern, true).unwrap(),
         });
@@ -117,6 +201,11 @@ mod tests {
             ("/d/**/a", &["d/e/a", "d/e/f/a"], &["d/ea"]),
             ("a?[0-9]", &["ab1", "d/ab2"], &["a/1", "abc"]),
             ("\\*", &["*"], &["a"]),
+            ("d/***", &["d/", "d/a", "x/d/a/b"], &["d", "da"]),
+            ("[[:digit:]x]", &["7", "x"], &["d", ":"]),
+            ("- a", &["a"], &["- a"]),
+            (r"my\ file", &["my file", r"my\ file"], &["my"]),
+            (r"a\\b", &[r"a\b"], &["ab"]),
         ] {
             let filter = filter(&[pattern]);
             let excludes = |name: &str| filter.excludes(name.trim_end_matches('/'), name.ends_with('/'));
@@ -139,24 +228,22 @@ mod tests {
 
     #[test]
     fn patterns_that_match_nothing_are_refused() {
-        for text in ["", "/", "//", "a//b", "./a", "../a", "a/.."] {
-            assert!(Rule::parse(text, true).is_err(), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn files_are_read_as_people_make_them() {
-        let text = b"\xef\xbb\xbf# made on Windows\r\n\r\n*.tmp \t\r\n; old\r\n+ keep/\n- /x y\n  \n\\#a";
-        let expected = filter(&["*.tmp", "+keep/", "/x y", "\\#a"]);
-        assert_eq!(Filter::new(parse_file(text).unwrap()), expected);
-        assert_eq!(parse_file(b"").unwrap(), []);
-        for (text, line) in [
-            (&b"a\n!b"[..], "line 2"),
-            (b"a\n\n/\n", "line 3"),
-            (b"\xff\xfea\0", "line 1: it is not UTF-8"),
+        for text in [
+            "",
+            "/",
+            "//",
+            "a//b",
+            "./a",
+            "../a",
+            "a/..",
+            "- ",
+            "[a",
+            "[[:word:]]",
+            "[ä]",
+            r"a\b",
+            r"a\",
         ] {
-            let refused = parse_file(text).unwrap_err();
-            assert!(refused.starts_with(line), "{refused}");
+            assert!(Rule::parse(text, true).is_err(), "{text:?}");
         }
     }
 }

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::EntryKind;
 use walkdir::{DirEntry, WalkDir};
 
-use super::listing::{EXCLUDED, Listing, Node, Selection};
+use super::listing::{Listing, Node, Selection};
 use super::local;
 
 /// Why devices, pipes and sockets are skipped.
@@ -41,14 +42,22 @@ impl Listing {
             };
             let inside = path.strip_prefix(root).unwrap_or(path).to_owned();
             let name = inside.to_string_lossy().into_owned();
-            if !name.is_empty() && what.filter.excludes(&name, is_directory) {
+            let shown = path.display().to_string();
+            let bytes = inside.as_os_str().as_encoded_bytes();
+            let is_excluded = !name.is_empty() && what.filter.excludes(bytes, is_directory);
+            if is_excluded || inside.ends_with(SNAPSHOT_DIRECTORY) {
                 if is_directory && next.is_ok() {
                     walk.skip_current_dir();
                 }
-                listing.skipped.insert(name, EXCLUDED);
+                if is_excluded {
+                    listing.exclude(name, is_directory);
+                } else if what.is_target {
+                    listing.skipped.insert(name, "a name that the cluster reserves");
+                } else {
+                    listing.failures.push((name, local::reserved(&shown)));
+                }
                 continue;
             }
-            let shown = path.display().to_string();
             let listed = match next {
                 Ok(entry) => local::text(&inside).and_then(|_| node(&entry)),
                 Err(error) => Err(failure(error.path().unwrap_or(root), &error)),

@@ -6,7 +6,7 @@ use gabion_client::terminal::Failure;
 use gabion_client::{Client, Walk};
 use gabion_protocol::{ErrorCode, FsPath};
 
-use super::listing::{EXCLUDED, Listing, Node, Selection};
+use super::listing::{Listing, Node, Selection};
 
 /// A directory that is being listed.
 struct Level {
@@ -60,7 +60,7 @@ impl Listing {
             };
             let is_directory = found.as_ref().is_ok_and(|(_, entry)| entry.is_directory());
             if what.filter.excludes(&name, is_directory) {
-                listing.skipped.insert(name, EXCLUDED);
+                listing.exclude(name, is_directory);
                 continue;
             }
             match found.map_err(Failure::from) {

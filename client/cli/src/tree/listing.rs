@@ -5,8 +5,10 @@
 //! Invariant: what could not be listed is reported, and never counts as absent.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use gabion_client::terminal::Failure;
+use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{Entry, EntryKind};
 
 use super::filter::Filter;
@@ -87,10 +89,9 @@ pub struct Selection {
     pub(crate) dereference: bool,
     /// The patterns of names that are left out.
     pub(crate) filter: Filter,
+    /// Whether the tree is the target of a transfer. Its names then need not be valid on the cluster.
+    pub(crate) is_target: bool,
 }
-
-/// Why entries are in [`Listing::skipped`] that match a pattern.
-pub(crate) const EXCLUDED: &str = "excluded";
 
 /// The listing of a tree.
 #[derive(Debug, Default)]
@@ -101,6 +102,8 @@ pub(crate) struct Listing {
     pub(crate) failures: Vec<(String, Failure)>,
     /// What is left alone, with the reason: devices, pipes and the like, and what is excluded.
     pub(crate) skipped: BTreeMap<String, &'static str>,
+    /// The skipped names that a pattern excludes, and whether each is a directory.
+    excluded: Vec<(String, bool)>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
 }
@@ -112,5 +115,27 @@ impl Listing {
             nodes: BTreeMap::from([(String::new(), node)]),
             ..Self::default()
         }
+    }
+
+    /// Fails if a pattern begins with `root`, the name of the directory `source` that was listed, and so selects other
+    /// files than it does in `rsync -r SOURCE TARGET`. Patterns start above that directory there, and inside it here.
+    pub(crate) fn require_same_start(&self, filter: &Filter, root: &str, source: &impl Display) -> Result<(), Failure> {
+        let listed = self.nodes.iter().map(|(name, node)| (name, node.is_directory()));
+        let excluded = self.excluded.iter().map(|(name, is_directory)| (name, *is_directory));
+        let Some((pattern, name)) = filter.starts_above(root, listed.chain(excluded)) else {
+            return Ok(());
+        };
+        let inside = pattern.trim_start_matches('/').strip_prefix(root).unwrap_or(pattern);
+        Err(Failure::code(
+            ErrorCode::InvalidArgument,
+            format!("the pattern {pattern} does not match {name} in {source}: patterns start inside that directory"),
+            format!("leave out the name of the directory: {inside}"),
+        ))
+    }
+
+    /// Records that `name` is excluded.
+    pub(super) fn exclude(&mut self, name: String, is_directory: bool) {
+        self.skipped.insert(name.clone(), "excluded");
+        self.excluded.push((name, is_directory));
     }
 }

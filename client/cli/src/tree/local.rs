@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
-use gabion_protocol::limits::PACKET_BYTES;
+use gabion_protocol::limits::{PACKET_BYTES, SNAPSHOT_DIRECTORY};
 use gabion_protocol::path::check_name;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, renameat, utimensat};
 use tokio::sync::mpsc;
@@ -49,6 +49,16 @@ pub(crate) fn text(path: &Path) -> Result<&str, Failure> {
             "rename it, for example with convmv -t utf8",
         )
     })
+}
+
+/// Returns the failure for a local entry with the name under which the cluster shows snapshots.
+pub(crate) fn reserved(path: &impl std::fmt::Display) -> Failure {
+    Failure::code(
+        ErrorCode::InvalidPath,
+        // A list of failures shows only the message, so that names the option.
+        format!("{path} cannot be on the cluster: the name is reserved; skip it with --exclude {SNAPSHOT_DIRECTORY}"),
+        "to keep its contents, upload it under another name",
+    )
 }
 
 /// Creates the directory `path`, or uses an existing one. A symlink is an error: what is fetched through it would end

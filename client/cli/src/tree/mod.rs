@@ -5,21 +5,24 @@
 //!
 //! | modules | what they do |
 //! |---|---|
-//! | [`place`], [`listing`], [`filter`] | say where a tree is, what it consists of, and what is left out |
+//! | [`wildcard`], [`filter`], [`filter_file`] | read and match the patterns of `--exclude` and `--include` |
+//! | [`place`], [`listing`] | say where a tree is and what it consists of |
 //! | [`list_local`], [`list_remote`] | list a tree |
 //! | [`compare`], [`file_diff`] | find what differs between two trees |
-//! | [`sources`], [`plan`] | decide what has to be done, before anything is changed |
-//! | [`apply`], [`send`], [`fetch`], [`preserve`] | do it for one entry |
+//! | [`sources`], [`empty_source`], [`plan`] | decide what has to be done, before anything is changed |
+//! | [`apply`], [`send`], [`fetch`], [`preserve`], [`read_only`] | do it for one entry |
 //! | [`run`], [`report`] | do it for all of them, in parallel, and say what has become of it |
 
 pub(crate) mod apply;
 mod changed;
 pub(crate) mod compare;
 mod destination;
+pub(crate) mod empty_source;
 mod exact_time;
 pub(crate) mod fetch;
 mod file_diff;
 pub(crate) mod filter;
+pub(crate) mod filter_file;
 pub(crate) mod jobs;
 mod list_local;
 mod list_remote;
@@ -33,6 +36,7 @@ pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod send;
 pub(crate) mod sources;
+mod wildcard;
 
 pub use compare::{Comparing, Comparison, Counts, Depth, Difference, Found, compare_trees};
 pub use listing::Selection;

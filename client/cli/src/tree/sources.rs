@@ -3,9 +3,11 @@
 
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::EntryKind;
 
 use super::listing::{Listing, Node, Selection};
+use super::local;
 use super::place::Place;
 use super::plan::{Plan, Policy, label};
 use crate::targets::Targets;
@@ -17,6 +19,8 @@ pub(crate) struct Taking {
     pub(crate) is_recursive: bool,
     /// Whether all metadata is transferred.
     pub(crate) preserves: bool,
+    /// Whether the command has only one source.
+    pub(crate) has_one_source: bool,
     pub(crate) selection: Selection,
 }
 
@@ -85,16 +89,23 @@ impl Sources {
     }
 
     /// Adds `source` with all of its `listing`. `name` is its own name; `None` if what it holds goes directly into the
-    /// target. A file that is named is subject to the patterns, too.
+    /// target. As in rsync, the patterns also apply to the source itself: the shell may have named it.
     ///
     /// # Errors
     /// [`Failure`] if nothing of that name can be in the target. What fails below the source is in the plan.
     pub(crate) fn add(&mut self, source: Place, name: Option<&str>, listing: Listing) -> Result<(), Failure> {
         let is_file = !listing.nodes.get("").is_some_and(Node::is_directory);
-        if is_file && name.is_some_and(|name| self.taking.selection.filter.excludes(name, false)) {
-            return Ok(());
+        let filter = &self.taking.selection.filter;
+        match name {
+            Some(name) if is_file && filter.excludes(name, false) => return Ok(()),
+            Some(name) if !is_file && self.into && filter.excludes_source(name) => return self.skip(&source),
+            Some(name) => listing.require_same_start(filter, name, &source)?,
+            None => {}
         }
         let target = match name {
+            Some(SNAPSHOT_DIRECTORY) if self.into && matches!(source, Place::Local(_)) => {
+                return Err(local::reserved(&source));
+            }
             Some(name) if self.into => self.target.join(name)?,
             _ => self.target.clone(),
         };
@@ -117,6 +128,22 @@ impl Sources {
         let failures = failures.map(|(name, failure)| (label(&roots.source, &name), failure));
         self.plan.failures.extend(failures);
         self.plan.notes.extend(listing.notes);
+        Ok(())
+    }
+
+    /// Skips the excluded directory `source`. Fails if it is the only source, because the command would do nothing.
+    fn skip(&mut self, source: &Place) -> Result<(), Failure> {
+        if self.taking.has_one_source {
+            return Err(Failure::code(
+                ErrorCode::InvalidArgument,
+                format!(
+                    "cannot {} {source}: a pattern excludes the directory itself",
+                    self.verb()
+                ),
+                format!("change the pattern, or name only the contents: {}", label(source, ".")),
+            ));
+        }
+        self.plan.notes.push(format!("skipped {source}: excluded"));
         Ok(())
     }
 }
