@@ -135,7 +135,11 @@ fn a_pattern_that_begins_with_the_name_of_the_source_is_refused() {
     let cluster = Cluster::borrowed();
     let project = tree(&cluster, "project", &["code", "secret"]);
     let words = ["start inside", "directory: /secret"];
-    for pattern in ["--exclude=/project/secret", "--exclude=project/secret"] {
+    for pattern in [
+        "--exclude=/project/secret",
+        "--exclude=project/secret",
+        "--exclude=*/secret",
+    ] {
         let gabion = |verb: &[&str]| cluster.gabion().args(verb).arg(pattern);
         gabion(&["upload", "-r"]).arg(&project).arg("/").run().fails(2, &words);
         gabion(&["sync"])

@@ -49,10 +49,11 @@ impl Pattern {
         }
     }
 
-    /// Whether its first name is `name`, and more names follow.
+    /// Whether its first name may be meant for the directory `name`, and more names follow. A wildcard counts only in a
+    /// pattern that excludes, where a misunderstanding would transfer a file that was meant to stay.
     fn begins_with(&self, name: &str) -> bool {
         let first = self.text.trim_matches('/').split_once('/');
-        first.is_some_and(|(first, _)| first == name)
+        first.is_some_and(|(first, _)| first == name || (self.excludes && first.contains(['*', '?'])))
     }
 }
 

@@ -125,7 +125,8 @@ impl Listing {
         let Some((pattern, name)) = filter.starts_above(root, listed.chain(excluded)) else {
             return Ok(());
         };
-        let inside = pattern.trim_start_matches('/').strip_prefix(root).unwrap_or(pattern);
+        let names = pattern.trim_start_matches('/');
+        let inside = names.find('/').map_or(pattern, |slash| &names[slash..]);
         Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!("the pattern {pattern} does not match {name} in {source}: patterns start inside that directory"),
