@@ -74,7 +74,8 @@ impl Masters {
         };
         self.batches.submit(&(), waiting, &carry);
         // Longer than the timeout of the request, so that only one of the two ends it.
-        tokio::time::timeout(wait + SILENT, answer).await.ok()?.ok()?
+        let answer = tokio::time::timeout(wait + SILENT, answer).await;
+        answer.inspect_err(|_| doubts.add()).ok()?.ok()?
     }
 
     async fn send_batch(self: Arc<Self>, mut batch: Vec<WaitingCommand>) {
@@ -103,14 +104,15 @@ impl Masters {
         }
         let in_doubt = InDoubt::default();
         let asked = self.ask_within(Request::Commands(commands), wait, in_doubt.clone());
-        let answers = match asked.await {
+        let asked = asked.await;
+        if in_doubt.any() {
+            writers.iter().for_each(|(doubts, _)| doubts.add());
+        }
+        let answers = match asked {
             Ok(Response::Answers(answers)) if answers.len() == writers.len() => answers,
             // The time is up for all of them.
             Err(error) if error.code != ErrorCode::Protocol => {
-                for (doubts, reply) in writers {
-                    if in_doubt.any() {
-                        doubts.add();
-                    }
+                for (_, reply) in writers {
                     let _ = reply.send(Some(Err(error.clone())));
                 }
                 return;
@@ -119,7 +121,7 @@ impl Masters {
             _ => return,
         };
         for ((doubts, reply), answer) in writers.into_iter().zip(answers) {
-            if in_doubt.any() || answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
+            if answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
                 doubts.add();
             }
             // A caller that has given up does not receive its answer.

@@ -3,6 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `locate` | keeps the extents that the masters returned |
+//! | `content_state` | tells whether extents that were located at different times belong together |
 //! | `keep` | keeps removed files readable while they are open |
 //! | `fetch` | fetches verified blocks from one replica or another |
 //! | `stream` | reads in order, with several reads in flight |
@@ -14,6 +15,7 @@
 //! chunk, and of the whole file if it is known, must be the one that the masters have recorded. Ranges that were never
 //! written read as zeros; `locate` represents them by extents without a chunk.
 
+mod content_state;
 mod download;
 mod fetch;
 mod keep;
@@ -26,7 +28,6 @@ mod writer;
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located, Metadata};
@@ -36,6 +37,7 @@ use parking_lot::Mutex;
 use crate::error::{Context as _, retold};
 use crate::inner::{Inner, OpenReader};
 use crate::{Client, Error};
+use content_state::ContentState;
 pub(crate) use keep::keep_readable;
 use locate::{Map, PAGE};
 pub use options::DownloadOptions;
@@ -59,8 +61,8 @@ struct Shared {
     file: Arc<OpenReader>,
     entry: Entry,
     map: Mutex<Map>,
-    /// Whether `map` has extents from after a change of the file.
-    is_mixed: AtomicBool,
+    /// The state of the file that the newest extents in `map` belong to.
+    located: Mutex<ContentState>,
     /// Replicas that this reader has found damaged.
     distrusted: Mutex<HashSet<(ChunkId, ServerId)>>,
 }
@@ -113,9 +115,9 @@ impl FileReader {
         let shared = Shared {
             inner: Arc::clone(inner),
             file: inner.open_readers.add(path, entry.ino, handle),
+            located: Mutex::new(ContentState::of(&entry)),
             entry,
             map: Mutex::new(map),
-            is_mixed: AtomicBool::new(false),
             distrusted: Mutex::default(),
         };
         Self(Arc::new(shared))
@@ -186,10 +188,7 @@ impl FileReader {
         if located.entry.length <= offset {
             return Err(self.changed("it became shorter while it was read"));
         }
-        let content = |entry: &Entry| (entry.length, entry.crc, entry.modified_ms);
-        if content(&located.entry) != content(&shared.entry) {
-            shared.is_mixed.store(true, Ordering::Relaxed);
-        }
+        *shared.located.lock() = ContentState::of(&located.entry);
         let mut map = shared.map.lock();
         map.learn(offset, located);
         map.at(offset).ok_or_else(|| {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -18,6 +17,7 @@ use gabion_protocol::{ErrorCode, WireError};
 use tokio::io::{AsyncRead, AsyncSeek, ReadBuf};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::content_state::ContentState;
 use super::fetch::Blocks;
 use super::locate::is_hole;
 use super::{FileReader, Piece};
@@ -45,6 +45,10 @@ pub struct FileStream {
     end: u64,
     fetching: FuturesOrdered<Fetching>,
     proof: Proof,
+    /// The state of the file when the first piece was located.
+    first_state: Option<ContentState>,
+    /// Whether pieces from before and after an overwrite may follow each other.
+    may_mix: bool,
     /// The error after which nothing more can be read: no later piece may be returned as if it followed.
     failed: Option<Error>,
     /// For [`AsyncRead`]: what is left of the last piece.
@@ -129,7 +133,7 @@ impl FileReader {
         let length = end.saturating_sub(offset);
         let mut stream = self.stream_range(offset, length);
         // A range of a file that is being changed may have old and new bytes, as on a local disk.
-        stream.proof.file.take_if(|_| self.0.entry.known_crc().is_none());
+        stream.may_mix = true;
         let Some(first) = stream.next().await? else {
             return Ok(Bytes::new());
         };
@@ -145,7 +149,7 @@ impl FileReader {
     }
 
     /// Returns a stream that reads the whole file in order. At its end, the CRC of the whole file has been compared, if
-    /// it is known. If it is not, the stream fails rather than return parts from before and after a change.
+    /// it is known. The stream fails if it notices that the file was overwritten between two of its parts.
     #[must_use]
     pub fn stream(&self) -> FileStream {
         self.stream_range(0, self.0.entry.length)
@@ -171,6 +175,8 @@ impl FileStream {
                 file: is_whole.then(RunningCrc::default),
                 chunk: None,
             },
+            first_state: None,
+            may_mix: false,
             failed: None,
             rest: Bytes::new(),
             reading: None,
@@ -255,6 +261,10 @@ impl FileStream {
                 break;
             }
             let piece = self.reader.piece_at(self.asked, self.end).await?;
+            let state = *self.reader.0.located.lock();
+            if !self.may_mix && !self.first_state.get_or_insert(state).is_continued_by(state) {
+                return Err(self.reader.changed("it was changed while it was read").into());
+            }
             if self.fetching.is_empty() && self.asked + piece.length == self.end {
                 // A single read needs no task of its own. It counts as requested only when it is complete: if this
                 // future is dropped, the next call requests it again.
@@ -376,10 +386,6 @@ impl FileStream {
                 let what =
                     format!("cannot read {path}: its bytes have CRC {found:08x}, the masters agreed on {crc:08x}");
                 Err(Error::new(ErrorCode::ChecksumMismatch, what))
-            }
-            // Without a checksum, nothing proves that the parts from before and after the change belong together.
-            (Some(_), None) if self.reader.0.is_mixed.load(Ordering::Relaxed) => {
-                Err(self.reader.changed("it was changed while it was read"))
             }
             _ => Ok(()),
         }
