@@ -140,7 +140,7 @@ impl Cache {
         let actual = Times::of(metadata);
         let mut times = self.times.lock();
         times
-            .get_mut(&node)
+            .get(&node)
             .map_or(actual, |seen| seen.shown(metadata.generation, actual))
     }
 

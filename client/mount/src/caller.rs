@@ -6,10 +6,11 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::time::Duration;
 
 use nix::libc::{self, c_long};
 
-/// The system calls that only report attributes. Programs of another word size use other numbers, and get fresh answers.
+/// The system calls that only report attributes.
 const READS_ATTRIBUTES: &[c_long] = &[
     libc::SYS_statx,
     libc::SYS_faccessat,
@@ -28,8 +29,12 @@ const READS_ATTRIBUTES: &[c_long] = &[
     libc::SYS_access,
 ];
 
-/// The oldest kernel whose `/proc` does not block on a thread that looks up a name for `execve`.
-const KERNEL_MIN: (u32, u32) = (5, 10);
+/// How long a lookup waits for `/proc`. Some kernels block the reader until the thread runs again: before Linux 5.7 during
+/// `execve`, and from 6.12 to 6.17 in a throttled cgroup. The answer to the lookup ends that wait.
+const TIMEOUT: Duration = Duration::from_millis(10);
+
+/// The bit of `CAP_SYS_PTRACE` in a set of capabilities.
+const CAP_SYS_PTRACE: u64 = 1 << 19;
 
 /// How often `/proc` is read for a thread that has sent its request and has not gone to sleep yet.
 const ATTEMPTS: usize = 4;
@@ -44,48 +49,54 @@ impl Callers {
     pub(crate) fn new() -> Self {
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
         Self {
-            are_visible: are_visible(&read("/proc/sys/kernel/osrelease"), &read("/proc/self/status")),
+            are_visible: are_visible(&read("/proc/sys/kernel/yama/ptrace_scope"), &read("/proc/self/status")),
         }
     }
 
     /// Returns whether `thread`, which waits for an answer, is known to do nothing but read attributes.
-    pub(crate) fn only_reads_attributes(&self, thread: u32) -> bool {
-        if !self.are_visible {
-            return false;
-        }
-        let mut buffer = [0; 256];
-        for _ in 0..ATTEMPTS {
-            match File::open(format!("/proc/{thread}/syscall")).and_then(|mut file| file.read(&mut buffer)) {
-                Ok(_) if buffer.starts_with(b"running") => std::thread::yield_now(),
-                Ok(length) => return str::from_utf8(&buffer[..length]).is_ok_and(reads_attributes),
-                Err(_) => break,
-            }
-        }
-        false
+    pub(crate) async fn only_reads_attributes(&self, thread: u32) -> bool {
+        let inspect = || tokio::task::spawn_blocking(move || inspect(thread));
+        self.are_visible && matches!(tokio::time::timeout(TIMEOUT, inspect()).await, Ok(Ok(true)))
     }
 }
 
-/// Returns whether the threads of other programs can be inspected, given the kernel's release and this process's status.
-fn are_visible(release: &str, status: &str) -> bool {
+fn inspect(thread: u32) -> bool {
+    let mut buffer = [0; 256];
+    for _ in 0..ATTEMPTS {
+        match File::open(format!("/proc/{thread}/syscall")).and_then(|mut file| file.read(&mut buffer)) {
+            Ok(_) if buffer.starts_with(b"running") => std::thread::yield_now(),
+            Ok(length) => return str::from_utf8(&buffer[..length]).is_ok_and(reads_attributes),
+            Err(_) => break,
+        }
+    }
+    false
+}
+
+/// Returns whether the threads of other programs can be inspected, given Yama's `ptrace_scope` and this process's status.
+fn are_visible(ptrace_scope: &str, status: &str) -> bool {
     let field = |name| {
         status
             .lines()
             .find_map(|line| line.strip_prefix(name))
             .unwrap_or_default()
     };
-    let mut numbers = release.split(['.', '-']).map(|part| part.trim().parse().unwrap_or(0));
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
+    // Yama would log every attempt that it refuses.
+    let is_allowed = match ptrace_scope.trim() {
+        "" | "0" => true,
+        "1" | "2" => u64::from_str_radix(field("CapEff:").trim(), 16).is_ok_and(|set| set & CAP_SYS_PTRACE != 0),
+        _ => false,
+    };
     // Requests number threads as our own PID namespace does. The `/proc` of an outer namespace lists several ids.
-    let is_own_namespace = field("NSpid:").split_whitespace().count() == 1;
-    version >= KERNEL_MIN && is_own_namespace
+    is_allowed && field("NSpid:").split_whitespace().count() == 1
 }
 
 /// Returns whether the line of `/proc/THREAD/syscall` shows a call that only reports attributes. The line has the number
 /// of the call, six arguments, the stack pointer and the program counter.
 fn reads_attributes(line: &str) -> bool {
     match line.split_whitespace().collect::<Vec<_>>()[..] {
-        // A worker of io_uring has no stack of a program, and shows the call during which it was created.
-        [number, _, _, _, _, _, _, stack, _] if stack != "0x0" => {
+        // A 32-bit program numbers its calls differently, so its stack must be out of reach of 32 bits. That also excludes a
+        // worker of io_uring, which has no such stack and shows the call during which it was created.
+        [number, _, _, _, _, _, _, stack, _] if stack.len() > "0xffffffff".len() => {
             number.parse().is_ok_and(|number| READS_ATTRIBUTES.contains(&number))
         }
         _ => false,
@@ -99,24 +110,25 @@ mod tests {
     #[test]
     fn only_a_program_that_is_in_stat_counts() {
         let line = |number, stack| format!("{number} 0x1 0x2 0x3 0x4 0x5 0x6 {stack} 0x7f01\n");
-        assert!(reads_attributes(&line(libc::SYS_statx, "0x7ffd")));
+        assert!(reads_attributes(&line(libc::SYS_statx, "0x7ffd12345678")));
         assert!(!reads_attributes(&line(libc::SYS_statx, "0x0")));
+        assert!(!reads_attributes(&line(libc::SYS_statx, "0xffd12345")));
         for other in [
             libc::SYS_openat,
             libc::SYS_chdir,
             libc::SYS_readlinkat,
             libc::SYS_execve,
         ] {
-            assert!(!reads_attributes(&line(other, "0x7ffd")));
+            assert!(!reads_attributes(&line(other, "0x7ffd12345678")));
         }
         assert!(!reads_attributes("-1 0x7ffd 0x7f01\n") && !reads_attributes(""));
     }
 
     #[test]
-    fn an_old_kernel_or_a_foreign_proc_is_not_used() {
-        assert!(are_visible("6.1.0-18-amd64\n", "Pid:\t7\nNSpid:\t7\n"));
-        assert!(!are_visible("5.4.0\n", "NSpid:\t7\n"));
-        assert!(!are_visible("6.1.0\n", "NSpid:\t4711\t7\n"));
-        assert!(!are_visible("6.1.0\n", ""));
+    fn a_forbidden_or_foreign_proc_is_not_used() {
+        let (user, root) = ("NSpid:\t7\nCapEff:\t0000\n", "NSpid:\t7\nCapEff:\t01ffffffffff\n");
+        assert!(are_visible("", user) && are_visible("0\n", user) && are_visible("1\n", root));
+        assert!(!are_visible("1\n", user) && !are_visible("3\n", root));
+        assert!(!are_visible("", "NSpid:\t4711\t7\n") && !are_visible("", ""));
     }
 }

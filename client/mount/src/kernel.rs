@@ -1,11 +1,20 @@
 //! Notices to the kernel that something it has cached is outdated.
 
 use std::io;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use fuser::{INodeNo, Notifier};
 
 use crate::nodes::Node;
+
+/// Whether [`Kernel::drop_pages`] waits until we have received every write to those pages. Before Linux 6.16, a page counts as
+/// written as soon as its request is queued.
+pub(crate) static DROPPING_WAITS_FOR_WRITES: LazyLock<bool> = LazyLock::new(|| {
+    let system = rustix::system::uname();
+    let release = system.release().to_string_lossy();
+    let numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    numbers.ge([6, 16])
+});
 
 /// The way to the kernel, from the moment of mounting on.
 #[derive(Debug, Default)]

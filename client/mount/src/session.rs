@@ -216,8 +216,7 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        let thread = request.pid();
-        let may_be_outdated = || self.callers.only_reads_attributes(thread);
+        let may_be_outdated = self.callers.only_reads_attributes(request.pid());
         let looking = self.fs.look_up(Node(parent.0), text(name)?, may_be_outdated);
         Ok(self.entry(&self.serve(request, looking).await?))
     }

@@ -27,27 +27,22 @@ pub(crate) struct SeenTimes {
     pub(crate) seen: Times,
     /// The generation that the flush has produced.
     pub(crate) generation: u32,
-    /// The times that it has stored; `None` until they are known. The answer to an append does not have them.
-    pub(crate) stored: Option<Times>,
+    /// The times that it has stored.
+    pub(crate) stored: Times,
 }
 
 impl SeenTimes {
     /// Returns the times to show for a file that has the given `generation` and the `actual` times.
-    pub(crate) fn shown(&mut self, generation: u32, actual: Times) -> Times {
-        if generation != self.generation {
-            return actual;
-        }
-        // An append sets both times to the same value.
-        if actual.modified_ms == actual.changed_ms {
-            self.stored.get_or_insert(actual);
-        }
-        match self.stored {
-            Some(stored) if stored == actual => self.seen,
-            Some(stored) if stored.modified_ms == actual.modified_ms => Times {
+    pub(crate) fn shown(&self, generation: u32, actual: Times) -> Times {
+        if generation != self.generation || actual.modified_ms != self.stored.modified_ms {
+            actual
+        } else if actual.changed_ms == self.stored.changed_ms {
+            self.seen
+        } else {
+            Times {
                 modified_ms: self.seen.modified_ms,
                 ..actual
-            },
-            _ => actual,
+            }
         }
     }
 }
@@ -62,10 +57,10 @@ mod tests {
             modified_ms,
             changed_ms,
         };
-        let mut appended = SeenTimes {
+        let appended = SeenTimes {
             seen: times(10, 10),
             generation: 4,
-            stored: None,
+            stored: times(15, 15),
         };
         assert_eq!(appended.shown(4, times(15, 15)), times(10, 10));
         assert_eq!(appended.shown(4, times(15, 20)), times(10, 20), "after a chmod");

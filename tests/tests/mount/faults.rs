@@ -103,10 +103,11 @@ fn a_log_holds_exactly_the_appends_that_succeeded() {
         program.run(&format!(
             "f = open('log', O_CREAT | O_TRUNC | O_RDWR | O_APPEND | {flags}); write(f, b'a')"
         ));
+        program.run("other = open('log', O_WRONLY)");
         program.fails(&format!("write(f, b'too long for the quota'); {sync}"), "EDQUOT");
         quota("1MiB");
         program.run(&format!("write(f, b'b'); {sync}; write(f, b'c'); {sync}"));
-        program.run("assert pread(f, 99, 0) == b'abc'; close(f)");
+        program.run("assert pread(f, 99, 0) == b'abc'; close(f); close(other)");
         assert_eq!(cluster.gabion().args(["cat", "/q/log"]).run().ok().stdout, b"abc");
     }
 }

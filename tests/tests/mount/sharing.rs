@@ -158,3 +158,30 @@ fn no_state_of_a_rewritten_file_has_old_and_new_bytes() {
     program.fails("close(f)", "EDQUOT");
     assert!(!cluster.gabion().args(["cat", "/q/f"]).run().ok().stdout.contains(&b'o'));
 }
+
+#[tokio::test]
+async fn a_stream_fails_rather_than_mix_the_bytes_of_a_file_without_a_checksum() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    // The masters return 64 extents at a time.
+    let scatter = "[pwrite(f, byte, 2 * n) for n in range(200)]; fsync(f)";
+    program.run(&format!(
+        "f = open('f', O_CREAT | O_WRONLY); ftruncate(f, 500); byte = b'o'; {scatter}"
+    ));
+    let client = gabion_tests::load::connect(&cluster.access()).await;
+    for offset in [0, 1] {
+        let reader = client.open(&"/f".parse().unwrap()).await.unwrap();
+        let mut stream = reader.stream_range(offset, 500);
+        stream.next().await.unwrap();
+        program.run(&format!("byte = b'{offset}'; {scatter}"));
+        let error = loop {
+            match stream.next().await {
+                Ok(part) => assert!(!part.unwrap().contains(&(b'0' + offset as u8))),
+                Err(error) => break error,
+            }
+        };
+        assert!(error.is_conflict(), "{error}");
+    }
+}

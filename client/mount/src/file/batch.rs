@@ -61,6 +61,8 @@ pub(super) struct Batch {
     pub(super) ranges: WriteBuffer,
     /// Set in the same step as `ranges`.
     pub(super) attributes: AttributeUpdate,
+    /// Whether a program was told that one of its edits has succeeded.
+    pub(super) is_acknowledged: bool,
     /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
     bytes: u64,
     began: Instant,
@@ -80,6 +82,7 @@ impl Batch {
             appended: Vec::new(),
             ranges: WriteBuffer::default(),
             attributes: AttributeUpdate::default(),
+            is_acknowledged: false,
             bytes: 0,
             began: Instant::now(),
             memory: None,

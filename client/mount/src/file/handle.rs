@@ -5,7 +5,8 @@
 //! that closes its copy of the descriptor would take the error from its parent.
 //!
 //! A handle that only appends is the exception: a log should continue after an outage, and that leaves no gap of zeros. It
-//! reports a loss once, with the next write or `fsync`. If a write has reported it, the next `fsync` does so too.
+//! reports a loss once, with the next write or `fsync`. If a write has reported it, the next `fsync` does so too. It does not
+//! continue after a lost truncation, because its bytes would follow the old content.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,11 +32,13 @@ pub(crate) struct Handle {
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
     /// cut them in two at the end of a page.
     pub(crate) is_direct: bool,
+    /// The losses of the file before it was opened.
+    losses_before: u64,
     state: Mutex<State>,
     read_ahead: ReadAhead,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct State {
     /// Whether the handle has appended, or was opened to append.
     appends: bool,
@@ -43,18 +46,12 @@ struct State {
     has_overwritten: bool,
     /// Whether a descriptor of it was closed, and nothing was written since.
     is_closed: bool,
-    /// How many of the file's losses reads and writes ignore.
-    ignored_by_writes: u64,
-    /// How many `fsync` ignores.
-    ignored_by_sync: u64,
-    /// How many `close` ignores: those that have cost this handle no acknowledged byte.
-    ignored_by_close: u64,
-}
-
-impl State {
-    fn only_appends(&self) -> bool {
-        self.appends && !self.has_overwritten
-    }
+    /// The error of a refused write, if the handle keeps failing after it.
+    refusal: Option<Errno>,
+    /// How many of the file's losses have been reported to a writer that only appends.
+    reported: u64,
+    /// How many of those `fsync` has reported.
+    reported_by_sync: u64,
 }
 
 impl Handle {
@@ -75,20 +72,33 @@ impl Handle {
             may_read,
             may_write,
             is_direct,
+            losses_before: losses,
             state: Mutex::new(State {
                 appends: is_direct,
                 has_overwritten: false,
                 is_closed: false,
-                ignored_by_writes: losses,
-                ignored_by_sync: losses,
-                ignored_by_close: losses,
+                refusal: None,
+                reported: losses,
+                reported_by_sync: losses,
             }),
             read_ahead: ReadAhead::default(),
         }
     }
 
-    fn state(&self) -> State {
-        *self.state.lock()
+    /// Returns whether the handle continues after an error.
+    fn continues(&self, state: &State) -> bool {
+        state.appends && !state.has_overwritten && !self.file.has_lost_truncation(self.losses_before)
+    }
+
+    /// Returns how many of the file's losses a call ignores; `reported` is that number for a handle that continues. Fails
+    /// if the handle keeps failing after a refused write.
+    fn ignored_losses(&self, reported: impl FnOnce(&State) -> u64) -> Result<u64> {
+        let state = &*self.state.lock();
+        match state.refusal {
+            Some(errno) => Err(errno),
+            None if self.continues(state) => Ok(reported(state)),
+            None => Ok(self.losses_before),
+        }
     }
 
     /// Returns the bytes of `range`, or fewer at the end of the file.
@@ -107,7 +117,7 @@ impl Handle {
         let overlay = self.file.overlay(range).await?;
         if self.may_write {
             // The program must not take the old bytes for those that it wrote.
-            self.file.check(self.state().ignored_by_writes)?;
+            self.file.check(self.ignored_losses(|state| state.reported)?)?;
         }
         let mut bytes = self.read_stored(range).await?;
         if let Some(overlay) = overlay {
@@ -147,30 +157,21 @@ impl Handle {
     /// Buffers an edit, or stores it if `is_durable`. Fails if earlier ones were given up.
     pub(crate) async fn edit(&self, edit: Edit, memory: OwnedSemaphorePermit, is_durable: bool) -> Result<()> {
         let is_append = matches!(edit, Edit::Append(_));
-        let ignored = {
+        {
             let mut state = self.state.lock();
             state.appends |= is_append;
             state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_));
-            match state.only_appends() {
-                true => state.ignored_by_writes,
-                false => state.ignored_by_close,
-            }
-        };
+        }
         if is_durable {
             // Earlier edits are acknowledged, and must not fail with this one. If they fail, the edit says so.
             let _ = self.file.flush().await;
         }
-        let before = self.file.losses();
+        let ignored = self.ignored_losses(|state| state.reported)?;
         if let Err(errno) = self.file.edit(edit, memory, ignored, is_durable).await {
-            let (losses, state) = (self.file.losses(), &mut *self.state.lock());
-            if state.only_appends() {
-                state.ignored_by_writes = losses;
-                for ignored in [&mut state.ignored_by_sync, &mut state.ignored_by_close] {
-                    if is_durable && *ignored == before {
-                        // Nothing of this handle is lost but the write that has just been refused.
-                        *ignored = losses;
-                    }
-                }
+            let state = &mut *self.state.lock();
+            match self.continues(state) {
+                true => state.reported = self.file.losses(),
+                false => state.refusal = Some(errno),
             }
             return Err(errno);
         }
@@ -183,12 +184,11 @@ impl Handle {
     /// Stores all edits of the file, as `fsync` does. Fails if any was given up.
     pub(crate) async fn sync(&self) -> Result<()> {
         let flushed = self.file.flush().await;
-        let (losses, state) = (self.file.losses(), &mut *self.state.lock());
-        if !state.only_appends() {
-            return flushed.and_then(|()| self.file.check(state.ignored_by_close));
-        }
-        let synced = flushed.and_then(|()| self.file.check(state.ignored_by_sync));
-        synced.inspect_err(|_| (state.ignored_by_writes, state.ignored_by_sync) = (losses, losses))
+        let (losses, ignored) = (self.file.losses(), self.ignored_losses(|state| state.reported_by_sync)?);
+        flushed.and_then(|()| self.file.check(ignored)).inspect_err(|_| {
+            let state = &mut *self.state.lock();
+            (state.reported, state.reported_by_sync) = (losses, losses);
+        })
     }
 
     /// Stores all edits of the file when a descriptor is closed. Fails if an acknowledged one may have been given up.
@@ -198,7 +198,7 @@ impl Handle {
         }
         let flushed = self.file.flush().await;
         self.set_closed(true);
-        flushed.and_then(|()| self.file.check(self.state().ignored_by_close))
+        flushed.and_then(|()| self.file.check(self.ignored_losses(|_| self.losses_before)?))
     }
 
     /// Records that a program still has a descriptor of this handle.

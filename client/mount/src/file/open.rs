@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::{BoxFuture, OptionFuture, Shared, try_join};
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use gabion_client::{AttributeUpdate, Error, ErrorCode, File, FileReader, KeptOpen, Metadata};
+use gabion_client::{AttributeFilter, AttributeUpdate, Error, ErrorCode, File, FileReader, KeptOpen, Metadata};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -26,8 +26,10 @@ use super::write_buffer::Overlay;
 use crate::attributes::{Stat, to_millis};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
+use crate::kernel::DROPPING_WAITS_FOR_WRITES;
 use crate::nodes::{Node, Place};
 use crate::space::{Allowance, Demand};
+use crate::times::{SeenTimes, Times};
 
 /// Full batches of one file on their way: one is pushed while the other is synced.
 const FLIGHTS_MAX: usize = 2;
@@ -65,8 +67,10 @@ struct State {
     anchor: Option<FileReader>,
     batch: Option<Batch>,
     flights: VecDeque<Flight>,
-    /// How often edits were given up.
+    /// How often acknowledged edits were given up.
     losses: u64,
+    /// The number of the last loss that included a truncation.
+    lost_truncation: u64,
     /// Why that happened last.
     loss: Errno,
 }
@@ -77,6 +81,8 @@ struct Flight {
     /// Where it changes the bytes that the file has.
     span: Range<u64>,
     done: Done,
+    /// Whether a program was told that one of its edits has succeeded.
+    is_acknowledged: bool,
 }
 
 /// The outcome of a batch, which includes that of all before it.
@@ -123,6 +129,7 @@ impl OpenFiles {
                 batch: None,
                 flights: VecDeque::new(),
                 losses: 0,
+                lost_truncation: 0,
                 loss: Errno::EIO,
             }),
             handles: HandleCounts::default(),
@@ -237,12 +244,14 @@ impl OpenFile {
     }
 
     /// Makes the kernel hand over what programs have written through memory maps, from `offset` on. It does so before it
-    /// drops a page. This waits as [`Self::drop_stale_pages`] does.
-    pub(crate) async fn collect_mapped_writes(self: &Arc<Self>, offset: u64) {
-        if self.handles.get().mappable > 0 {
+    /// drops a page. Returns `false` if bytes may be missing anyway. This waits as [`Self::drop_stale_pages`] does.
+    pub(crate) async fn collect_mapped_writes(self: &Arc<Self>, offset: u64) -> bool {
+        let may_be_mapped = self.handles.get().mappable > 0;
+        if may_be_mapped && *DROPPING_WAITS_FOR_WRITES {
             self.state.lock().view.mark_stale(offset);
             self.drop_stale_pages().await;
         }
+        !may_be_mapped || *DROPPING_WAITS_FOR_WRITES
     }
 
     /// Keeps the file, which has lost its name, until it is closed.
@@ -389,6 +398,11 @@ impl OpenFile {
         self.state.lock().losses
     }
 
+    /// Returns whether a truncation was given up after the first `losses` losses.
+    pub(super) fn has_lost_truncation(&self, losses: u64) -> bool {
+        self.state.lock().lost_truncation > losses
+    }
+
     /// Fails if edits were given up more than `losses` times.
     pub(super) fn check(&self, losses: u64) -> Result<()> {
         self.state.lock().check(losses)
@@ -441,7 +455,9 @@ impl OpenFile {
                     let now_ms = to_millis(SystemTime::now());
                     state.view.edit(&edit, now_ms);
                     self.context.cache.set_seen_times(self.node, None);
-                    state.batch.get_or_insert_with(Batch::new).add(edit, now_ms, memory);
+                    let batch = state.batch.get_or_insert_with(Batch::new);
+                    batch.add(edit, now_ms, memory);
+                    batch.is_acknowledged |= !is_durable;
                     break if is_durable { self.send(state) } else { None };
                 }
                 state.flights[0].done.clone()
@@ -470,13 +486,14 @@ impl OpenFile {
         let Some(batch) = state.batch.take() else {
             return previous;
         };
-        let span = batch.ranges.span();
+        let (span, is_acknowledged) = (batch.ranges.span(), batch.is_acknowledged);
         let task = tokio::spawn(Arc::clone(self).store(batch, previous));
         let done = task.map(|ended| ended.unwrap_or(Err(Errno::EIO))).boxed().shared();
         state.view.sent();
         state.flights.push_back(Flight {
             span,
             done: done.clone(),
+            is_acknowledged,
         });
         Some(done)
     }
@@ -487,24 +504,55 @@ impl OpenFile {
         let sent = Instant::now();
         // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
         let ((), stored) = try_join(outcome(previous), Box::pin(batch.store(writer, turn)).map(Ok)).await?;
-        self.record(stored.map_err(by_inode), sent)
+        let stored = stored.map_err(by_inode);
+        let result = match &stored {
+            Ok(stored) => self.result_for_times(stored).await,
+            Err(_) => None,
+        };
+        self.record(stored, result, sent)
     }
 
-    /// Records the outcome of the oldest batch that is on its way.
-    fn record(self: &Arc<Self>, stored: Result<Stored>, sent: Instant) -> Result<()> {
+    /// Returns the generation and the times that a batch has produced, if they are needed and known.
+    async fn result_for_times(&self, stored: &Stored) -> Option<(u32, Times)> {
+        let of = |file: &Metadata| (file.generation, Times::of(file));
+        match stored {
+            Stored::Ranges(file) => Some(of(file)),
+            Stored::Appended(range) => {
+                self.state.lock().view.seen_times()?;
+                let file = self.context.stat(&self.place, AttributeFilter::None).await.ok()?;
+                (file.entry.length == range.end).then(|| of(&file))
+            }
+        }
+    }
+
+    /// Records the outcome of the oldest batch that is on its way, and the generation and times that it has produced.
+    fn record(self: &Arc<Self>, stored: Result<Stored>, result: Option<(u32, Times)>, sent: Instant) -> Result<()> {
         self.context.cache.changed(self.node);
         let state = &mut *self.state.lock();
         state.reader = None;
-        state.flights.pop_front();
+        let was_acknowledged = state.flights.pop_front().is_none_or(|flight| flight.is_acknowledged);
         let is_last = state.flights.is_empty() && state.batch.is_none();
-        let seen = stored.map(|stored| state.view.stored(stored, sent, is_last));
-        let recorded = seen.map(|seen| self.context.cache.set_seen_times(self.node, seen));
+        if is_last && let Some((seen, (generation, stored))) = state.view.seen_times().zip(result) {
+            let times = SeenTimes {
+                seen,
+                generation,
+                stored,
+            };
+            self.context.cache.set_seen_times(self.node, Some(times));
+        }
+        let recorded = stored.map(|stored| state.view.stored(stored, sent, is_last));
         if let Err(errno) = recorded {
-            let name = &state.view.known.entry.name;
-            tracing::error!(inode = self.node.0, name, "buffered writes are given up: {errno}");
+            if was_acknowledged || !is_last {
+                let name = &state.view.known.entry.name;
+                tracing::error!(inode = self.node.0, name, "buffered writes are given up: {errno}");
+                (state.losses, state.loss) = (state.losses + 1, errno);
+                if state.view.is_truncated() {
+                    state.lost_truncation = state.losses;
+                }
+            }
+            state.batch = None;
             state.flights.clear();
             state.view.lost();
-            (state.batch, state.losses, state.loss) = (None, state.losses + 1, errno);
         }
         self.context.kernel.drop_attributes(self.node);
         recorded

@@ -8,7 +8,7 @@ use std::time::Instant;
 use gabion_client::{Entry, Metadata};
 
 use super::batch::{Edit, Stored};
-use crate::times::{SeenTimes, Times};
+use crate::times::Times;
 
 /// The most changes by which an answer can be behind another when it arrives.
 const GENERATIONS_BEHIND_MAX: u32 = 1 << 20;
@@ -186,7 +186,7 @@ impl View {
         // Whatever the edit replaces or cuts off may have been a hole.
         let lost = before + edit.data_bytes() as u64;
         self.hole_bytes = self.hole_bytes.saturating_add(length).saturating_sub(lost);
-        let is_truncated = matches!(edit, Edit::Truncate(_)) || self.unstored.is_some_and(|old| old.is_truncated);
+        let is_truncated = matches!(edit, Edit::Truncate(_)) || self.is_truncated();
         self.unstored = Some(Unstored {
             length,
             times: Times {
@@ -209,6 +209,18 @@ impl View {
         }
     }
 
+    /// Returns the times of the last edit that is not stored, if a program may have seen them.
+    pub(super) fn seen_times(&self) -> Option<Times> {
+        self.unstored
+            .filter(|unstored| unstored.is_seen)
+            .map(|unstored| unstored.times)
+    }
+
+    /// Returns whether the edits that are not stored include a truncation.
+    pub(super) fn is_truncated(&self) -> bool {
+        self.unstored.is_some_and(|unstored| unstored.is_truncated)
+    }
+
     /// Marks the kernel's pages from `offset` on as stale.
     pub(super) fn mark_stale(&mut self, offset: u64) {
         self.stale_from = Some(self.stale_from.map_or(offset, |from| from.min(offset)));
@@ -219,22 +231,11 @@ impl View {
         self.in_flight += 1;
     }
 
-    /// Records that the oldest batch, sent at `sent`, is committed. `is_last` says that no edit is left. Returns
-    /// the times that programs have seen of the last edit, if they have.
-    pub(super) fn stored(&mut self, stored: Stored, sent: Instant, is_last: bool) -> Option<SeenTimes> {
-        let seen = self.unstored.filter(|unstored| is_last && unstored.is_seen);
-        let generation = self.pages.wrapping_add(1);
-        let seen = seen.map(|unstored| SeenTimes {
-            seen: unstored.times,
-            generation,
-            stored: match &stored {
-                Stored::Ranges(answer) => Some(Times::of(answer)),
-                Stored::Appended(_) => None,
-            },
-        });
+    /// Records that the oldest batch, sent at `sent`, is committed. `is_last` says that no edit is left.
+    pub(super) fn stored(&mut self, stored: Stored, sent: Instant, is_last: bool) {
         self.keeping_pages_true(|view| {
             view.in_flight -= 1;
-            view.pages = generation;
+            view.pages = view.pages.wrapping_add(1);
             match stored {
                 Stored::Ranges(answer) => {
                     // A batch that changes nothing may not count.
@@ -253,7 +254,6 @@ impl View {
                 view.unstored = None;
             }
         });
-        seen
     }
 
     /// Records that all edits are given up. The kernel's pages still have them.

@@ -99,12 +99,16 @@ impl Filesystem {
     /// counts every byte that a read could return: those in memory maps, in buffers, and from other machines.
     pub(crate) async fn seek(&self, handle: &Handle, offset: u64, wants_data: bool) -> Result<u64> {
         let file = &handle.file;
-        file.collect_mapped_writes(offset).await;
+        let are_holes_known = file.collect_mapped_writes(offset).await;
         file.flush().await?;
         file.expire();
-        self.stat(file.node).await?;
+        let length = self.stat(file.node).await?.metadata.entry.length;
         file.drop_stale_pages().await;
-        handle.seek(offset, wants_data).await
+        match are_holes_known {
+            true => handle.seek(offset, wants_data).await,
+            false if offset < length => Ok(if wants_data { offset } else { length }),
+            false => Err(Errno::ENXIO),
+        }
     }
 
     /// Buffers an edit as soon as there is memory for it. An edit that may not fit into the cluster is stored immediately.

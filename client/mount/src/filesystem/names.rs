@@ -43,9 +43,13 @@ impl Filesystem {
         &self,
         directory: Node,
         name: &str,
-        may_be_outdated: impl FnOnce() -> bool,
+        may_be_outdated: impl Future<Output = bool>,
     ) -> Result<Found> {
-        if let Some(stat) = self.cached(directory, name).filter(|_| may_be_outdated()) {
+        // The entry is read again, because the file may be written meanwhile.
+        if self.cached(directory, name).is_some()
+            && may_be_outdated.await
+            && let Some(stat) = self.cached(directory, name)
+        {
             return Ok(self.for_kernel(stat, Duration::ZERO).await);
         }
         let (place, asked) = (self.child(directory, name)?, Instant::now());
