@@ -11,14 +11,45 @@ use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use tokio::sync::Semaphore;
 
-use crate::dispatch::Verified;
 use crate::errors::from_cluster;
 use crate::headers::{body_length, parameters};
 use crate::keys::{AccessKey, KeyCache};
 use crate::memory::REQUEST_BYTES;
-use crate::service::{WITH_DOCUMENT, WITHOUT_DOCUMENT};
+use crate::verified::Verified;
 use crate::xml_input;
 
+/// The supported operations whose body is an XML document.
+const WITH_DOCUMENT: [&str; 4] = [
+    "CompleteMultipartUpload",
+    "CreateBucket",
+    "DeleteObjects",
+    "PutObjectTagging",
+];
+/// The other supported operations.
+const WITHOUT_DOCUMENT: [&str; 22] = [
+    "AbortMultipartUpload",
+    "CopyObject",
+    "CreateMultipartUpload",
+    "DeleteBucket",
+    "DeleteObject",
+    "DeleteObjectTagging",
+    "GetBucketLocation",
+    "GetBucketVersioning",
+    "GetObject",
+    "GetObjectAttributes",
+    "GetObjectTagging",
+    "HeadBucket",
+    "HeadObject",
+    "ListBuckets",
+    "ListMultipartUploads",
+    "ListObjectVersions",
+    "ListObjects",
+    "ListObjectsV2",
+    "ListParts",
+    "PutObject",
+    "UploadPart",
+    "UploadPartCopy",
+];
 /// Parameters that name operations which `s3s` does not know. It would answer with a listing or an object.
 const UNKNOWN_SUBRESOURCES: [&str; 5] = [
     "abac",

@@ -1,8 +1,12 @@
-//! The conditions of reads, in the order of RFC 9110, section 13.2.2.
+//! The conditions of requests. Those of reads are evaluated in the order of RFC 9110, section 13.2.2.
 
+use gabion_client::{Metadata, Precondition};
 use hyper::HeaderMap;
+use s3s::S3Result;
 use s3s::dto::Timestamp;
 
+use crate::attributes;
+use crate::errors::precondition_failed;
 use crate::headers::{date, header};
 
 /// What the conditions of a read say.
@@ -42,8 +46,17 @@ pub(crate) fn is_range_valid(headers: &HeaderMap, etag: &str, modified: &Timesta
 }
 
 /// Whether a `list` of ETags is `*` or holds `etag`. As in S3, the quotes may be missing.
-pub(crate) fn matches(list: &str, etag: &str) -> bool {
+fn matches(list: &str, etag: &str) -> bool {
     list == "*" || list.split(',').any(|item| item.trim().trim_matches('"') == etag)
+}
+
+/// Returns the precondition under which `found` still matches `etags`. Fails if it does not match them now.
+pub(crate) fn if_match(found: &Metadata, etags: &str) -> S3Result<Precondition> {
+    match etags {
+        "*" => Ok(Precondition::Exists),
+        _ if matches(etags, attributes::etag(found).value()) => Ok(Precondition::Version(found.version())),
+        _ => Err(precondition_failed()),
+    }
 }
 
 #[cfg(test)]

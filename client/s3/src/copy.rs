@@ -11,12 +11,12 @@ use crate::attributes::{self, CHECKSUM, ORIGIN, REDIRECT_HEADER};
 use crate::checksums::{Algorithm, Checksum, Digests, with_checksum};
 use crate::conditions::{self, Decision};
 use crate::destination::Destination;
-use crate::dispatch::Verified;
 use crate::errors::{from_cluster, precondition_failed};
 use crate::headers::header;
 use crate::part_sizes::PART_SIZES;
 use crate::payload::Payload;
 use crate::store::{self, Object, Store};
+use crate::verified::Verified;
 use crate::{access, write};
 
 /// The object that is copied.

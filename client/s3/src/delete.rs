@@ -7,7 +7,7 @@ use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use crate::errors::from_cluster;
 use crate::store::{self, Object, Store};
-use crate::{attributes, write};
+use crate::{attributes, conditions};
 
 /// The most keys in one request, as in S3.
 const KEYS_MAX: usize = 1000;
@@ -39,7 +39,7 @@ pub(crate) async fn delete(store: &Store, bucket: &str, key: &str, etags: Option
     };
     let condition = etags
         .filter(|etags| *etags != "*")
-        .map(|etags| write::if_match(&found, etags))
+        .map(|etags| conditions::if_match(&found, etags))
         .transpose()?;
     let mut change = store::change(condition.or(Some(Precondition::Inode(found.entry.ino))), Vec::new());
     let deleted = match removal {

@@ -24,7 +24,7 @@ use crate::headers::header;
 use crate::memory::REQUEST_BYTES;
 use crate::payload::Payload;
 use crate::store::{self, Object};
-use crate::{attributes, write};
+use crate::{attributes, conditions};
 
 /// The longest object that is held in memory instead of being staged.
 const SHORT_BYTES_MAX: u64 = REQUEST_BYTES / 2;
@@ -244,7 +244,7 @@ async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<P
             None => Ok(Some(Precondition::Absent)),
             Some(_) => Err(precondition_failed()),
         },
-        (Some(etags), None) => write::if_match(&object.require().await?, etags).map(Some),
+        (Some(etags), None) => conditions::if_match(&object.require().await?, etags).map(Some),
         _ => Err(s3_error!(
             NotImplemented,
             "A write takes either If-Match, or If-None-Match with the value *."

@@ -8,47 +8,19 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use hyper::Request;
 use hyper::header::CONTENT_LENGTH;
-use hyper::http::Extensions;
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Method, Request, Uri};
 use parking_lot::Mutex;
 use s3s::service::{S3Service, S3ServiceBuilder};
-use s3s::{Body, HttpRequest, HttpResponse, S3Result, TrailingHeaders, s3_error};
+use s3s::{Body, HttpRequest, HttpResponse, S3Result, s3_error};
 
 use crate::access::Gatekeeper;
-use crate::keys::AccessKey;
 use crate::payload::Payload;
 use crate::request::RequestState;
 use crate::service::{Domain, Operations};
+use crate::verified::Verified;
 use crate::{normalize, signature, xml_input};
-
-/// A request whose signature is valid.
-pub(crate) struct Verified {
-    /// The key with which it was signed.
-    pub(crate) key: AccessKey,
-    pub(crate) method: Method,
-    pub(crate) uri: Uri,
-    /// Its headers, including those that were sent in the query.
-    pub(crate) headers: HeaderMap,
-    pub(crate) trailers: Option<TrailingHeaders>,
-    pub(crate) state: Arc<RequestState>,
-    /// Set by the [`Gatekeeper`] when it admits an operation whose body is an XML document.
-    pub(crate) has_document: AtomicBool,
-    body: Mutex<Body>,
-}
-
-impl Verified {
-    /// Returns the request that belongs to the `extensions` of the second pass.
-    pub(crate) fn of(extensions: &Extensions) -> Arc<Self> {
-        Arc::clone(extensions.get().expect("only verified requests are routed"))
-    }
-
-    /// Returns the body without its `aws-chunked` framing. Later calls return an empty body.
-    pub(crate) fn take_body(&self) -> Body {
-        std::mem::take(&mut self.body.lock())
-    }
-}
 
 /// Verifies requests and runs their operations.
 pub(crate) struct Dispatcher {

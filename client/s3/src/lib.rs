@@ -11,7 +11,7 @@
 //! | [`normalize`] | one form for headers and parameters |
 //! | [`screen`] | what is refused before the signature is verified |
 //! | [`request`], [`chunked`] | the body: its pace and its framing |
-//! | [`dispatch`], [`signature`] | the two passes through `s3s` |
+//! | [`dispatch`], [`signature`], [`verified`] | the two passes through `s3s` |
 //! | [`access`], [`keys`] | who may do what; a place among the running requests |
 //! | [`xml_input`], [`xml_output`] | corrections of the XML that `s3s` reads and writes |
 //! | [`service`] | the table of operations |
@@ -62,6 +62,7 @@ mod service;
 mod signature;
 mod store;
 mod uploads;
+mod verified;
 mod write;
 mod xml_input;
 mod xml_output;

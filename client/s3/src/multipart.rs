@@ -18,11 +18,11 @@ use crate::attributes::{self, ORIGIN};
 use crate::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
 use crate::copy::Source;
 use crate::destination::Destination;
-use crate::dispatch::Verified;
 use crate::headers::header;
 use crate::payload::Payload;
 use crate::store::{Object, Store};
 use crate::uploads::{self, Upload};
+use crate::verified::Verified;
 use crate::{destination, listing, part_sizes, write};
 
 pub(crate) async fn create(

@@ -1,14 +1,25 @@
-//! The sizes of the parts of a completed upload, which let clients read the object part by part.
+//! The numbers of parts, and the sizes of the parts of a completed upload, which let
+//! clients read the object part by part.
 
 use gabion_client::{AttributeChange, Metadata, objects};
+use s3s::{S3Result, s3_error};
 
 use crate::attributes;
-use crate::uploads::PARTS_MAX;
 
+/// The highest number of a part, as in S3.
+pub(crate) const PARTS_MAX: i32 = 10_000;
 /// The attribute that holds the sizes as runs, such as `5242880*3,100*1`.
 pub(crate) const PART_SIZES: &str = "s3.parts";
 /// The longest value of that attribute, which every read of the object fetches.
 const BYTES_MAX: usize = 4096;
+
+/// Returns `number`. Fails with `InvalidArgument` if no part can have it.
+pub(crate) fn check_part_number(number: i32) -> S3Result<i32> {
+    match number {
+        1..=PARTS_MAX => Ok(number),
+        _ => Err(s3_error!(InvalidArgument, "Parts have the numbers 1 to {PARTS_MAX}.")),
+    }
+}
 
 /// Returns the attribute for parts with `sizes`, or `None` if they are too irregular to be stored.
 pub(crate) fn attribute(sizes: &[u64]) -> Option<AttributeChange> {

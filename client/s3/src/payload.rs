@@ -11,9 +11,9 @@ use hyper::header::TRANSFER_ENCODING;
 use s3s::{S3Error, S3Result, TrailingHeaders, s3_error};
 
 use crate::checksums::{Algorithm, Checksum, Digests, Verifier};
-use crate::dispatch::Verified;
 use crate::errors::{from_body, from_cluster};
 use crate::headers::{body_length, parameter};
+use crate::verified::Verified;
 use crate::{attributes, xml_input};
 
 /// The longest body. S3 takes 5 GiB in one request; nothing here needs a limit below the 5 TiB of its objects.

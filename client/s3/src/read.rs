@@ -13,11 +13,11 @@ use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 
 use crate::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::conditions::{self, Decision};
-use crate::dispatch::Verified;
 use crate::errors::{self, from_cluster};
 use crate::headers::{header, parameters};
+use crate::part_sizes;
 use crate::store::Store;
-use crate::{part_sizes, uploads};
+use crate::verified::Verified;
 
 pub(crate) async fn get(
     store: &Store,
@@ -144,7 +144,7 @@ fn select_range(range: dto::Range, length: u64) -> S3Result<Range<u64>> {
 /// Returns the bytes of the part `number`, and adds the number of parts to `headers`. An object whose parts are not known
 /// counts as a single part.
 fn select_part(object: &Metadata, number: i32, headers: &mut HeaderMap) -> S3Result<Range<u64>> {
-    let index = uploads::check_part_number(number)? as usize - 1;
+    let index = part_sizes::check_part_number(number)? as usize - 1;
     let sizes = part_sizes::of(object);
     if let Some(sizes) = &sizes {
         headers.insert("x-amz-mp-parts-count", sizes.len().into());

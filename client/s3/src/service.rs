@@ -1,4 +1,4 @@
-//! The operations of S3 that the gateway has. All others are answered with 501.
+//! The operations of S3 that the gateway has. [`crate::access`] lists their names, and answers all others with 501.
 
 use std::sync::Arc;
 
@@ -8,44 +8,11 @@ use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::args::DEFAULT_REGION;
 use crate::delete::Removal;
-use crate::dispatch::Verified;
 use crate::headers::header;
 use crate::store::Store;
 use crate::uploads::Upload;
+use crate::verified::Verified;
 use crate::{attributes, buckets, copy, delete, listing, multipart, object_attributes, read, uploads, write};
-
-/// The supported operations whose body is an XML document.
-pub(crate) const WITH_DOCUMENT: [&str; 4] = [
-    "CompleteMultipartUpload",
-    "CreateBucket",
-    "DeleteObjects",
-    "PutObjectTagging",
-];
-/// The other supported operations.
-pub(crate) const WITHOUT_DOCUMENT: [&str; 22] = [
-    "AbortMultipartUpload",
-    "CopyObject",
-    "CreateMultipartUpload",
-    "DeleteBucket",
-    "DeleteObject",
-    "DeleteObjectTagging",
-    "GetBucketLocation",
-    "GetBucketVersioning",
-    "GetObject",
-    "GetObjectAttributes",
-    "GetObjectTagging",
-    "HeadBucket",
-    "HeadObject",
-    "ListBuckets",
-    "ListMultipartUploads",
-    "ListObjectVersions",
-    "ListObjects",
-    "ListObjectsV2",
-    "ListParts",
-    "PutObject",
-    "UploadPart",
-    "UploadPartCopy",
-];
 
 type Answer<T> = S3Result<S3Response<T>>;
 

@@ -29,6 +29,7 @@ use crate::copy::Source;
 use crate::destination::Destination;
 use crate::errors::{self, from_cluster};
 use crate::listing::{self, Selection};
+use crate::part_sizes::{PARTS_MAX, check_part_number};
 use crate::payload::Payload;
 use crate::store::{self, Bucket, Object, STAGED_PREFIX, Store};
 
@@ -37,8 +38,6 @@ const REPLICAS: &str = "s3.upload.replicas";
 const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
 const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
 
-/// The highest number of a part, as in S3.
-pub(crate) const PARTS_MAX: i32 = 10_000;
 /// Parts that are joined by one command.
 const GROUP_PARTS: usize = 250;
 const SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -249,14 +248,6 @@ pub(crate) async fn object(store: &Store, bucket: &str, key: &str) -> S3Result<O
     match store.object(bucket, key) {
         Ok(object) => Ok(object),
         Err(_) => Err(no_such_upload(&store.bucket(bucket)?).await),
-    }
-}
-
-/// Returns `number`. Fails with `InvalidArgument` if no part can have it.
-pub(crate) fn check_part_number(number: i32) -> S3Result<i32> {
-    match number {
-        1..=PARTS_MAX => Ok(number),
-        _ => Err(s3_error!(InvalidArgument, "Parts have the numbers 1 to {PARTS_MAX}.")),
     }
 }
 

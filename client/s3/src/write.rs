@@ -7,13 +7,12 @@ use s3s::{S3ErrorCode, S3Result};
 
 use crate::attributes::{self, ORIGIN};
 use crate::checksums::{Checksum, with_checksum};
-use crate::conditions;
 use crate::destination::Destination;
-use crate::dispatch::Verified;
 use crate::errors::precondition_failed;
 use crate::headers::header;
 use crate::payload::Payload;
 use crate::store::{self, Object, Store};
+use crate::verified::Verified;
 
 pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Verified) -> S3Result<PutObjectOutput> {
     let (payload, headers) = (Payload::of_request(request, None)?, &request.headers);
@@ -63,15 +62,6 @@ pub(crate) async fn made_by(object: &Object, origin: Option<&str>) -> S3Result<O
         .find()
         .await?
         .filter(|found| attributes::text(found, ORIGIN) == origin))
-}
-
-/// Returns the precondition under which `found` still matches `etags`. Fails if it does not match them now.
-pub(crate) fn if_match(found: &Metadata, etags: &str) -> S3Result<Precondition> {
-    match etags {
-        "*" => Ok(Precondition::Exists),
-        _ if conditions::matches(etags, attributes::etag(found).value()) => Ok(Precondition::Version(found.version())),
-        _ => Err(precondition_failed()),
-    }
 }
 
 /// Replaces the tags of `object`. Fails if there is no such object, or the tags are invalid.
