@@ -29,6 +29,8 @@ pub(crate) struct Guess {
 pub(crate) struct Cache {
     lifetime: Duration,
     names: Mutex<LruCache<(Node, Box<str>), Guess>>,
+    /// The parent and the name under which the kernel last learnt of a directory.
+    kernel_names: Mutex<LruCache<Node, (Node, Box<str>)>>,
     /// When this mount made a file.
     births: Mutex<LruCache<Node, Instant>>,
     /// The generation to which the kernel's pages of a closed file belong.
@@ -61,6 +63,7 @@ impl Cache {
         Self {
             lifetime,
             names: Mutex::new(table(FILES)),
+            kernel_names: Mutex::new(table(FILES)),
             births: Mutex::new(table(FILES)),
             pages: Mutex::new(table(FILES)),
             times: Mutex::new(table(FILES)),
@@ -150,6 +153,13 @@ impl Cache {
             Some(seen) => self.times.lock().put(node, seen),
             None => self.times.lock().pop(&node),
         };
+    }
+
+    /// Records that the kernel learns of `directory` as `name` in `parent`. Returns its previous parent and name if it had another
+    /// parent.
+    pub(crate) fn moved_from(&self, directory: Node, parent: Node, name: &str) -> Option<(Node, Box<str>)> {
+        let previous = self.kernel_names.lock().put(directory, (parent, name.into()));
+        previous.filter(|(other, _)| *other != parent)
     }
 
     /// Returns where a name led last.

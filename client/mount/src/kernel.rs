@@ -36,6 +36,11 @@ impl Kernel {
         self.notify(|kernel| kernel.inval_inode(INodeNo(node.0), -1, 0));
     }
 
+    /// Drops the name `name` in `directory`, with everything below it that is not in use. Blocks while the directory is locked.
+    pub(crate) fn drop_name(&self, directory: Node, name: &str) {
+        self.notify(|kernel| kernel.inval_entry(INodeNo(directory.0), name.as_ref()));
+    }
+
     fn notify(&self, send: impl FnOnce(&Notifier) -> io::Result<()>) {
         // It fails if the kernel has forgotten the node or the mount, and then nothing is cached.
         if let Some(Err(error)) = self.0.get().map(send) {

@@ -238,7 +238,13 @@ class Run:
         _, what, call = self.random.choices(calls, [weight for weight, _, _ in calls])[0]
         # The answer of stat may be outdated. It fills the caches, which must mislead no other call.
         outcome(os.stat, f"{self.tops[client]}/{self.path()}")
-        self.compare(f"{client}: {what}", outcome(call, self.tops[client]), outcome(call, self.model))
+        found = outcome(call, self.tops[client])
+        if found == "ESTALE" and what.startswith("rename") and any(pair.client == client for pair in self.pairs):
+            # The manual names this case: a directory with an open file in it has been moved by another client.
+            for name in what.split()[1:]:
+                outcome(os.lstat, f"{self.tops[client]}/{name}")
+            found = outcome(call, self.tops[client])
+        self.compare(f"{client}: {what}", found, outcome(call, self.model))
 
     def open(self, client):
         path, flags = self.path(), self.random.choice(list(CALLS_BY_FLAGS))

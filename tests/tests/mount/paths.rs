@@ -38,6 +38,15 @@ fn no_change_follows_a_directory_or_symlink_that_was_replaced_elsewhere() {
 }
 
 #[test]
+fn a_directory_that_was_moved_elsewhere_can_be_moved_again() {
+    needs!();
+    run_on_two_machines(
+        "mkdir -p a/d/e b c; mv $OTHER/a/d $OTHER/b/d; mv -T b/d c/d; [ -d c/d/e ]
+        mv $OTHER/c/d $OTHER/b/d; mv -T b/d a/d; [ -d a/d/e ]",
+    );
+}
+
+#[test]
 fn descriptors_and_the_working_directory_follow_their_files() {
     needs!();
     let cluster = Cluster::borrowed();

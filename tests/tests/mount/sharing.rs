@@ -159,8 +159,8 @@ fn no_state_of_a_rewritten_file_has_old_and_new_bytes() {
     assert!(!cluster.gabion().args(["cat", "/q/f"]).run().ok().stdout.contains(&b'o'));
 }
 
-#[tokio::test]
-async fn a_stream_fails_rather_than_mix_the_bytes_of_a_file_without_a_checksum() {
+#[test]
+fn a_stream_fails_rather_than_mix_the_bytes_of_a_file_without_a_checksum() {
     needs!();
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);
@@ -170,14 +170,15 @@ async fn a_stream_fails_rather_than_mix_the_bytes_of_a_file_without_a_checksum()
     program.run(&format!(
         "f = open('f', O_CREAT | O_WRONLY); ftruncate(f, 500); byte = b'o'; {scatter}"
     ));
-    let client = gabion_tests::load::connect(&cluster.access()).await;
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client = runtime.block_on(gabion_tests::load::connect(&cluster.access()));
     for offset in [0, 1] {
-        let reader = client.open(&"/f".parse().unwrap()).await.unwrap();
+        let reader = runtime.block_on(client.open(&"/f".parse().unwrap())).unwrap();
         let mut stream = reader.stream_range(offset, 500);
-        stream.next().await.unwrap();
+        runtime.block_on(stream.next()).unwrap();
         program.run(&format!("byte = b'{offset}'; {scatter}"));
         let error = loop {
-            match stream.next().await {
+            match runtime.block_on(stream.next()) {
                 Ok(part) => assert!(!part.unwrap().contains(&(b'0' + offset as u8))),
                 Err(error) => break error,
             }

@@ -1,5 +1,6 @@
 //! Looking up, making, removing and renaming. Each change is one command, and durable when it is answered.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
@@ -11,6 +12,9 @@ use crate::nodes::{Node, Place};
 
 /// How often a removal begins again because other clients have put something else under the name.
 const ATTEMPTS: usize = 64;
+
+/// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
+const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// What a name leads to.
 #[derive(Debug)]
@@ -50,7 +54,7 @@ impl Filesystem {
             && may_be_outdated.await
             && let Some(stat) = self.cached(directory, name)
         {
-            return Ok(self.for_kernel(stat, Duration::ZERO).await);
+            return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
         }
         let (place, asked) = (self.child(directory, name)?, Instant::now());
         let metadata = self.find(&place).await.inspect_err(|_| {
@@ -67,10 +71,21 @@ impl Filesystem {
         (parent == directory && stat.metadata.entry.name == name).then_some(stat)
     }
 
-    /// Returns the answer to a lookup, once the kernel's pages agree with it.
-    async fn for_kernel(&self, stat: Stat, lifetime: Duration) -> Found {
+    /// Returns the answer to a lookup in `directory`, once the kernel's pages and names agree with it.
+    async fn for_kernel(&self, directory: Node, stat: Stat, lifetime: Duration) -> Found {
         if let Some(file) = self.files.get(stat.node) {
             file.drop_stale_pages().await;
+        }
+        let entry = &stat.metadata.entry;
+        if entry.is_directory()
+            && let Some((parent, name)) = self.context.cache.moved_from(stat.node, directory, &entry.name)
+            && !self.context.is_ending()
+        {
+            // Another client has moved the directory. The kernel cannot follow that during a rename of its own, and would fail
+            // with `ESTALE`. If the rename has locked the old parent, the notice takes effect before the kernel's second attempt.
+            let context = Arc::clone(&self.context);
+            let dropped = tokio::task::spawn_blocking(move || context.kernel.drop_name(parent, &name));
+            drop(tokio::time::timeout(DROP_NAME_TIMEOUT, dropped).await);
         }
         Found { stat, lifetime }
     }
@@ -86,7 +101,8 @@ impl Filesystem {
             true => self.context.cache.left(asked),
             false => Duration::ZERO,
         };
-        self.for_kernel(self.learn(node, metadata, asked), lifetime).await
+        self.for_kernel(directory, self.learn(node, metadata, asked), lifetime)
+            .await
     }
 
     /// Makes an entry for the user and group `owner`. It exists at once, so that `O_EXCL` holds among all clients.
@@ -210,6 +226,10 @@ impl Filesystem {
         let entry = moved?.entry;
         self.changed(nodes.live(entry.ino));
         cache.keep_name(to.0, to.1, &entry);
+        if entry.is_directory() {
+            // The kernel moves its own entry.
+            cache.moved_from(nodes.live(entry.ino), to.0, to.1);
+        }
         Ok(())
     }
 
