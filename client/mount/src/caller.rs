@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use nix::libc::{self, c_long};
 
+use crate::kernel;
+
 /// The system calls that only report attributes.
 const READS_ATTRIBUTES: &[c_long] = &[
     libc::SYS_statx,
@@ -29,8 +31,8 @@ const READS_ATTRIBUTES: &[c_long] = &[
     libc::SYS_access,
 ];
 
-/// How long a lookup waits for `/proc`. Some kernels block the reader until the thread runs again: before Linux 5.7 during
-/// `execve`, and from 6.12 to 6.17 in a throttled cgroup. The answer to the lookup ends that wait.
+/// How long a lookup waits for a kernel that may block the reader of `/proc` until the thread runs again. The answer to the
+/// lookup ends that wait.
 const TIMEOUT: Duration = Duration::from_millis(10);
 
 /// The bit of `CAP_SYS_PTRACE` in a set of capabilities.
@@ -55,8 +57,15 @@ impl Callers {
 
     /// Returns whether `thread`, which waits for an answer, is known to do nothing but read attributes.
     pub(crate) async fn only_reads_attributes(&self, thread: u32) -> bool {
-        let inspect = || tokio::task::spawn_blocking(move || inspect(thread));
-        self.are_visible && matches!(tokio::time::timeout(TIMEOUT, inspect()).await, Ok(Ok(true)))
+        if !self.are_visible {
+            return false;
+        }
+        // The oldest kernels block during `execve`, and the others if the thread sleeps in a throttled cgroup.
+        if matches!(*kernel::VERSION, (..=4, _) | (5, ..=9) | (6, 12..=17)) {
+            let inspected = tokio::task::spawn_blocking(move || inspect(thread));
+            return matches!(tokio::time::timeout(TIMEOUT, inspected).await, Ok(Ok(true)));
+        }
+        inspect(thread)
     }
 }
 

@@ -7,13 +7,12 @@ use fuser::{INodeNo, Notifier};
 
 use crate::nodes::Node;
 
-/// Whether [`Kernel::drop_pages`] waits until we have received every write to those pages. Before Linux 6.16, a page counts as
-/// written as soon as its request is queued.
-pub(crate) static DROPPING_WAITS_FOR_WRITES: LazyLock<bool> = LazyLock::new(|| {
+/// The major and minor version of the running kernel.
+pub(crate) static VERSION: LazyLock<(u32, u32)> = LazyLock::new(|| {
     let system = rustix::system::uname();
     let release = system.release().to_string_lossy();
-    let numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-    numbers.ge([6, 16])
+    let mut numbers = release.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 });
 
 /// The way to the kernel, from the moment of mounting on.

@@ -26,7 +26,7 @@ use super::write_buffer::Overlay;
 use crate::attributes::{Stat, to_millis};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
-use crate::kernel::DROPPING_WAITS_FOR_WRITES;
+use crate::kernel;
 use crate::nodes::{Node, Place};
 use crate::space::{Allowance, Demand};
 use crate::times::{SeenTimes, Times};
@@ -246,12 +246,16 @@ impl OpenFile {
     /// Makes the kernel hand over what programs have written through memory maps, from `offset` on. It does so before it
     /// drops a page. Returns `false` if bytes may be missing anyway. This waits as [`Self::drop_stale_pages`] does.
     pub(crate) async fn collect_mapped_writes(self: &Arc<Self>, offset: u64) -> bool {
-        let may_be_mapped = self.handles.get().mappable > 0;
-        if may_be_mapped && *DROPPING_WAITS_FOR_WRITES {
+        if self.handles.get().mappable == 0 {
+            return true;
+        }
+        // An older kernel takes a page for written as soon as its request is queued, and does not wait for that request.
+        let is_possible = *kernel::VERSION >= (6, 16);
+        if is_possible {
             self.state.lock().view.mark_stale(offset);
             self.drop_stale_pages().await;
         }
-        !may_be_mapped || *DROPPING_WAITS_FOR_WRITES
+        is_possible
     }
 
     /// Keeps the file, which has lost its name, until it is closed.
