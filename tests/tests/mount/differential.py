@@ -19,6 +19,7 @@ import shutil
 import subprocess
 import sys
 import time
+import zlib
 
 LENGTH_MAX = 400_000
 DESCRIPTORS_MAX = 4
@@ -32,6 +33,14 @@ def outcome(call, *arguments):
         return call(*arguments)
     except OSError as error:
         return errno.errorcode[error.errno]
+
+
+def summary(value):
+    if isinstance(value, tuple):
+        return tuple(map(summary, value))
+    if isinstance(value, bytes):
+        return f"{len(value)} bytes with {value.count(0)} zeros and CRC {zlib.crc32(value):08x}"
+    return value
 
 
 def content(path):
@@ -207,7 +216,7 @@ class Run:
 
     def compare(self, what, found, expected):
         self.history.append(what)
-        assert found == expected, f"{what}: found {repr(found)[:100]}, expected {repr(expected)[:100]}"
+        assert found == expected, f"{what}: found {summary(found)}, expected {summary(expected)}"
 
     def by_path(self, client):
         path, other, data = self.path(), self.path(), self.data()

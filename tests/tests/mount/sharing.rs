@@ -104,6 +104,20 @@ fn a_descriptor_that_appends_reads_what_others_append() {
 }
 
 #[test]
+fn open_sees_a_buffered_append_behind_what_another_client_has_left() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "1h"]);
+    let mut program = mount.program();
+    program.run("f = open('log', O_CREAT | O_WRONLY | O_APPEND); write(f, b'old'); fsync(f); fstat(f)");
+    for (change, expected) in [("truncate 1", "(2, b'ox')"), ("append -", "(7, b'oxmorex')")] {
+        mount.run(&format!("gabion {change} /log < <(printf more)"));
+        program.run("write(f, b'x'); g = open('log', O_RDONLY)");
+        assert_eq!(program.run("fstat(g).st_size, read(g, 9)"), expected);
+    }
+}
+
+#[test]
 fn a_reader_keeps_the_file_that_another_client_removes() {
     needs!();
     let cluster = Cluster::borrowed();

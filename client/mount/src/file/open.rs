@@ -198,6 +198,13 @@ impl OpenFile {
         stat
     }
 
+    /// Prepares the kernel's pages for the answer to a lookup, and returns whether the kernel may keep its attributes. It
+    /// waits as [`Self::drop_stale_pages`] does.
+    pub(crate) async fn prepare_lookup(self: &Arc<Self>) -> bool {
+        self.drop_stale_pages().await;
+        !self.state.lock().view.is_resized()
+    }
+
     /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.
     pub(crate) fn learn(&self, answer: &Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
         let state = &mut *self.state.lock();
@@ -208,6 +215,11 @@ impl OpenFile {
             state.reader.clone_from(&reader);
         }
         reader
+    }
+
+    /// Returns whether only a flush can tell how long the file is.
+    pub(crate) fn is_length_uncertain(&self) -> bool {
+        self.state.lock().view.is_length_uncertain()
     }
 
     /// Records that this mount has changed the file's name or attributes.

@@ -49,6 +49,8 @@ pub(super) struct View {
 #[derive(Debug, Clone, Copy)]
 struct Unstored {
     length: u64,
+    /// The generation from whose length `length` was computed.
+    base: u32,
     times: Times,
     /// Whether a program may have seen these times.
     is_seen: bool,
@@ -83,6 +85,12 @@ impl View {
         }
     }
 
+    /// Returns whether [`Self::length`] may be wrong, because the file has changed beneath the edits that are not stored.
+    pub(super) fn is_length_uncertain(&self) -> bool {
+        self.unstored
+            .is_some_and(|unstored| !unstored.is_truncated && unstored.base != self.known.generation)
+    }
+
     /// Returns an offset before which no edit that is not stored moves the end of the file.
     pub(super) fn least_end(&self) -> u64 {
         match self.unstored {
@@ -111,6 +119,11 @@ impl View {
             return Some(self.length());
         }
         untold.filter(|_| is_for_read && self.stale_from.is_some())
+    }
+
+    /// Returns whether the length has changed in a way that the kernel must learn by asking for attributes.
+    pub(super) fn is_resized(&self) -> bool {
+        self.has_shrunk || self.has_grown
     }
 
     /// Returns the metadata that programs see.
@@ -193,6 +206,7 @@ impl View {
                 modified_ms: now_ms,
                 changed_ms: now_ms,
             },
+            base: self.unstored.map_or(self.known.generation, |old| old.base),
             is_seen: false,
             is_truncated,
         });

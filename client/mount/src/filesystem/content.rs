@@ -40,6 +40,11 @@ impl Filesystem {
     /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
     pub(crate) async fn open(&self, node: Node, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
         let handle = self.handle(node, flags).await?;
+        if handle.file.is_length_uncertain() {
+            // A failure is reported to the writers.
+            let _ = handle.file.flush().await;
+            self.stat(node).await?;
+        }
         handle.file.drop_stale_pages().await;
         if flags.contains(OFlag::O_TRUNC) {
             // It waits for the first flush, so that others see the old content or the new one.

@@ -72,9 +72,11 @@ impl Filesystem {
     }
 
     /// Returns the answer to a lookup in `directory`, once the kernel's pages and names agree with it.
-    async fn for_kernel(&self, directory: Node, stat: Stat, lifetime: Duration) -> Found {
-        if let Some(file) = self.files.get(stat.node) {
-            file.drop_stale_pages().await;
+    async fn for_kernel(&self, directory: Node, mut stat: Stat, lifetime: Duration) -> Found {
+        if let Some(file) = self.files.get(stat.node)
+            && !file.prepare_lookup().await
+        {
+            stat.lifetime = Duration::ZERO;
         }
         let entry = &stat.metadata.entry;
         if entry.is_directory()
