@@ -36,6 +36,9 @@ pub(crate) const REDIRECT_HEADER: &str = "x-amz-website-redirect-location";
 /// Begins the names of the headers that hold user metadata.
 pub(crate) const USER_HEADER_PREFIX: &str = "x-amz-meta-";
 
+/// User metadata in which rclone, s3cmd and s3fs record the time or the checksum of the bytes that they upload.
+const CONTENT_DESCRIPTIONS: [&str; 3] = ["mtime", "md5chksum", "s3cmd-attrs"];
+
 // The limits of S3.
 const HEADERS_BYTES_MAX: usize = 8 << 10;
 const USER_BYTES_MAX: usize = 2 << 10;
@@ -62,9 +65,20 @@ pub(crate) fn is_metadata(name: &str) -> bool {
     name.starts_with(HEADER_PREFIX) || name.starts_with(USER_PREFIX)
 }
 
+/// Whether the attribute `name` describes bytes that `file` had before it was changed in place. A tool that trusted it would
+/// skip the changed file.
+fn is_outdated(file: &Metadata, name: &str) -> bool {
+    let user_name = name.strip_prefix(USER_PREFIX);
+    file.generation != 0 && user_name.is_some_and(|name| CONTENT_DESCRIPTIONS.contains(&name))
+}
+
 /// Returns the changes that give another file those attributes of `file` whose names are `wanted`.
 pub(crate) fn copied(file: &Metadata, wanted: impl Fn(&str) -> bool) -> Vec<AttributeChange> {
-    let found = file.attributes.extended.iter().filter(|(name, _)| wanted(name));
+    let found = file
+        .attributes
+        .extended
+        .iter()
+        .filter(|(name, _)| wanted(name) && !is_outdated(file, name));
     found.map(|(name, value)| set(name, value.clone())).collect()
 }
 
@@ -232,7 +246,12 @@ pub(crate) fn headers(file: &Metadata) -> HeaderMap {
 
 /// Returns the user metadata of `file` whose names are fit for headers. `s3s` encodes the values.
 pub(crate) fn user_metadata(file: &Metadata) -> dto::Metadata {
-    let pairs = file.attributes.extended.iter().filter_map(|(name, value)| {
+    let current = file
+        .attributes
+        .extended
+        .iter()
+        .filter(|(name, _)| !is_outdated(file, name));
+    let pairs = current.filter_map(|(name, value)| {
         let name = HeaderName::try_from(name.strip_prefix(USER_PREFIX)?).ok()?;
         Some((name.to_string(), String::from_utf8_lossy(value).into_owned()))
     });

@@ -226,3 +226,23 @@ fn a_body_needs_no_length() {
     }
     assert_eq!(cluster.names("/s3/data"), ["d", "marker"]);
 }
+
+#[test]
+fn the_recorded_time_of_an_upload_does_not_outlive_its_bytes() {
+    let (cluster, s3) = start(&[]);
+    let metadata =
+        |target| ["x-amz-meta-mtime", "x-amz-meta-note"].map(|name| get(&s3, target).header(name).to_owned());
+    let upload = s3.request("PUT", "/data/k").header("x-amz-meta-mtime", 5);
+    upload.header("x-amz-meta-note", "kept").body("old").ok();
+    assert_eq!(metadata("/data/k"), ["5", "kept"]);
+    cluster
+        .gabion()
+        .args(["append", "-", "/s3/data/k"])
+        .run_with(b"er")
+        .ok();
+    copy(&s3, "data/k", "/data/copy").ok();
+    assert_eq!([metadata("/data/k"), metadata("/data/copy")], [["", "kept"]; 2]);
+    let touch = copy(&s3, "data/k", "/data/k").header("x-amz-metadata-directive", "REPLACE");
+    touch.header("x-amz-meta-mtime", 6).ok();
+    assert_eq!(metadata("/data/k"), ["6", ""]);
+}
