@@ -125,12 +125,10 @@ impl Listing {
         let Some((pattern, name)) = filter.starts_above(root, listed.chain(excluded)) else {
             return Ok(());
         };
-        let names = pattern.trim_start_matches('/');
-        let inside = names.find('/').map_or(pattern, |slash| &names[slash..]);
         Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!("the pattern {pattern} does not match {name} in {source}: patterns start inside that directory"),
-            format!("leave out the name of the directory: {inside}"),
+            format!("match the path inside the directory: /{name}"),
         ))
     }
 
