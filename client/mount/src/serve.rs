@@ -37,6 +37,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let context = Arc::new(runtime.block_on(Context::connect(arguments, &directory))?);
     let filesystem = Arc::new(Filesystem::new(Arc::clone(&context)));
     runtime.spawn(Arc::clone(&filesystem).sweep());
+    runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
 
     let listen = |kind| {
         let _entered = runtime.enter();

@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 const QUOTA_LIFETIME: Duration = Duration::from_secs(1);
 /// How long the free space of the disks counts. The answer lists every chunkserver.
 const DISKS_LIFETIME: Duration = Duration::from_secs(5);
-/// How long a write waits for either answer. During an outage, writes are buffered by what was known before.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a write waits for an answer of the masters. During an outage, writes are buffered by what was known before.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The space that the writes of a mount use.
 #[derive(Debug, Default)]
@@ -83,7 +83,11 @@ impl Allowance {
 }
 
 async fn left_under_quotas(client: &Client, directory: Ino) -> Result<u64, Error> {
-    let report = client.at(directory).quota(&FsPath::root()).await?;
+    let report = match client.at(directory).quota(&FsPath::root()).await {
+        // The directory has been removed, probably together with the file.
+        Err(error) if error.is_not_found() => return Ok(0),
+        report => report?,
+    };
     let quotas = report.above.iter().chain([&report.own]);
     Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
 }

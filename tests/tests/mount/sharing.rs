@@ -1,7 +1,7 @@
 //! Several clients and one file.
 
-use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
+use gabion_tests::{Cluster, DEADLINE, until};
 
 #[test]
 fn open_sees_what_was_closed_whatever_is_cached() {
@@ -198,5 +198,37 @@ fn a_stream_fails_rather_than_mix_the_bytes_of_a_file_without_a_checksum() {
             }
         };
         assert!(error.is_conflict(), "{error}");
+    }
+}
+
+#[test]
+fn a_writable_memory_map_follows_other_machines() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let mut program = mounts[0].program();
+    program.run("Path('f').write_bytes(b'...'); mapped = mmap.mmap(open('f', O_RDWR), 0); mapped[:]");
+    mounts[1].run("printf B | dd of=f bs=1 seek=1 conv=notrunc");
+    until("the map shows the write", DEADLINE, || {
+        (program.run("mapped[:]") == "b'.B.'").then_some(())
+    });
+    program.run("mapped[0] = ord('A'); mapped.flush()");
+    mounts[1].run("[ $(cat f) = AB. ]");
+}
+
+#[test]
+fn a_write_to_a_file_that_was_removed_elsewhere_fails_before_close() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "0s"]);
+    let mut program = mount.program();
+    for removal in [
+        "echo new | gabion upload -f - /d/f",
+        "gabion rm /d/f",
+        "gabion rm -r /d",
+    ] {
+        program.run("makedirs('d', exist_ok=True); f = open('d/f', O_CREAT | O_WRONLY | O_APPEND)");
+        mount.run(removal);
+        program.fails("write(f, b'lost')", "ESTALE");
     }
 }

@@ -33,6 +33,11 @@ impl HandleCounts {
         self.0.send_modify(change);
     }
 
+    /// Returns whether a program may have a memory map through which it can change the file.
+    pub(crate) fn may_be_mapped(&self) -> bool {
+        self.get().mappable > 0
+    }
+
     /// Returns whether a program can still write to the file. If all writers were closed, it waits for their release.
     pub(crate) async fn is_open_for_writing(&self) -> bool {
         let mut counts = self.0.subscribe();

@@ -165,7 +165,7 @@ impl OpenFile {
     /// Returns what programs see of the file, without asking the masters.
     pub(crate) fn stat(&self) -> Stat {
         // A memory map may hold bytes that we have not seen, and `tar` skips a file that has no blocks.
-        let unseen = u64::from(self.handles.get().mappable > 0);
+        let unseen = u64::from(self.handles.may_be_mapped());
         let view = &mut self.state.lock().view;
         Stat {
             hole_bytes: view.hole_bytes.min(view.length().saturating_sub(unseen)),
@@ -217,6 +217,12 @@ impl OpenFile {
         reader
     }
 
+    /// Returns whether this mount has heard nothing about the file for the cache time.
+    pub(crate) fn is_out_of_touch(&self) -> bool {
+        let last = self.state.lock().view.last_contact();
+        last.is_none_or(|last| self.context.cache.left(last).is_zero())
+    }
+
     /// Returns whether only a flush can tell how long the file is.
     pub(crate) fn is_length_uncertain(&self) -> bool {
         self.state.lock().view.is_length_uncertain()
@@ -258,7 +264,7 @@ impl OpenFile {
     /// Makes the kernel hand over what programs have written through memory maps, from `offset` on. It does so before it
     /// drops a page. Returns `false` if bytes may be missing anyway. This waits as [`Self::drop_stale_pages`] does.
     pub(crate) async fn collect_mapped_writes(self: &Arc<Self>, offset: u64) -> bool {
-        if self.handles.get().mappable == 0 {
+        if !self.handles.may_be_mapped() {
             return true;
         }
         // An older kernel takes a page for written as soon as its request is queued, and does not wait for that request.
@@ -424,10 +430,13 @@ impl OpenFile {
         self.state.lock().check(losses)
     }
 
-    /// Returns whether an edit probably fits the quotas and the disks.
-    pub(crate) async fn has_space_for(&self, edit: &Edit) -> bool {
+    /// Returns whether the masters will probably accept an edit: the file still exists, and the edit fits the quotas and the disks.
+    pub(crate) async fn probably_accepts(&self, edit: &Edit) -> bool {
         let demand = {
             let view = &self.state.lock().view;
+            if view.known.parent.is_none() && !self.is_kept() {
+                return false;
+            }
             let counted = view.length().max(view.known.entry.length);
             Demand {
                 bytes: edit.data_bytes() as u64,

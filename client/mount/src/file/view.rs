@@ -126,6 +126,11 @@ impl View {
         self.has_shrunk || self.has_grown
     }
 
+    /// Returns when the masters were last asked about the file, or it was last changed from here.
+    pub(super) fn last_contact(&self) -> Option<Instant> {
+        self.asked.max(self.changed)
+    }
+
     /// Returns the metadata that programs see.
     pub(super) fn shown(&mut self) -> Metadata {
         let mut shown = self.known.clone();

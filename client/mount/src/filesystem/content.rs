@@ -12,11 +12,15 @@ use nix::fcntl::OFlag;
 use super::tables::Filesystem;
 use crate::attributes::{Stat, stat_filter, without_privileges};
 use crate::errors::{Errno, Result, by_inode};
-use crate::file::{Edit, Handle};
+use crate::file::{Edit, Handle, OpenFile};
 use crate::nodes::Node;
+use crate::space;
 
 /// How long a write waits for memory before all buffers are flushed for it.
 const PATIENCE: Duration = Duration::from_millis(20);
+
+/// The pause between two checks of the files that may be mapped.
+const REFRESH_PAUSE: Duration = Duration::from_millis(250);
 
 /// How an edit is made.
 #[derive(Debug, Clone, Copy, Default)]
@@ -116,7 +120,7 @@ impl Filesystem {
         }
     }
 
-    /// Buffers an edit as soon as there is memory for it. An edit that may not fit into the cluster is stored immediately.
+    /// Buffers an edit as soon as there is memory for it. An edit that the masters may refuse is stored immediately.
     pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, options: EditOptions) -> Result<()> {
         if options.drops_privileges
             && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode)
@@ -130,7 +134,7 @@ impl Filesystem {
                 .await?;
             self.context.kernel.drop_attributes(handle.file.node);
         }
-        let is_durable = options.is_durable || !handle.file.has_space_for(&edit).await;
+        let is_durable = options.is_durable || !self.may_buffer(&handle.file, &edit).await;
         let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
         let memory = loop {
             match tokio::time::timeout(PATIENCE, &mut waiting).await {
@@ -139,6 +143,37 @@ impl Filesystem {
             }
         };
         handle.edit(edit, memory, is_durable).await
+    }
+
+    /// Returns whether an edit will probably be accepted. If not, its error must not wait for `close`, which many programs ignore.
+    async fn may_buffer(&self, file: &OpenFile, edit: &Edit) -> bool {
+        if file.is_out_of_touch()
+            && tokio::time::timeout(space::TIMEOUT, self.stat(file.node))
+                .await
+                .is_err()
+        {
+            // The next write does not wait again.
+            file.expire();
+        }
+        file.probably_accepts(edit).await
+    }
+
+    /// Keeps the pages of writable memory maps up to date, for as long as the mount runs. Access to a page that the kernel has
+    /// sends no request, and a change of a stale page would undo what other machines have written to it.
+    pub(crate) async fn refresh_memory_maps(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(REFRESH_PAUSE).await;
+            let files = self.files.all().into_iter().filter(|file| file.handles.may_be_mapped());
+            for node in Vec::from_iter(files.map(|file| file.node)) {
+                // The next request for the file reports an error, if it persists.
+                if self.files.get(node).is_some()
+                    && self.stat(node).await.is_ok()
+                    && let Some(file) = self.files.get(node)
+                {
+                    file.drop_stale_pages().await;
+                }
+            }
+        }
     }
 
     /// Does what `fallocate` asks for, but reserves no space: as in every file system that never overwrites, a later
