@@ -19,6 +19,8 @@ use crate::headers::header;
 pub(crate) const CHECKSUM: &str = "s3.checksum";
 /// The id of the multipart upload or conditional request that made an object, by which a repetition is recognised.
 pub(crate) const ORIGIN: &str = "s3.origin";
+/// The generation of the file when its metadata was set, in decimal. Without this attribute, that is 0.
+pub(crate) const METADATA_GENERATION: &str = "s3.metadata-generation";
 /// The MD5 of no bytes.
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 /// The headers that are stored with an object and returned with it.
@@ -69,7 +71,8 @@ pub(crate) fn is_metadata(name: &str) -> bool {
 /// skip the changed file.
 fn is_outdated(file: &Metadata, name: &str) -> bool {
     let user_name = name.strip_prefix(USER_PREFIX);
-    file.generation != 0 && user_name.is_some_and(|name| CONTENT_DESCRIPTIONS.contains(&name))
+    user_name.is_some_and(|name| CONTENT_DESCRIPTIONS.contains(&name))
+        && text(file, METADATA_GENERATION).unwrap_or("0") != file.generation.to_string()
 }
 
 /// Returns the changes that give another file those attributes of `file` whose names are `wanted`.

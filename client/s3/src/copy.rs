@@ -7,7 +7,7 @@ use hyper::HeaderMap;
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
 use s3s::{S3Result, s3_error};
 
-use crate::attributes::{self, CHECKSUM, ORIGIN, REDIRECT_HEADER};
+use crate::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
 use crate::checksums::{Algorithm, Checksum, Digests, with_checksum};
 use crate::conditions::{self, Decision};
 use crate::destination::Destination;
@@ -103,6 +103,12 @@ async fn copy_to(
     });
     by_reference.extend_from_slice(&changes);
     let copied = if source.object.path == target.path {
+        if source.found.generation != 0 {
+            by_reference.push(attributes::set(
+                METADATA_GENERATION,
+                source.found.generation.to_string(),
+            ));
+        }
         update_in_place(&destination, &source.found, by_reference, headers).await?
     } else {
         destination.clear().await?;
