@@ -434,7 +434,7 @@ fn ranges_that_break_a_rule_change_nothing() {
 
 #[test]
 fn the_generation_wraps_around_from_level_three_on() {
-    use key::{Key as _, Value as _};
+    use key::Value as _;
 
     let mut world = World::new();
     let file = world.create("/f");
@@ -458,7 +458,7 @@ fn holes_from_before_level_three_are_not_counted() {
     let file = world.create("/f");
     world.write(file, 10, b"x").unwrap();
     assert_eq!(world.holes("/f"), (0, 10));
-    assert!(world.machine.rows.0.values().all(|value| value[0] <= 2));
+    assert_eq!(world.machine.rows.0[&InodeKey(file).encode()][0], 2);
     world.machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
     world.write(file, 0, b"abc").unwrap();
     world.write(file, 15, b"x").unwrap();
