@@ -199,6 +199,8 @@ class Pair:
 class Run:
     def __init__(self, mounts, local, seed):
         self.random, self.history, self.pairs = random.Random(seed), [], []
+        # The paths that were renamed last, of a file and of a directory. Other clients may still have them cached.
+        self.renamed = {False: "f", True: "d"}
         self.key = f"/shared/{seed}"
         self.tops = {name: f"{mount}/s3{self.key}" for name, mount in zip("AB", mounts)}
         self.model = f"{local}/{seed}"
@@ -207,6 +209,8 @@ class Run:
 
     def path(self, directory=False):
         """Returns a path that probably exists, or has existed."""
+        if self.random.random() < 0.3:
+            return self.renamed[directory]
         choice = self.random.choice
         last = choice(choice(["de", "de", "de", "l", "fg"] if directory else ["fg", "fg", "fg", "fg", "l", "de"]))
         return choice(["", "", "", "", "d/", "d/", "e/", "l/", "d/e/"]) + last
@@ -254,6 +258,9 @@ class Run:
                 outcome(os.lstat, f"{self.tops[client]}/{name}")
             found = outcome(call, self.tops[client])
         self.compare(f"{client}: {what}", found, outcome(call, self.model))
+        if what.startswith("rename") and found is None:
+            _, source, target = what.split()
+            self.renamed[os.path.isdir(f"{self.model}/{target}")] = source
 
     def open(self, client):
         path, flags = self.path(), self.random.choice(list(CALLS_BY_FLAGS))
