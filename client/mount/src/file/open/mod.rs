@@ -1,0 +1,325 @@
+//! What all handles of a file share. There is one queue of changes for each inode, because writes from memory maps
+//! come late and through any handle.
+//!
+//! Edits gather in a batch. A flush hands the batch to a task, which commits it after the one before. So a file that is
+//! written from its beginning is always a prefix of itself, for other clients and after a crash. If a batch fails, all
+//! later edits are given up with it, and every handle that is open learns of it.
+//!
+//! Every future here may be dropped: what must be finished runs as a task.
+
+mod reading;
+mod writing;
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant, SystemTime};
+
+use futures_util::future::{BoxFuture, Shared};
+use gabion_client::{AttributeUpdate, File, FileReader, KeptOpen, Metadata};
+use parking_lot::Mutex;
+
+use super::batch::Batch;
+use super::handle_counts::HandleCounts;
+use super::read_ahead::Reader;
+use super::view::View;
+use crate::attributes::{Stat, to_millis};
+use crate::context::Context;
+use crate::errors::{Errno, Result, by_inode};
+use crate::kernel;
+use crate::nodes::{Node, Place};
+use crate::space::Allowance;
+
+/// The files that have a handle, or a batch on its way.
+#[derive(Debug, Default)]
+pub(crate) struct OpenFiles(Mutex<HashMap<Node, Weak<OpenFile>>>);
+
+#[derive(Debug)]
+pub(crate) struct OpenFile {
+    pub(super) context: Arc<Context>,
+    table: Arc<OpenFiles>,
+    pub(crate) node: Node,
+    place: Place,
+    /// `None` in a snapshot.
+    writer: Option<File>,
+    state: Mutex<State>,
+    pub(crate) handles: HandleCounts,
+    /// What is known of the space that its quotas leave.
+    quota: Allowance,
+    /// Held while the masters are asked for a reader, so that they are asked once.
+    locating: tokio::sync::Mutex<()>,
+    /// Held while the kernel drops pages.
+    dropping: Arc<tokio::sync::Mutex<()>>,
+    /// Keeps the file after this mount has removed it.
+    kept: OnceLock<KeptOpen>,
+}
+
+#[derive(Debug)]
+struct State {
+    view: View,
+    /// A reader of the generation that the view knows.
+    reader: Option<Arc<Reader>>,
+    /// A reader of any generation. While it exists, the masters keep the file even if another client removes it.
+    anchor: Option<FileReader>,
+    batch: Option<Batch>,
+    flights: VecDeque<Flight>,
+    /// How often acknowledged edits were given up.
+    losses: u64,
+    /// The number of the last loss that included a truncation.
+    lost_truncation: u64,
+    /// Why that happened last.
+    loss: Errno,
+}
+
+/// A batch on its way.
+#[derive(Debug)]
+struct Flight {
+    /// Where it changes the bytes that the file has.
+    span: Range<u64>,
+    done: Done,
+    /// Whether a program was told that one of its edits has succeeded.
+    is_acknowledged: bool,
+}
+
+/// The outcome of a batch, which includes that of all before it.
+type Done = Shared<BoxFuture<'static, Result<()>>>;
+
+impl OpenFiles {
+    pub(crate) fn get(&self, node: Node) -> Option<Arc<OpenFile>> {
+        self.0.lock().get(&node)?.upgrade()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<OpenFile>> {
+        self.0.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Returns the open file `node`, for which the masters were asked at `asked` and have returned `found`.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        context: &Arc<Context>,
+        node: Node,
+        found: &Metadata,
+        asked: Instant,
+    ) -> Result<Arc<OpenFile>> {
+        let place = context.nodes.place(node)?;
+        place.check(found)?;
+        let mut table = self.0.lock();
+        if let Some(file) = table.get(&node).and_then(Weak::upgrade) {
+            return Ok(file);
+        }
+        let writer = (!place.is_in_snapshot()).then(|| context.writer.file(found));
+        let mut view = View::new(found.clone(), asked, context.cache.take_pages(node));
+        if context.cache.has_changed(node, asked) {
+            view.expire();
+        }
+        let file = Arc::new(OpenFile {
+            writer: writer.transpose().map_err(by_inode)?,
+            context: Arc::clone(context),
+            table: Arc::clone(self),
+            node,
+            place,
+            state: Mutex::new(State {
+                view,
+                reader: None,
+                anchor: None,
+                batch: None,
+                flights: VecDeque::new(),
+                losses: 0,
+                lost_truncation: 0,
+                loss: Errno::EIO,
+            }),
+            handles: HandleCounts::default(),
+            quota: Allowance::default(),
+            locating: tokio::sync::Mutex::default(),
+            dropping: Arc::default(),
+            kept: OnceLock::new(),
+        });
+        table.insert(node, Arc::downgrade(&file));
+        Ok(file)
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        let mut table = self.table.0.lock();
+        // The file may have been opened again since its last reference went.
+        if table
+            .get(&self.node)
+            .is_some_and(|entry| std::ptr::eq(entry.as_ptr(), self))
+        {
+            self.context.cache.forget_answer(self.node);
+            table.remove(&self.node);
+            if let Some(generation) = self.state.get_mut().view.pages() {
+                self.context.cache.keep_pages(self.node, generation);
+            }
+        }
+    }
+}
+
+/// Attributes, and the kernel's pages.
+impl OpenFile {
+    /// Returns what programs see of the file, without asking the masters.
+    pub(crate) fn stat(&self) -> Stat {
+        // A memory map may hold bytes that we have not seen, and `tar` skips a file that has no blocks.
+        let unseen = u64::from(self.handles.may_be_mapped());
+        let view = &mut self.state.lock().view;
+        Stat {
+            hole_bytes: view.hole_bytes.min(view.length().saturating_sub(unseen)),
+            node: self.node,
+            metadata: view.shown(),
+            lifetime: view
+                .asked
+                .map_or(Duration::ZERO, |asked| self.context.cache.left(asked)),
+            is_removed: view.known.parent.is_none() && self.writer.is_some(),
+        }
+    }
+
+    /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
+    /// [`Self::drop_stale_pages`] does.
+    pub(crate) async fn stat_for_kernel(self: &Arc<Self>, is_for_read: bool) -> Stat {
+        let turn = self.dropping.lock().await;
+        let mut stat = self.stat();
+        let has_several_readers = self.handles.get().readers > 1;
+        let length = self
+            .state
+            .lock()
+            .view
+            .length_without_notice(has_several_readers, is_for_read);
+        drop(turn);
+        match length {
+            // The next read asks again, and the notice follows then.
+            Some(length) => (stat.metadata.entry.length, stat.lifetime) = (length, Duration::ZERO),
+            None => self.drop_stale_pages().await,
+        }
+        stat
+    }
+
+    /// Prepares the kernel's pages for the answer to a lookup, and returns whether the kernel may keep its attributes. It
+    /// waits as [`Self::drop_stale_pages`] does.
+    pub(crate) async fn prepare_lookup(self: &Arc<Self>) -> bool {
+        self.drop_stale_pages().await;
+        !self.state.lock().view.is_resized()
+    }
+
+    /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.
+    pub(crate) fn learn(&self, answer: &Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
+        let state = &mut *self.state.lock();
+        state.anchor = reader.clone().or_else(|| state.anchor.take());
+        let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
+        let is_other = answer.generation != state.view.known.generation;
+        if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
+            state.reader.clone_from(&reader);
+        }
+        reader
+    }
+
+    /// Returns whether this mount has heard nothing about the file for the cache time.
+    pub(crate) fn is_out_of_touch(&self) -> bool {
+        let last = self.state.lock().view.last_contact();
+        last.is_none_or(|last| self.context.cache.left(last).is_zero())
+    }
+
+    /// Returns whether only a flush can tell how long the file is.
+    pub(crate) fn is_length_uncertain(&self) -> bool {
+        self.state.lock().view.is_length_uncertain()
+    }
+
+    /// Records that this mount has changed the file's name or attributes.
+    pub(crate) fn expire(&self) {
+        self.state.lock().view.expire();
+    }
+
+    /// Makes the kernel drop the pages that are stale.
+    ///
+    /// Requests during which the kernel has locked pages, or holds back their writing, must not wait for this: reads,
+    /// cached writes, `setattr`, `fsync` and `flush`.
+    pub(crate) async fn drop_stale_pages(self: &Arc<Self>) {
+        let turn = Arc::clone(&self.dropping).lock_owned().await;
+        if self.context.is_ending() {
+            // A thread that waits in the kernel for a request would keep this process from ending, and with it the mount.
+            drop(turn);
+            return std::future::pending().await;
+        }
+        let Some(offset) = self.state.lock().view.take_stale() else {
+            return;
+        };
+        let file = Arc::clone(self);
+        let dropped = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            file.context.kernel.drop_pages(file.node, offset);
+        });
+        // It fails only while the process ends.
+        let _ = dropped.await;
+    }
+
+    /// Waits until the kernel has dropped the pages that it was told to drop.
+    pub(crate) async fn settle(&self) {
+        drop(self.dropping.lock().await);
+    }
+
+    /// Makes the kernel hand over what programs have written through memory maps, from `offset` on. It does so before it
+    /// drops a page. Returns `false` if bytes may be missing anyway. This waits as [`Self::drop_stale_pages`] does.
+    pub(crate) async fn collect_mapped_writes(self: &Arc<Self>, offset: u64) -> bool {
+        if !self.handles.may_be_mapped() {
+            return true;
+        }
+        // An older kernel takes a page for written as soon as its request is queued, and does not wait for that request.
+        let is_possible = *kernel::VERSION >= (6, 16);
+        if is_possible {
+            self.state.lock().view.mark_stale(offset);
+            self.drop_stale_pages().await;
+        }
+        is_possible
+    }
+
+    /// Keeps the file, which has lost its name, until it is closed.
+    pub(crate) fn keep(&self) {
+        if let Some(writer) = &self.writer {
+            self.kept.get_or_init(|| writer.keep_open());
+        }
+    }
+
+    pub(crate) fn is_kept(&self) -> bool {
+        self.kept.get().is_some()
+    }
+
+    /// Sets attributes after the edits that were made so far, in the same step if possible. A time alone waits for
+    /// their flush.
+    pub(crate) async fn update(self: &Arc<Self>, update: AttributeUpdate) -> Result<()> {
+        let (flushed, left) = {
+            let state = &mut *self.state.lock();
+            let left = match state.batch.as_mut().filter(|batch| !batch.is_append()) {
+                Some(batch) => {
+                    let modified_ms = update.modified_ms.or(batch.attributes.modified_ms);
+                    batch.attributes = AttributeUpdate { modified_ms, ..update };
+                    state.view.set_attributes(modified_ms, to_millis(SystemTime::now()));
+                    if batch.attributes.mode.is_none() && batch.attributes.changes.is_empty() {
+                        return Ok(());
+                    }
+                    None
+                }
+                None => Some(update),
+            };
+            (self.send(state), left)
+        };
+        outcome(flushed).await?;
+        let Some(attributes) = left else {
+            return Ok(());
+        };
+        let sent = Instant::now();
+        let answer = self.context.update(&self.place, attributes).await;
+        self.context.cache.changed(self.node);
+        let state = &mut *self.state.lock();
+        state.view.answered(answer.map_err(by_inode)?, sent);
+        state.reader = None;
+        Ok(())
+    }
+}
+
+/// Waits for the outcome of a batch, if there is one.
+async fn outcome(done: Option<Done>) -> Result<()> {
+    match done {
+        Some(done) => done.await,
+        None => Ok(()),
+    }
+}

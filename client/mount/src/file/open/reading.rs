@@ -1,0 +1,106 @@
+//! Reading an open file: the edits that are not stored yet, and a reader of the rest, even after the file was removed.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::future::OptionFuture;
+use gabion_client::{ErrorCode, FileReader};
+
+use super::{Flight, OpenFile, outcome};
+use crate::errors::{Errno, Result, by_inode};
+use crate::file::batch::Batch;
+use crate::file::read_ahead::Reader;
+use crate::file::write_buffer::Overlay;
+
+impl OpenFile {
+    /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.
+    pub(in crate::file) async fn overlay(self: &Arc<Self>, range: &Range<u64>) -> Result<Option<Overlay>> {
+        let (awaited, overlay) = {
+            let state = &mut *self.state.lock();
+            let is_past_end = range.end > state.view.least_end();
+            if is_past_end && state.batch.as_ref().is_some_and(Batch::is_append) {
+                // Only the masters know where it lands.
+                self.send(state);
+            }
+            let touches =
+                |flight: &&Flight| is_past_end || (flight.span.start < range.end && range.start < flight.span.end);
+            let awaited = state.flights.iter().rfind(touches).map(|flight| flight.done.clone());
+            (awaited, state.batch.as_ref().map(|batch| batch.ranges.overlay(range)))
+        };
+        outcome(awaited).await.map(|()| overlay)
+    }
+
+    pub(in crate::file) fn length(&self) -> u64 {
+        self.state.lock().view.length()
+    }
+
+    /// Fails with `ESTALE` if the kernel expects more bytes than the file has: it may fill a short read with zeros.
+    pub(in crate::file) fn check_end(&self) -> Result<()> {
+        if self.state.lock().view.has_shrunk {
+            self.context.kernel.drop_attributes(self.node);
+            return Err(Errno::ESTALE);
+        }
+        Ok(())
+    }
+
+    /// Returns a reader that has all edits that are stored.
+    pub(in crate::file) async fn reader(self: &Arc<Self>) -> Result<Arc<Reader>> {
+        let _turn = self.locating.lock().await;
+        if let Some(reader) = self.state.lock().reader.clone() {
+            return Ok(reader);
+        }
+        let asked = Instant::now();
+        let reader = match self.context.open(&self.place).await.map_err(by_inode) {
+            Ok((reader, found)) => {
+                self.place.check(&found)?;
+                self.learn(&found, asked, Some(reader)).expect("a reader was given")
+            }
+            Err(Errno::ESTALE) => self.outlive_removal(asked).await?,
+            Err(errno) => return Err(errno),
+        };
+        if self.state.lock().view.stale_from.is_some() {
+            self.context.kernel.drop_attributes(self.node);
+        }
+        Ok(reader)
+    }
+
+    /// Makes the masters keep the file for reading, even if another client removes it.
+    pub(in crate::file) fn keep_readable(&self) {
+        let state = &mut *self.state.lock();
+        if state.anchor.is_none() && self.writer.is_some() {
+            state.anchor = Some(self.context.client.reader(&state.view.known));
+        }
+    }
+
+    /// Continues with the last content of a file that a question at `asked` has not found, and returns a reader of it.
+    /// Fails with `ESTALE` if the file was in a snapshot.
+    pub(crate) async fn outlive_removal(&self, asked: Instant) -> Result<Arc<Reader>> {
+        if self.writer.is_none() {
+            return Err(Errno::ESTALE);
+        }
+        let anchor = {
+            let state = &mut *self.state.lock();
+            if let Some(reader) = state.reader.clone().filter(|_| state.view.is_gone) {
+                state.view.removed(None, asked);
+                return Ok(reader);
+            }
+            state.anchor.clone()
+        };
+        let last = match OptionFuture::from(anchor.as_ref().map(FileReader::reopen)).await {
+            Some(Ok(last)) => Some(last),
+            Some(Err(error)) if error.code() != ErrorCode::NotFound => return Err(by_inode(error)),
+            // The file was empty, or the cluster needed its space. Only a read of its bytes fails.
+            Some(Err(_)) | None => None,
+        };
+        let state = &mut *self.state.lock();
+        state.view.removed(last.as_ref().map(FileReader::entry), asked);
+        let last = last.unwrap_or_else(|| self.context.client.reader(&state.view.known));
+        Ok(Arc::clone(state.reader.insert(Arc::new(Reader::new(last)))))
+    }
+
+    /// Makes the next read ask the masters again.
+    pub(in crate::file) fn forget_reader(&self) {
+        self.state.lock().reader = None;
+    }
+}

@@ -1,0 +1,195 @@
+//! Writing an open file: its queue of batches, and what is lost if one of them fails.
+
+use std::sync::Arc;
+use std::time::{Instant, SystemTime};
+
+use futures_util::future::try_join;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use gabion_client::{AttributeFilter, Error, Metadata};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{Done, Flight, OpenFile, State, outcome};
+use crate::attributes::to_millis;
+use crate::errors::{Errno, Result, by_inode};
+use crate::file::batch::{Batch, Edit, Stored};
+use crate::space::Demand;
+use crate::times::{SeenTimes, Times};
+
+/// Full batches of one file on their way: one is pushed while the other is synced.
+const FLIGHTS_MAX: usize = 2;
+
+impl OpenFile {
+    /// Returns how often edits were given up.
+    pub(in crate::file) fn losses(&self) -> u64 {
+        self.state.lock().losses
+    }
+
+    /// Returns whether a truncation was given up after the first `losses` losses.
+    pub(in crate::file) fn has_lost_truncation(&self, losses: u64) -> bool {
+        self.state.lock().lost_truncation > losses
+    }
+
+    /// Fails if edits were given up more than `losses` times.
+    pub(in crate::file) fn check(&self, losses: u64) -> Result<()> {
+        self.state.lock().check(losses)
+    }
+
+    /// Returns whether the masters will probably accept an edit: the file still exists, and the edit fits the quotas and the disks.
+    pub(crate) async fn probably_accepts(&self, edit: &Edit) -> bool {
+        let demand = {
+            let view = &self.state.lock().view;
+            if view.known.parent.is_none() && !self.is_kept() {
+                return false;
+            }
+            let counted = view.length().max(view.known.entry.length);
+            Demand {
+                bytes: edit.data_bytes() as u64,
+                growth: edit.length_after(view.length()).saturating_sub(counted),
+                replicas: view.known.entry.replicas,
+                directory: view.known.parent,
+                quota: &self.quota,
+            }
+        };
+        let context = &self.context;
+        // The other edits are stored immediately anyway, or need no space.
+        demand.bytes == 0
+            || context
+                .space
+                .fits(&context.client, demand, context.buffered_bytes())
+                .await
+    }
+
+    /// Buffers an edit, and waits if too much is on its way. With `is_durable` it waits until the edit is stored. Fails as
+    /// [`Self::check`] does, and when the mount ends.
+    pub(in crate::file) async fn edit(
+        self: &Arc<Self>,
+        edit: Edit,
+        memory: OwnedSemaphorePermit,
+        losses: u64,
+        is_durable: bool,
+    ) -> Result<()> {
+        let stored = loop {
+            let oldest = {
+                let state = &mut *self.state.lock();
+                state.check(losses)?;
+                if self.writer.is_none() || self.context.is_ending() {
+                    return Err(Errno::EROFS);
+                }
+                let bytes_max = self.context.flush_bytes_max.min(state.view.known.entry.chunk_bytes);
+                let fits = state.batch.as_ref().is_none_or(|batch| batch.takes(&edit, bytes_max));
+                if fits || state.flights.len() < FLIGHTS_MAX {
+                    if !fits {
+                        self.send(state);
+                    }
+                    let now_ms = to_millis(SystemTime::now());
+                    state.view.edit(&edit, now_ms);
+                    self.context.cache.set_seen_times(self.node, None);
+                    let batch = state.batch.get_or_insert_with(Batch::new);
+                    batch.add(edit, now_ms, memory);
+                    batch.is_acknowledged |= !is_durable;
+                    break if is_durable { self.send(state) } else { None };
+                }
+                state.flights[0].done.clone()
+            };
+            oldest.await?;
+        };
+        outcome(stored).await
+    }
+
+    /// Sends the buffered edits at once. The future says whether they and all before them are stored, and may be dropped.
+    pub(crate) fn flush(self: &Arc<Self>) -> impl Future<Output = Result<()>> + use<> {
+        outcome(self.send(&mut self.state.lock()))
+    }
+
+    /// Sends the buffered edits if they have waited long enough or `is_urgent`, unless too much is on its way.
+    pub(crate) fn write_back(self: &Arc<Self>, is_urgent: bool) {
+        let state = &mut *self.state.lock();
+        if state.flights.len() < FLIGHTS_MAX && (is_urgent || state.batch.as_ref().is_some_and(Batch::is_due)) {
+            self.send(state);
+        }
+    }
+
+    /// Sends the batch, if there is one. Returns the outcome of the last one that is on its way.
+    pub(super) fn send(self: &Arc<Self>, state: &mut State) -> Option<Done> {
+        let previous = state.flights.back().map(|flight| flight.done.clone());
+        let Some(batch) = state.batch.take() else {
+            return previous;
+        };
+        let (span, is_acknowledged) = (batch.ranges.span(), batch.is_acknowledged);
+        let task = tokio::spawn(Arc::clone(self).store(batch, previous));
+        let done = task.map(|ended| ended.unwrap_or(Err(Errno::EIO))).boxed().shared();
+        state.view.sent();
+        state.flights.push_back(Flight {
+            span,
+            done: done.clone(),
+            is_acknowledged,
+        });
+        Some(done)
+    }
+
+    async fn store(self: Arc<Self>, batch: Batch, previous: Option<Done>) -> Result<()> {
+        let writer = self.writer.as_ref().expect("only live files take edits");
+        let turn = outcome(previous.clone()).map_err(|_| Error::interrupted("write"));
+        let sent = Instant::now();
+        // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
+        let ((), stored) = try_join(outcome(previous), Box::pin(batch.store(writer, turn)).map(Ok)).await?;
+        let stored = stored.map_err(by_inode);
+        let result = match &stored {
+            Ok(stored) => self.result_for_times(stored).await,
+            Err(_) => None,
+        };
+        self.record(stored, result, sent)
+    }
+
+    /// Returns the generation and the times that a batch has produced, if they are needed and known.
+    async fn result_for_times(&self, stored: &Stored) -> Option<(u32, Times)> {
+        let of = |file: &Metadata| (file.generation, Times::of(file));
+        match stored {
+            Stored::Ranges(file) => Some(of(file)),
+            Stored::Appended(range) => {
+                self.state.lock().view.seen_times()?;
+                let file = self.context.stat(&self.place, AttributeFilter::None).await.ok()?;
+                (file.entry.length == range.end).then(|| of(&file))
+            }
+        }
+    }
+
+    /// Records the outcome of the oldest batch that is on its way, and the generation and times that it has produced.
+    fn record(self: &Arc<Self>, stored: Result<Stored>, result: Option<(u32, Times)>, sent: Instant) -> Result<()> {
+        self.context.cache.changed(self.node);
+        let state = &mut *self.state.lock();
+        state.reader = None;
+        let was_acknowledged = state.flights.pop_front().is_none_or(|flight| flight.is_acknowledged);
+        let is_last = state.flights.is_empty() && state.batch.is_none();
+        if is_last && let Some((seen, (generation, stored))) = state.view.seen_times().zip(result) {
+            let times = SeenTimes {
+                seen,
+                generation,
+                stored,
+            };
+            self.context.cache.set_seen_times(self.node, Some(times));
+        }
+        let recorded = stored.map(|stored| state.view.stored(stored, sent, is_last));
+        if let Err(errno) = recorded {
+            if was_acknowledged || !is_last {
+                let name = &state.view.known.entry.name;
+                tracing::error!(inode = self.node.0, name, "buffered writes are given up: {errno}");
+                (state.losses, state.loss) = (state.losses + 1, errno);
+                if state.view.is_truncated() {
+                    state.lost_truncation = state.losses;
+                }
+            }
+            state.batch = None;
+            state.flights.clear();
+            state.view.lost();
+        }
+        self.context.kernel.drop_attributes(self.node);
+        recorded
+    }
+}
+
+impl State {
+    fn check(&self, losses: u64) -> Result<()> {
+        if self.losses > losses { Err(self.loss) } else { Ok(()) }
+    }
+}
