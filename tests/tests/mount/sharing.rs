@@ -133,7 +133,9 @@ fn a_reader_keeps_the_file_that_another_client_removes() {
         program
             .run("makedirs('d', exist_ok=True); f = open('d/f', O_CREAT | O_RDWR | O_TRUNC); write(f, data); fsync(f)");
         mount.run(&format!("printf end | gabion append - /d/f; {removal}"));
-        program.run("posix_fadvise(f, 0, 0, POSIX_FADV_DONTNEED); assert pread(f, 1 << 22, 0) == data + b'end'");
+        program.run("posix_fadvise(f, 0, 0, POSIX_FADV_DONTNEED); got = pread(f, 1 << 22, 0)");
+        // A read may end at the earlier length, and the next one continues.
+        program.run("assert len(got) >= len(data) and got + pread(f, 9, len(got)) == data + b'end', len(got)");
         assert_eq!(program.run("fstat(f).st_nlink, lseek(f, 0, SEEK_HOLE)"), "(0, 3000003)");
         program.run("close(f)");
     }

@@ -84,10 +84,19 @@ impl Filesystem {
             && !self.context.is_ending()
         {
             // Another client has moved the directory. The kernel cannot follow that during a rename of its own, and would fail
-            // with `ESTALE`. If the rename has locked the old parent, the notice takes effect before the kernel's second attempt.
-            let context = Arc::clone(&self.context);
-            let dropped = tokio::task::spawn_blocking(move || context.kernel.drop_name(parent, &name));
-            drop(tokio::time::timeout(DROP_NAME_TIMEOUT, dropped).await);
+            // with `ESTALE`.
+            let (context, dropping) = (Arc::clone(&self.context), self.dropping_names.clone());
+            dropping.send_modify(|count| *count += 1);
+            tokio::task::spawn_blocking(move || {
+                context.kernel.drop_name(parent, &name);
+                dropping.send_modify(|count| *count -= 1);
+            });
+        }
+        // If the rename has locked the old parent, the notice must wait until it has failed. The kernel then tries again, and
+        // first looks up the parents without a lock. Those lookups wait here, so that the notice is not overtaken.
+        if *self.dropping_names.borrow() > 0 {
+            let mut dropping = self.dropping_names.subscribe();
+            drop(tokio::time::timeout(DROP_NAME_TIMEOUT, dropping.wait_for(|count| *count == 0)).await);
         }
         Found { stat, lifetime }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use gabion_client::MetadataPage;
 use parking_lot::Mutex;
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, watch};
 
 use crate::context::Context;
 use crate::errors::{Errno, Result};
@@ -27,6 +27,8 @@ pub(crate) struct Filesystem {
     pub(crate) handles: Numbered<Handle>,
     pub(crate) listings: Numbered<tokio::sync::Mutex<Listing>>,
     pub(super) files: Arc<OpenFiles>,
+    /// How many names of moved directories the kernel is about to drop.
+    pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
 }
 
@@ -77,6 +79,7 @@ impl Filesystem {
             handles: Numbered::new(),
             listings: Numbered::new(),
             files: Arc::default(),
+            dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }
     }
