@@ -216,9 +216,9 @@ fn every_wait_ends() {
 
     nodes.iter().for_each(|name| cluster.resume(name));
     mount.run("soon 'cp f g && cmp f g'");
-    appending.run("write(f, b'goes on'); fsync(f)");
+    appending.run("write(f, b'continues'); fsync(f)");
     appending.fails("close(f)", "EIO");
-    mount.run("grep 'goes on' log");
+    mount.run("grep continues log");
 }
 
 #[test]
