@@ -222,6 +222,22 @@ impl ConnectionHandler {
                     describe(&pipeline, &token).await
                 });
             }
+            Request::ListReplicas {
+                after,
+                owner_max,
+                limit,
+            } => {
+                let asker = self.connection.peer().introduction.identity.clone();
+                self.spawn(Operation::Other, room, stream, async move {
+                    // The records name files, and no token limits which of them are listed.
+                    if asker.role != Role::Operator {
+                        let error = WireError::new(ErrorCode::WrongRole, format!("{asker} may not list replicas"));
+                        return Err(error.help("use an operator's key: gabion-master keys issue --role operator"));
+                    }
+                    let page = pipeline.store.list_replicas(after, owner_max, limit as usize).await?;
+                    Ok(Response::Replicas(page))
+                });
+            }
             Request::Probe => self.spawn(Operation::Other, room, stream, async { Ok(Response::Alive) }),
         }
         Ok(())

@@ -18,6 +18,7 @@
 //! | [`wal_tail`] | what a power cut leaves of a write-ahead log |
 //! | [`reserve`] | space that is reserved for the recovery from a full disk |
 //! | [`inventory`] | digests of a chunkserver's replicas |
+//! | [`hint`] | what is stored beside a chunk for salvage |
 //! | [`health`] | the checks that find what is wrong with a cluster, and what each finding means |
 //! | [`text`] | sizes, spans and names as people read them |
 //! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
@@ -37,6 +38,7 @@ pub mod error;
 pub mod frame;
 pub mod health;
 pub mod hello;
+pub mod hint;
 pub mod http_port;
 pub mod ids;
 pub mod inventory;

@@ -19,6 +19,8 @@ pub const SMALL_CHUNK_BYTES: u64 = 128 << 10;
 pub const BATCH_RECORDS_MAX: usize = 256;
 /// Small chunks in one request, with the rights to write each of them on every server of the longest chain: fits a message.
 pub const PUT_CHUNKS_MAX: usize = 32;
+/// Bytes of the hint beside a chunk: the ranges of the largest write fit, and the hints of a batch fill half a message.
+pub const HINT_BYTES_MAX: usize = 4 << 10;
 /// Default number of replicas of a file: any one disk may fail while another is being replaced.
 pub const REPLICAS_DEFAULT: u8 = 3;
 /// Largest number of replicas of a file.

@@ -56,6 +56,7 @@ mod restart;
 mod resume;
 mod s3;
 mod s3_clients;
+mod salvage;
 mod scrub;
 mod serial;
 mod sizes;

@@ -41,6 +41,7 @@ mod identity;
 mod index;
 mod index_state;
 mod inventory;
+mod listing;
 mod lock;
 mod log;
 mod lookup;

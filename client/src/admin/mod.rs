@@ -5,6 +5,7 @@ mod fleet;
 mod health;
 mod inventory;
 mod masters;
+mod salvage;
 mod scrub;
 mod upgrade;
 

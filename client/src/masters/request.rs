@@ -1,7 +1,7 @@
 //! Kinds of requests: which masters can answer them, whether they may be sent twice, and whether others see their
 //! effect.
 
-use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_SESSION_LIFETIME};
+use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME};
 use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op, Request, TreeCopy};
 
 /// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
@@ -9,6 +9,7 @@ use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op
 pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
     match request {
         Request::Admin(Admin::Programs) => level < LEVEL_PROGRAMS,
+        Request::Admin(Admin::LookUpChunks { .. } | Admin::LookUpInode { .. }) => level < LEVEL_SALVAGE,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         _ => false,
     }
@@ -67,6 +68,8 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::AcceptUnknown { .. }
             | Admin::DiskStatus
             | Admin::InspectChunk { .. }
+            | Admin::LookUpChunks { .. }
+            | Admin::LookUpInode { .. }
             | Admin::RepairChunk { .. }
             | Admin::UpgradeStatus
             | Admin::Overview

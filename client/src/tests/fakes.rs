@@ -645,6 +645,7 @@ impl State {
             | Op::SetQuota { .. }
             | Op::CopyTree(_)
             | Op::Edit(_)
+            | Op::Salvage(_)
             | Op::Link(_) => panic!("no test needs it"),
         }
     }
@@ -899,6 +900,7 @@ fn data_answer(
     match request {
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
         data::Request::Describe { .. } => panic!("a client copies nothing in the background"),
+        data::Request::ListReplicas { .. } => panic!("no test salvages files"),
         data::Request::OpenWrite(spec) => {
             if let Some(error) = chain_trouble(&state, &spec)? {
                 return refused(error);

@@ -67,6 +67,8 @@ impl Master {
             Admin::DiskStatus => self.disk_status().await,
             Admin::InspectChunk { chunk } => self.inspect_chunk(chunk).await,
             Admin::RepairChunk { chunk } => self.repair_chunk(chunk).await,
+            Admin::LookUpChunks { chunks } => self.look_up_chunks(chunks).await,
+            Admin::LookUpInode { ino, from } => self.look_up_inode(ino, from).await,
             Admin::DrainDisk {
                 server,
                 disk,

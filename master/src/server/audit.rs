@@ -171,6 +171,8 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::InventoryStatus
         | Admin::DiskStatus
         | Admin::InspectChunk { .. }
+        | Admin::LookUpChunks { .. }
+        | Admin::LookUpInode { .. }
         | Admin::UpgradeStatus
         | Admin::Overview
         | Admin::Programs

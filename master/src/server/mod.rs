@@ -83,6 +83,7 @@ mod repair;
 mod roles;
 mod rounds;
 mod run;
+mod salvage;
 mod scrub;
 mod shared;
 mod space;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use gabion_protocol::hello::LEVEL_FIRST;
+use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, EditAction, FileChange,
@@ -194,6 +194,15 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             QuotaChange::Clear => on("change the quota of ", path).writes(path),
         }
         .for_operators("change quotas"),
+        Is::Salvage(steps) => match steps.first() {
+            Some(first) => {
+                let path = first.move_to.as_ref().unwrap_or(&first.path);
+                on("salvage ", path).writes(path)
+            }
+            None => on("salvage files", &""),
+        }
+        .needs_space().needs_level(LEVEL_SALVAGE).for_operators("salvage files")
+        .list("extents", steps.iter().map(|step| step.extents.len()).sum()),
         // Chunkservers are the operator's.
         Is::SetCondition { server, change, .. } => match change {
             AdminStateChange::Serve => on("put c", server).and(" back into service", &""),

@@ -298,6 +298,19 @@ fn walk(tx: &mut Tx<'_>, server: ServerId, mut doubt: UnknownStats, limit: usize
     Ok(page.len())
 }
 
+/// Ends the quarantine of a replica that a chunk is about to name, if it has one. Returns false if that is too late, because its
+/// server was ordered to remove it.
+pub(super) fn release(tx: &mut Tx<'_>, replica: &UnknownKey) -> Result<bool, RowsError> {
+    let state = tx.get(replica)?;
+    if let Some(Unknown::Kept { .. }) = state {
+        tx.delete(replica);
+        let mut doubt = tx.require(&UnknownStatsKey(replica.server))?;
+        doubt.unknown = doubt.unknown.saturating_sub(1);
+        store(tx, replica.server, &doubt);
+    }
+    Ok(state != Some(Unknown::Dropping))
+}
+
 /// Deletes the row of an unknown replica that `server` has removed as ordered.
 pub(super) fn forget_dropped(
     tx: &mut Tx<'_>,

@@ -19,6 +19,7 @@
 //! | `holes` | ranges of files that no chunk holds |
 //! | `chunk_pools` | chunks allocated ahead for small files |
 //! | `file_copies`, `tree_copies` | copying files and directories by reference to their chunks |
+//! | [`salvage`] | new files from chunks that the masters had lost |
 //! | `changes`, `ranges` | changing files: append, overwrite, truncate; many ranges at once |
 //! | [`compaction`] | replacing many small chunks by a large one |
 //! | `write_leases` | the right to be the only writer of a file |
@@ -91,6 +92,7 @@ pub mod reply;
 mod resumable;
 mod row_key;
 pub mod rows;
+pub mod salvage;
 mod servers;
 mod sessions;
 mod snapshots;
@@ -376,6 +378,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::CopyTree(step) => tree_copies::run(tx, session, step, request.wall_ms),
         ClientCommand::Edit(edit) => edits::run(tx, session, edit, request.wall_ms),
         ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
+        ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
     }
 }
 

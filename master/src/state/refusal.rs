@@ -501,6 +501,12 @@ pub enum Refusal {
     /// A range cannot be copied by reference.
     #[error("the range must lie within one extent, or consist of whole ones that have its checksum")]
     RangeNotShared,
+    /// Salvage names a chunk that it may not use.
+    #[error("chunk {chunk} was salvaged or removed meanwhile")]
+    NotSalvageable {
+        /// The chunk.
+        chunk: ChunkId,
+    },
 }
 
 fn what(is_bytes: &bool) -> &'static str {

@@ -34,6 +34,7 @@ pub(crate) mod model;
 mod quotas;
 pub(crate) mod repair;
 mod resumable;
+mod salvage;
 mod snapshots;
 mod stocks;
 mod trash;

@@ -7,7 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::WireError;
-use crate::ids::{ChunkId, Generation, Ino, ServerId, UploadGeneration};
+use crate::hint::Hint;
+use crate::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, UploadGeneration};
 use crate::messages::master::{RecordPosition, SignedAppend};
 use crate::token::Token;
 
@@ -108,6 +109,16 @@ pub enum Request {
     /// each other in the payload; answered with [`Response::SealedEach`]. Servers know it from
     /// [`crate::hello::LEVEL_BATCHES`] on.
     PutEach(Vec<SmallChunk>),
+    /// Lists the records of the server's replicas in the order of their chunks; answered with [`Response::Replicas`]. For
+    /// operators only. Servers know it from [`crate::hello::LEVEL_SALVAGE`] on.
+    ListReplicas {
+        /// The chunk after which the page begins; from the first if `None`.
+        after: Option<ChunkId>,
+        /// Replicas that were written for a higher inode are left out.
+        owner_max: Ino,
+        /// About how many records the page may have.
+        limit: u32,
+    },
 }
 
 /// The answer to a [`Request`].
@@ -160,6 +171,53 @@ pub enum Response {
     },
     /// For each chunk of a [`Request::PutEach`] its length and CRC-32, or why it was not stored.
     SealedEach(Vec<Result<(u64, u32), WireError>>),
+    /// A page of the server's replicas.
+    Replicas(ReplicaPage),
+}
+
+/// A page of the replicas that a chunkserver holds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaPage {
+    /// The records, in the order of their chunks.
+    pub records: Vec<ReplicaRecord>,
+    /// The chunk after which the next page begins; `None` on the last page. A page may be empty and yet not the last.
+    pub next: Option<ChunkId>,
+    /// Whether every disk of the server is in service.
+    pub has_all_disks: bool,
+}
+
+/// What a chunkserver's index records of a replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaRecord {
+    /// The chunk.
+    pub chunk: ChunkId,
+    /// The number of the replica.
+    pub replica: ReplicaNumber,
+    /// Whether the replica can be read.
+    pub state: Stored,
+    /// The generation under which it was written.
+    pub generation: Generation,
+    /// The file that the chunk was written for.
+    pub owner: Ino,
+    /// The offset that its writer gave. Without a hint, nothing says whether it counts from the start of the file.
+    pub file_offset: u64,
+    /// Length of the chunk, bytes.
+    pub length: u64,
+    /// CRC-32 of the chunk.
+    pub crc: u32,
+    /// What its writer stored beside it.
+    pub hint: Hint,
+}
+
+/// The state of a replica on its disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stored {
+    /// It is complete.
+    Sealed,
+    /// Its writer has not finished it, so it was never acknowledged.
+    Unsealed,
+    /// It was found damaged.
+    Damaged,
 }
 
 /// The result of reading a replica again and checking it.

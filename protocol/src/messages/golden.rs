@@ -27,6 +27,7 @@ mod quotas;
 mod reclaim;
 mod records;
 mod resume;
+mod salvage;
 mod samples;
 mod sessions;
 mod sharing;
@@ -149,6 +150,7 @@ fn golden_messages() {
     all.extend(health::health());
     all.extend(upgrades::programs());
     all.extend(sessions::timed());
+    all.extend(salvage::salvage());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -10,6 +10,7 @@ mod inventory;
 mod lookup;
 mod monitoring;
 mod raft;
+mod salvage;
 mod scrub;
 mod server;
 mod status;
@@ -65,6 +66,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
             Inventory::Accept(accept) => Box::pin(inventory::accept(context, accept)),
         },
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
+        Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {
             Upgrade::Status(status) => Box::pin(upgrade::status(context, status)),
             Upgrade::Finish(finish) => Box::pin(upgrade::finish(context, finish)),

@@ -5,7 +5,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
 use super::common::{Printing, PrintingSizes, remote_path};
-use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, upgrade};
+use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, salvage, upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
@@ -41,6 +41,8 @@ pub(crate) enum Admin {
     Upgrade(upgrade::Upgrade),
     /// Write the configuration and alert rules for Prometheus, and a dashboard for Grafana
     Monitoring(monitoring::Monitoring),
+    /// Rebuild the files that the masters have lost from their chunks; shows the plan, and acts with --apply
+    Salvage(salvage::Salvage),
 }
 
 impl Admin {

@@ -15,6 +15,7 @@ impl Refusal {
             Self::ReplicaCountsDiffer { .. } => "give it as many replicas as the others have: gabion setrep",
             Self::PreconditionFailed { .. } => "nothing was changed; see what is there: gabion stat",
             Self::SourceChanged { .. } => "copy it again",
+            Self::NotSalvageable { .. } => "run the same command again",
             Self::ReplicaDiffers { .. } => "it is copied again by itself; check that server's disk",
             Self::FileGone { .. } => "open it anew to write to what has its name now",
             Self::Leased { .. } => "try again when that writer has closed the file, or its lease is over",

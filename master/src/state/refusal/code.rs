@@ -70,6 +70,7 @@ impl Refusal {
             | Self::ReplicaTarget { .. }
             | Self::ReplicasNeeded { .. }
             | Self::SourceChanged { .. }
+            | Self::NotSalvageable { .. }
             | Self::BalanceStopped
             | Self::ExtentsChanged { .. }
             | Self::Leased { .. } => ErrorCode::Conflict,

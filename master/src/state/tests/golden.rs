@@ -24,6 +24,7 @@ mod holes;
 mod inventory;
 mod merges;
 mod quotas;
+mod salvage;
 mod unlinked;
 mod upload_targets;
 
@@ -959,6 +960,7 @@ fn bytes_are_frozen() {
         edits::all,
         events::all,
         counted_holes,
+        salvage::all,
     ] {
         part(&mut golden);
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{EventsFrom, Freshness, Load};
-use crate::ids::{ChunkId, Generation, MasterId, ReplicaNumber, ServerId, StateTime};
+use crate::ids::{ChunkId, Generation, Ino, MasterId, ReplicaNumber, ServerId, StateTime};
 
 /// A request of an operator to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +107,20 @@ pub enum Admin {
     /// Reads which programs the servers run. Any master answers, from [`crate::hello::LEVEL_PROGRAMS`] on. Answer:
     /// `Response::Programs`.
     Programs,
+    /// Reads which of these chunks the masters have lost, from [`crate::hello::LEVEL_SALVAGE`] on. Answer:
+    /// `Response::ChunkLookups`.
+    LookUpChunks {
+        /// At most [`crate::limits::BATCH_ROWS_MAX`] chunks, each with the file that its replicas were written for.
+        chunks: Vec<(ChunkId, Ino)>,
+    },
+    /// Reads the path and a page of the extents of an inode, from [`crate::hello::LEVEL_SALVAGE`] on. Answer:
+    /// `Response::KnownInode`.
+    LookUpInode {
+        /// The inode.
+        ino: Ino,
+        /// The offset in the file at which the page begins.
+        from: u64,
+    },
 }
 
 impl Admin {
@@ -118,6 +132,8 @@ impl Admin {
             | Self::InventoryStatus
             | Self::DiskStatus
             | Self::InspectChunk { .. }
+            | Self::LookUpChunks { .. }
+            | Self::LookUpInode { .. }
             | Self::Overview
             | Self::Programs
             | Self::Events { .. }

@@ -337,6 +337,9 @@ pub enum ClientCommand<S: Stage> {
     /// Changes a place that is named from an inode, under a precondition and with attributes. Needs feature level 2.
     /// Answer: see each [`super::EditAction`].
     Edit(Box<super::Edit>),
+    /// Creates files from chunks that the masters have lost, with all steps or none. For operators only. Needs
+    /// [`crate::hello::LEVEL_SALVAGE`]. Answer: `Response::Done`.
+    Salvage(Vec<super::SalvageStep>),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -392,7 +395,7 @@ impl Op {
                 RemoveSnapshot { path, name }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
-                (Copy, ChangeFile, CopyTree, Link, Edit)
+                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },
             Self::OpenSized { path, options, room, .. } => ClientCommand::OpenSized { path, options, placements, room },

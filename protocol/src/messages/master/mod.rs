@@ -27,6 +27,7 @@ mod overview;
 mod programs;
 mod quota;
 mod record;
+mod salvage;
 mod scrub;
 mod snapshots;
 mod trash;
@@ -75,6 +76,10 @@ pub use overview::{
 pub use programs::{Program, ProgramReport, Programs, ServerProgram};
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
+pub use salvage::{
+    ChunkLookup, ChunkStanding, FoundChunk, KnownInode, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent,
+    UNFINISHED_DIRECTORY,
+};
 pub use scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
 pub use snapshots::{SnapshotAfter, SnapshotInfo, SnapshotPage};
 pub use trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
@@ -512,4 +517,8 @@ pub enum Response {
         /// How long the masters remember a session that sends no command, in milliseconds.
         lifetime_ms: u64,
     },
+    /// What the masters know about each chunk that was asked for.
+    ChunkLookups(Vec<ChunkLookup>),
+    /// The inode that was asked for; `None` if it has no path.
+    KnownInode(Option<KnownInode>),
 }

@@ -1,0 +1,154 @@
+//! `gabion admin salvage`: rebuilds files from the chunks that the masters have lost.
+//!
+//! | file | job |
+//! |---|---|
+//! | `scan`, `found` | finding the lost chunks, and grouping them by file |
+//! | `layout`, `notes` | where in its file each chunk belongs, and what is uncertain about that |
+//! | `plan` | the paths of the new files, and the commands that create them |
+//! | `rebuild` | salvaging one file |
+//! | `report` | the list of files, and the totals |
+//!
+//! The command keeps no state of its own: the rows of adopted chunks show a later run what is done.
+
+mod found;
+mod layout;
+mod notes;
+mod plan;
+mod rebuild;
+mod report;
+mod scan;
+
+use futures_util::StreamExt as _;
+use gabion_client::terminal::{Failure, Tally, text};
+use gabion_protocol::hello::LEVEL_SALVAGE;
+use gabion_protocol::limits::REPLY_SLOTS;
+use gabion_protocol::{ErrorCode, Ino};
+
+use crate::args::salvage::Salvage;
+use crate::context::Context;
+use found::FoundFiles;
+use rebuild::{Rebuilder, newest_by_name};
+use report::Report;
+use scan::Scanner;
+
+/// Files that are salvaged at the same time, so that their commands share the masters' syncs.
+const FILES_IN_FLIGHT: usize = REPLY_SLOTS as usize;
+/// After so many failures the command stops: they probably have a common cause, such as a quota.
+const FAILURES_MAX: u64 = 100;
+
+pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Failure> {
+    check_cluster(context, &arguments).await?;
+    let default_replicas = context.client.defaults().await?.replicas;
+    let mut scanner = Scanner::new(&context.operator).await?;
+    let (mut report, mut tally) = (Report::new(&arguments.printing), Tally::default());
+    let mut owner_max = Some(Ino(u64::MAX));
+    // The highest inodes come first, so that the newest file with a path gets that path.
+    while let Some(highest) = owner_max {
+        let found = context.until_stopped(scanner.scan(highest, arguments.memory.0)).await?;
+        check_servers(&scanner, &arguments)?;
+        owner_max = found.left_out;
+        let rebuilder = Rebuilder {
+            context,
+            arguments: &arguments,
+            sealed: &scanner.sealed,
+            default_replicas,
+            newest: newest_by_name(&found),
+        };
+        context
+            .until_stopped(salvage_all(&rebuilder, found, &mut report, &mut tally))
+            .await?;
+    }
+
+    report.totals.applied = arguments.apply;
+    report.totals.servers = scanner.servers.into_values().collect();
+    report.totals.incomplete_servers = scanner.problems;
+    report.finish(&|line| context.say(line))?;
+    for (server, why) in &report.totals.incomplete_servers {
+        eprintln!("warning: chunks that only {server} holds may be missing: {why}");
+    }
+    let has_files = tally.done > 0;
+    tally.finish("file", "salvaged", &mut |line| eprintln!("{line}"))?;
+    if report.totals.waiting_files > 0 {
+        let files = text::count(report.totals.waiting_files, "file");
+        let message = format!("{files} cannot be salvaged yet, because the masters still count an upload as open");
+        let help = "run the same command again when its lease has ended, which takes a minute by default";
+        return Err(Failure::code(ErrorCode::Conflict, message, help));
+    }
+    match has_files && !arguments.apply {
+        true => context.not_applied(),
+        false => Ok(()),
+    }
+}
+
+/// Fails if the cluster cannot salvage files, or if they could not be put where they are wanted.
+async fn check_cluster(context: &Context, arguments: &Salvage) -> Result<(), Failure> {
+    let level = context.operator.status().await?.level;
+    if level < LEVEL_SALVAGE {
+        let message = format!("salvage needs feature level {LEVEL_SALVAGE}, and the cluster has level {level}");
+        let help = "update all servers, then run: gabion admin upgrade finish --apply";
+        return Err(Failure::code(ErrorCode::WrongVersion, message, help));
+    }
+    let (to, help) = (&arguments.to, "name a new or existing directory with --to");
+    if to.is_in_snapshot() {
+        let message = format!("cannot salvage into {to}: a snapshot never changes");
+        return Err(Failure::code(ErrorCode::ReadOnly, message, help));
+    }
+    if context.find(to).await?.is_some_and(|entry| !entry.is_directory()) {
+        let message = format!("cannot salvage into {to}: it is a file");
+        return Err(Failure::code(ErrorCode::NotDirectory, message, help));
+    }
+    Ok(())
+}
+
+/// Fails if files would be created although the scan has missed replicas, unless the operator insists.
+fn check_servers(scanner: &Scanner<'_>, arguments: &Salvage) -> Result<(), Failure> {
+    if scanner.problems.is_empty() || !arguments.apply || arguments.force {
+        return Ok(());
+    }
+    let problems = scanner.problems.iter().map(|(server, why)| format!("{server} ({why})"));
+    let problems = problems.collect::<Vec<_>>().join(", ");
+    let message = format!("cannot salvage, because not all replicas could be listed on {problems}");
+    let help = "bring the chunkservers and their disks back, or salvage without them: add --force";
+    Err(Failure::code(ErrorCode::Unreachable, message, help))
+}
+
+/// Salvages the files of one scan, and counts the results. Stops early if more attempts would be useless.
+async fn salvage_all(
+    rebuilder: &Rebuilder<'_>,
+    mut found: FoundFiles,
+    report: &mut Report<'_>,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
+    found.files.retain(|_, file| {
+        report.totals.waiting_files += u64::from(file.is_open);
+        report.totals.unreadable_files += u64::from(file.pieces.is_empty());
+        !file.is_open && !file.pieces.is_empty()
+    });
+    let files = futures_util::stream::iter(found.files.into_iter().rev());
+    let salvaging = files.map(|(ino, file)| async move { (ino, Box::pin(rebuilder.salvage(ino, file)).await) });
+    let (mut results, mut failures) = (salvaging.buffered(FILES_IN_FLIGHT), 0);
+    while let Some((ino, result)) = results.next().await {
+        match result {
+            Ok(None) => {}
+            Ok(Some((plan, paths))) => {
+                report.add(&plan, &paths)?;
+                tally.succeeded();
+            }
+            Err(failure) => {
+                tally.failed(format!("inode {ino}"), failure);
+                failures += 1;
+                if tally.is_hopeless() || failures == FAILURES_MAX {
+                    return Err(stopped_early(std::mem::take(tally)));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Lists the failures of a run that has not tried all files, and returns its error.
+fn stopped_early(tally: Tally) -> Failure {
+    eprintln!("stopped before all files were tried; remove the cause, then run the same command again");
+    let listed = tally.finish("file", "salvaged", &mut |line| eprintln!("{line}"));
+    listed.err().unwrap_or_else(Failure::interrupted)
+}
