@@ -124,7 +124,7 @@ mod tree;
 mod walk;
 mod write;
 
-pub use admin::{CompactionStatus, Operator, ScrubStarted};
+pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport};
 pub use at::At;
 pub use builder::ClientBuilder;
 pub use client::{Client, Removed};

@@ -179,6 +179,17 @@ impl Config {
         let listed = self.listed().map(|member| &member.client);
         self.client_advertise.as_ref().or(listed).unwrap_or(&self.client_listen)
     }
+
+    /// Returns the settings with which a new cluster begins.
+    pub(crate) fn cluster_settings(&self) -> crate::state::Settings {
+        crate::state::Settings {
+            replicas: self.cluster.replicas,
+            chunk_bytes: self.cluster.chunk_size.0,
+            session_ms: self.timing.session.millis(),
+            upload_lease_ms: self.timing.upload_lease.millis(),
+            token_ms: self.timing.token.millis(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub mod keys_command;
 pub mod plan;
 pub mod program;
 pub mod raft;
+pub mod recovery;
 mod replica_digests;
 pub mod server;
 pub mod space;

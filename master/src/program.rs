@@ -1,6 +1,6 @@
 //! `gabion-master`: one master of a Gabion cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -12,8 +12,10 @@ use gabion_protocol::{output, process, service};
 
 use crate::config::{self, Config, SettingsError};
 use crate::keys_command::{self, KeysCommand, KeysError};
-use crate::server;
+use crate::raft::{REPLACED_HELP, says_replaced};
+use crate::recovery::command::RestoreArguments;
 use crate::state::rows::says_newer;
+use crate::{recovery, server};
 
 /// Keeps the names of a Gabion cluster, together with the other masters.
 #[derive(Debug, Parser)]
@@ -32,6 +34,8 @@ enum Command {
     /// Make and issue keys.
     #[command(subcommand)]
     Keys(KeysCommand),
+    /// Rebuild a cluster that has lost most of its masters, from a surviving master's directory or from a backup.
+    Restore(RestoreArguments),
 }
 
 #[derive(Debug, clap::Args)]
@@ -64,6 +68,7 @@ pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let done = match arguments.command {
         Some(Command::Keys(command)) => keys(&command).map(|()| ExitCode::SUCCESS),
+        Some(Command::Restore(restore)) => self::restore(&restore).map(|()| ExitCode::SUCCESS),
         Some(Command::Run(run)) => self::run(&run),
         None => run(&arguments.run),
     };
@@ -96,8 +101,15 @@ fn keys(command: &KeysCommand) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn load(arguments: &RunArguments) -> Result<Config, WireError> {
-    Config::load(arguments.config.as_deref(), &arguments.set).map_err(|error| {
+fn restore(arguments: &RestoreArguments) -> anyhow::Result<()> {
+    let config = load(arguments.config.as_deref(), &arguments.set)?;
+    // RocksDB keeps every table file open.
+    process::raise_file_limit();
+    Ok(recovery::command::run(arguments, &config)?)
+}
+
+fn load(file: Option<&Path>, changes: &[Override]) -> Result<Config, WireError> {
+    Config::load(file, changes).map_err(|error| {
         let code = match &error {
             SettingsError::Key(_) => ErrorCode::WrongKey,
             _ => ErrorCode::InvalidArgument,
@@ -108,7 +120,7 @@ fn load(arguments: &RunArguments) -> Result<Config, WireError> {
 }
 
 fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
-    let config = load(arguments)?;
+    let config = load(arguments.config.as_deref(), &arguments.set)?;
     if arguments.print_config {
         output::data(&toml::to_string(&config).context("cannot print the configuration")?)?;
         return Ok(ExitCode::SUCCESS);
@@ -173,6 +185,8 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
                     .help(format!("make room on the disk of {}, then start it again", config.dir.display()))
             } else if is_log_damaged {
                 WireError::new(ErrorCode::Corrupt, message)
+            } else if says_replaced(&why) {
+                WireError::new(ErrorCode::StaleDirectory, message).help(REPLACED_HELP)
             } else if says_newer(&why) {
                 WireError::new(ErrorCode::WrongVersion, message)
                     .help("start the release that the other masters run; its directory is as it was")

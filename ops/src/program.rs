@@ -11,7 +11,7 @@ use gabion_client::{Client, Config, Settings};
 use gabion_protocol::config::Span;
 use gabion_protocol::process;
 
-use crate::verify::{masters, offline, replicas, tree};
+use crate::verify::{backup, masters, offline, replicas, tree};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -20,6 +20,7 @@ Examples:
   gabion-verify replicas /photos           every replica of every chunk below /photos
   gabion-verify masters                    all masters hold the same state
   gabion-verify offline /srv/gabion/m1     a stopped server's directory
+  gabion-verify backup /var/backups/gabion the newest backup of the masters
 
 Exit codes: 0 all good, 7 something is damaged or differs, 8 something is missing or could not be looked at,
 2 usage, 3 not found, 5 unavailable for now, 6 not authorised, 130 interrupted.
@@ -73,6 +74,8 @@ enum Check {
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
+    /// Check that a backup of the masters is complete and can be restored
+    Backup(backup::Arguments),
 }
 
 /// Returns the definition of the command line, from which man pages and completions are made.
@@ -92,8 +95,10 @@ pub fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<(), Failure> {
     let Arguments { common, check } = arguments;
-    if let Check::Offline { directory } = &check {
-        return offline::run(directory, common.output, common.quiet);
+    match &check {
+        Check::Offline { directory } => return offline::run(directory, common.output, common.quiet),
+        Check::Backup(arguments) => return backup::run(arguments, common.output, common.quiet),
+        _ => {}
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -127,6 +132,7 @@ async fn ask(common: Common, check: Check) -> Result<(), Failure> {
         Check::Replicas(arguments) => replicas::run(&client, &arguments, format, quiet).await,
         Check::Masters => masters::run(&client, wait, format, quiet).await,
         Check::Offline { directory } => offline::run(&directory, format, quiet),
+        Check::Backup(arguments) => backup::run(&arguments, format, quiet),
     }
 }
 

@@ -45,6 +45,9 @@ pub const LEVEL_CHUNKSERVERS: u32 = 3;
 /// The first feature level at which servers report their version and uptime.
 pub const LEVEL_PROGRAMS: u32 = 3;
 
+/// The first level at which masters make backups and can be restored.
+pub const LEVEL_RECOVERY: u32 = 3;
+
 /// The first feature level at which masters tell clients how long a session lasts.
 pub const LEVEL_SESSION_LIFETIME: u32 = 3;
 

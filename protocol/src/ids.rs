@@ -43,8 +43,7 @@ number!(
     VolumeId(u16)
 );
 number!(
-    /// Counts how often the masters were restored from a backup. Chunks with an id of another timeline must not be
-    /// deleted.
+    /// The time between two restores of the masters. A new cluster has timeline 1, and each restore begins a higher one.
     Timeline(u32)
 );
 number!(

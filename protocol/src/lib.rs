@@ -19,6 +19,7 @@
 //! | [`reserve`] | space that is reserved for the recovery from a full disk |
 //! | [`inventory`] | digests of a chunkserver's replicas |
 //! | [`hint`] | what is stored beside a chunk for salvage |
+//! | [`backup`], `timeline` | backups of the masters' state in a directory; the numbers with which a restore begins |
 //! | [`health`] | the checks that find what is wrong with a cluster, and what each finding means |
 //! | [`text`] | sizes, spans and names as people read them |
 //! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
@@ -30,6 +31,7 @@
 //! Invariants: bytes on the wire and on disk are pinned by golden tests; no decoder panics or allocates above its
 //! limit on any input; numbers that travel have explicit widths.
 
+pub mod backup;
 pub mod batcher;
 pub mod buffer;
 pub mod checksum;
@@ -53,6 +55,7 @@ pub mod reserve;
 pub mod service;
 pub mod text;
 pub mod text_file;
+mod timeline;
 pub mod token;
 pub mod wal_tail;
 

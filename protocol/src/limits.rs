@@ -52,6 +52,8 @@ pub const HELLO_BYTES_MAX: usize = 4 << 10;
 pub const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// Bytes of a frame's payload.
 pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
+/// Bytes of a backup that one message carries.
+pub const BACKUP_PART_BYTES: usize = 192 << 10;
 /// Bytes of a Raft message: a batch with one entry of every client, below the payload limit by a margin for headers.
 pub const RAFT_BATCH_BYTES_MAX: usize = 2 << 20;
 /// Bytes that one read request may ask for: its answer is one frame.

@@ -16,6 +16,7 @@ mod common;
 mod configuration;
 mod copies;
 mod damage;
+mod disasters;
 mod disks;
 mod downloads;
 mod drain;

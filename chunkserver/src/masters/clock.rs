@@ -16,6 +16,8 @@ const SILENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub struct StateClock {
     last_state_time: Mutex<Option<(StateTime, Duration)>>,
+    /// When the leader last sent the time.
+    leader_heard: Mutex<Option<Duration>>,
     advanced: Notify,
 }
 
@@ -47,14 +49,19 @@ impl StateClock {
     }
 
     /// Takes the time `said` that a master has sent. The leader's always counts; a follower may lag, so its time counts only if
-    /// it is later than the estimate.
+    /// it is later than the estimate, and only while the leader is silent: a master that a restore has replaced is far ahead.
     pub(super) fn update(&self, said: StateTime, from_leader: bool) {
         self.update_at(said, from_leader, boottime());
     }
 
     fn update_at(&self, said: StateTime, from_leader: bool, local: Duration) {
         let estimate = self.at(local);
-        if from_leader || estimate.is_none_or(|estimate| said > estimate) {
+        let mut leader_heard = self.leader_heard.lock();
+        if from_leader {
+            *leader_heard = Some(local);
+        }
+        let has_no_leader = leader_heard.is_none_or(|heard| local.saturating_sub(heard) > SILENCE);
+        if from_leader || (has_no_leader && estimate.is_none_or(|estimate| said > estimate)) {
             *self.last_state_time.lock() = Some((said, local));
             self.advanced.notify_waiters();
         }
@@ -87,6 +94,10 @@ mod tests {
         assert_eq!(clock.at(second * 2), Some(StateTime(1500)), "a follower lags");
         clock.update_at(StateTime(1400), true, second * 2);
         assert_eq!(clock.at(second * 2), Some(StateTime(1400)), "the leader does not");
+        clock.update_at(StateTime(90_000), false, second * 3);
+        assert_eq!(clock.at(second * 3), Some(StateTime(2400)), "the leader was just heard");
+        clock.update_at(StateTime(90_000), false, second * 5);
+        assert_eq!(clock.at(second * 5), Some(StateTime(90_000)), "the leader is silent");
     }
 
     #[test]

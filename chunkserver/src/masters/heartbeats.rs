@@ -10,7 +10,7 @@ use std::time::Duration;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Heartbeat, Order, OrderResult, Registration, Request, Response};
 use gabion_protocol::net::{Connection, dial};
-use gabion_protocol::{Action, ChunkId, Epoch, ReplicaNumber, ServerId, WireError};
+use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, WireError};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
@@ -142,7 +142,7 @@ impl Masters {
     }
 
     /// Registers this server at the master at `address` and returns its number.
-    async fn register_at(&self, address: &str) -> Result<ServerId, WireError> {
+    pub(super) async fn register_at(&self, address: &str) -> Result<ServerId, WireError> {
         let connection = dial(address, &self.0.options.dialer, DIAL).await?;
         let identity = self.0.store.identity()?;
         let registration = Request::Register(Registration {
@@ -199,6 +199,7 @@ impl Masters {
             self.update_masters(masters, false);
             return Ok(false);
         };
+        self.check_timeline(epoch, &connection.peer().address).await?;
         // The reply of a deposed leader does not set the clock back.
         if epoch >= *inner.epoch.lock() {
             inner.clock.update(now, true);
@@ -294,6 +295,11 @@ async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, ord
                     () = masters.send_reports(server, &connection, &led) => return,
                 };
                 masters.0.connections.lock().remove(&address);
+                // Masters that were restored do not know a server that joined after their backup.
+                let error = match error.code {
+                    ErrorCode::NotFound => masters.register_at(&address).await.err().unwrap_or(error),
+                    _ => error,
+                };
                 if error.action == Action::GiveUp {
                     masters.log_refusal(&address, &error);
                 } else {

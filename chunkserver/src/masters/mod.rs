@@ -20,6 +20,7 @@ mod pending;
 mod program;
 mod recheck;
 mod reports;
+mod restored;
 mod scrub;
 mod traffic;
 

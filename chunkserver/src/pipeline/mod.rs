@@ -174,6 +174,7 @@ impl Pipeline {
                 ),
             ));
         }
+        self.masters.check_writable(spec.chunk)?;
         if spec.bytes_max == 0 || spec.bytes_max > CHUNK_BYTES_MAX {
             return Err(malformed("its maximum length is out of range"));
         }

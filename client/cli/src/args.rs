@@ -19,6 +19,7 @@ mod links;
 pub(crate) mod monitoring;
 mod patterns;
 mod quota;
+pub(crate) mod recovery;
 pub(crate) mod salvage;
 mod server;
 mod sibling;

@@ -5,6 +5,7 @@ mod fleet;
 mod health;
 mod inventory;
 mod masters;
+mod recovery;
 mod salvage;
 mod scrub;
 mod upgrade;
@@ -26,6 +27,7 @@ use crate::inner::Inner;
 use crate::policy::chain::ProbeResult;
 use crate::random;
 use crate::{Client, Error, ReplicaCheck};
+pub use recovery::StateExport;
 pub use scrub::ScrubStarted;
 
 /// Longest time for reading one chunk again from a busy disk.

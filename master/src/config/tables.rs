@@ -194,6 +194,8 @@ pub struct HealthSettings {
     pub scrub_age: Span,
     /// The longest time for which any fault is only a note.
     pub grace_max: Span,
+    /// The last backup is old after this time; 0 turns the check off.
+    pub backup_age: Span,
 }
 
 impl HealthSettings {
@@ -215,6 +217,8 @@ impl Default for HealthSettings {
             free_percent: defaults.free_percent,
             scrub_age: Span(defaults.scrub_age),
             grace_max: Span(defaults.grace_max),
+            // One nightly backup may fail without a warning.
+            backup_age: Span::from_millis(50 * 60 * 60 * 1000),
         }
     }
 }

@@ -16,12 +16,12 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::Overview;
 use gabion_protocol::hello::{LEVEL_PROGRAMS, Target};
-use gabion_protocol::ids::{ClusterId, Incarnation};
+use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role};
 use gabion_protocol::messages::master::Program;
 use gabion_protocol::net::{self, Connection, Dialer};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::acked_states::AckedStates;
 use super::peers::Peers;
@@ -104,6 +104,8 @@ pub(crate) struct PeerConnections {
     pub(crate) reports: Mutex<BTreeMap<u64, String>>,
     /// Where the peers' requests for an overview go; `None` until the master has started.
     pub(crate) overview_requests: Mutex<Option<mpsc::Sender<OverviewRequest>>>,
+    /// The newest timeline that a peer's start counter has shown, and that peer.
+    pub(super) newest_timeline: watch::Sender<Option<(Timeline, u64)>>,
     /// When this master started.
     started: Instant,
     #[cfg(test)]
@@ -120,6 +122,7 @@ impl PeerConnections {
             refused: Mutex::new(None),
             reports: Mutex::new(BTreeMap::new()),
             overview_requests: Mutex::new(None),
+            newest_timeline: watch::Sender::default(),
             started: Instant::now(),
             #[cfg(test)]
             pretended_levels: Mutex::default(),
@@ -182,6 +185,8 @@ impl PeerConnections {
             }
         })?;
         let from = connection.peer().introduction.clone();
+        let met = Some((Timeline::of_number(from.boot), target));
+        self.newest_timeline.send_modify(|newest| *newest = met.max(*newest));
         let peers = Arc::clone(&self.peers);
         let remembered = blocking(move || peers.remember(&from)).await;
         let remembered = remembered.map_err(|error| WireError::new(ErrorCode::Internal, error.to_string()))?;

@@ -8,7 +8,7 @@
 //! boot       number of starts
 //! complete   marks that log and rows exist, written once
 //! peers      what this master remembers of the other masters' starts
-//! raft/      the log           state/<n>/  rows           snapshots/  incoming/
+//! raft/      the log           state/<n>/  rows           snapshots/  incoming/  exports/
 //! ```
 
 use std::fs::{File, TryLockError};
@@ -22,7 +22,7 @@ use gabion_protocol::keys::{hex, unhex};
 use crate::space::{Space, SpaceOptions};
 use crate::store::{StoreError, durable};
 
-const COMPLETE: &str = "complete";
+pub(super) const COMPLETE: &str = "complete";
 
 /// Why this master must not use a directory.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +85,8 @@ impl Directory {
         // space.
         let space = Space::open(path, room)?;
         name_owner(path, &mut lock)?;
-        let identity = format!("gabion master 1\ncluster {cluster}\nid {id}\n");
+        super::installation::complete(path)?;
+        let identity = identity(cluster, id);
         let (identity_path, boot_path) = (path.join("identity"), path.join("boot"));
         let (boot, life) = match durable::read_file(&identity_path)? {
             Some(found) if found == identity.as_bytes() => (
@@ -105,15 +106,7 @@ impl Directory {
                     missing: "identity",
                 });
             }
-            None => {
-                let mut life = DirectoryId::default();
-                life.copy_from_slice(&Incarnation::random().0[..8]);
-                // Counter and directory id first: where there is an identity, they must exist.
-                durable::write_file(&boot_path, b"0\n")?;
-                durable::write_file(&path.join("life"), format!("{}\n", hex(&life)).as_bytes())?;
-                durable::write_file(&identity_path, identity.as_bytes())?;
-                (0, life)
-            }
+            None => (0, initialise(path, cluster, id, 0)?),
         };
         let boot = boot + 1;
         durable::write_file(&boot_path, format!("{boot}\n").as_bytes())?;
@@ -180,6 +173,29 @@ impl Directory {
     }
 }
 
+/// Returns the content of the file `identity`.
+fn identity(cluster: ClusterId, id: u64) -> String {
+    format!("gabion master 1\ncluster {cluster}\nid {id}\n")
+}
+
+/// Returns the id of the master that the directory `path` belongs to; `None` if it has no valid identity.
+pub(super) fn owner(path: &Path) -> Result<Option<u64>, StoreError> {
+    let identity = durable::read_file(&path.join("identity"))?.unwrap_or_default();
+    let identity = String::from_utf8_lossy(&identity);
+    Ok(identity.lines().find_map(|line| line.strip_prefix("id ")?.parse().ok()))
+}
+
+/// Makes `path` the directory of master `id`, as if it had been started `boot` times. Returns the id of the directory.
+pub(super) fn initialise(path: &Path, cluster: ClusterId, id: u64, boot: u64) -> Result<DirectoryId, StoreError> {
+    let mut life = DirectoryId::default();
+    life.copy_from_slice(&Incarnation::random().0[..8]);
+    // Counter and directory id first: where there is an identity, they must exist.
+    durable::write_file(&path.join("boot"), format!("{boot}\n").as_bytes())?;
+    durable::write_file(&path.join("life"), format!("{}\n", hex(&life)).as_bytes())?;
+    durable::write_file(&path.join("identity"), identity(cluster, id).as_bytes())?;
+    Ok(life)
+}
+
 fn one_line(text: &str) -> String {
     text.trim_end().replace('\n', ", ")
 }
@@ -206,7 +222,7 @@ fn read_value<T>(
 }
 
 /// Locks the directory for this process, and fails if another process has locked it.
-fn lock(path: &Path) -> Result<File, DirectoryError> {
+pub(super) fn lock(path: &Path) -> Result<File, DirectoryError> {
     let lock_path = path.join("lock");
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false);
@@ -230,7 +246,7 @@ fn lock(path: &Path) -> Result<File, DirectoryError> {
 }
 
 /// Writes this process's id into the locked file.
-fn name_owner(path: &Path, lock: &mut File) -> Result<(), DirectoryError> {
+pub(super) fn name_owner(path: &Path, lock: &mut File) -> Result<(), DirectoryError> {
     let mut write = || {
         lock.set_len(0)?;
         lock.rewind()?;

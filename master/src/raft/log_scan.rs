@@ -11,6 +11,19 @@ use super::log_keys;
 use super::log_store::Tail;
 use super::types::Entry;
 
+/// Opens the log in `path` without changing it.
+///
+/// # Errors
+/// [`LogError`] if RocksDB cannot open it.
+pub(crate) fn open_read_only(path: &Path) -> Result<DB, LogError> {
+    let mut options = rocksdb::Options::default();
+    options.set_paranoid_checks(true);
+    // The same as when a master opens the log: with the default a flipped bit in the WAL would count as its end, and
+    // the entries before it as a valid log.
+    options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
+    DB::open_for_read_only(&options, path, false).map_err(LogError::database(path))
+}
+
 /// Reads and verifies the log in `db`, and calls `each` for every entry. Begins at the index `from` if the log has that entry, and
 /// else at its first one. Returns what is needed to continue the log.
 ///

@@ -15,6 +15,7 @@
 //! | `snapshot_sender`, `snapshot_receiver` | the resumable transfer of such a snapshot between masters |
 //! | `wire`, `connections`, `network`, `pipeline`, `service` | messages, connections, the asking and the answering side |
 //! | [`directory`], `peers`, `acked_states`, `stale_directory` | whose directory it is, and whether the peers know it |
+//! | `restart`, `installation`, `replaced`, `exports` | a new group from restored rows; its separation from the former one; copies for backups |
 //! | [`timings`], `suspend`, `slow_syncs` | heartbeats, leases and elections; suspended machines; slow disks |
 //! | [`node`] | the start, which puts all of the above together |
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
@@ -24,7 +25,9 @@ mod acked_states;
 pub(crate) mod codec;
 mod connections;
 pub mod directory;
+mod exports;
 pub mod handle;
+mod installation;
 mod levels;
 pub(crate) mod log_chain;
 mod log_keys;
@@ -44,7 +47,9 @@ mod peers;
 mod pipeline;
 mod proposal;
 mod propose;
+mod replaced;
 mod replay;
+pub(crate) mod restart;
 mod service;
 mod slow_syncs;
 mod snapshot_gap;
@@ -67,6 +72,7 @@ pub use membership::MembershipError;
 pub use metrics::Metrics;
 pub use node::{RaftOptions, StartError, Tuning, start};
 pub(crate) use peers::{STALE_HELP, STALE_WHY};
+pub(crate) use replaced::{REPLACED_HELP, says_replaced};
 pub use timings::Timings;
 pub use types::{MasterNode, ProposeError};
 
@@ -78,3 +84,5 @@ pub(crate) const STATE_DIR: &str = "state";
 pub(crate) const SNAPSHOT_DIR: &str = "snapshots";
 /// Subdirectory of a master's directory into which a snapshot is received.
 pub(crate) const INCOMING_DIR: &str = "incoming";
+/// Subdirectory of a master's directory that holds copies of the rows while a backup reads them.
+pub(crate) const EXPORT_DIR: &str = "exports";

@@ -33,6 +33,7 @@ use super::machine::{Machine, StateMachine};
 use super::network::Network;
 use super::old_entries;
 use super::peers::Peers;
+use super::replaced;
 use super::replay::replay_committed;
 use super::service::{Raft, Service};
 use super::snapshot_receiver::SnapshotReceiver;
@@ -42,14 +43,14 @@ use super::suspend::SuspendDetector;
 use super::timings::Timings;
 use super::types::MasterNode;
 use super::wire::{Request, Response};
-use super::{INCOMING_DIR, LOG_DIR, SNAPSHOT_DIR, STATE_DIR};
+use super::{EXPORT_DIR, INCOMING_DIR, LOG_DIR, SNAPSHOT_DIR, STATE_DIR};
 use crate::blocking::blocking;
 use crate::fleet::FleetMonitor;
 use crate::space::SpaceOptions;
 use crate::state::rows::RowsError;
-use crate::store::StoreError;
 use crate::store::memory::{Memory, MemoryLimits};
 use crate::store::states::States;
+use crate::store::{StoreError, durable};
 
 /// Most threads of Raft's runtime: one can read old entries for a peer while the other sends heartbeats.
 const RUNTIME_THREADS_MAX: usize = 2;
@@ -195,6 +196,9 @@ pub enum StartError {
         /// What the directory lacks.
         what: String,
     },
+    /// A restore has replaced this master.
+    #[error("{0}")]
+    Replaced(String),
     /// openraft does not accept what is on disk.
     #[error("raft cannot start from what is on disk: {0}; replace this master under a new id")]
     Raft(String),
@@ -213,7 +217,7 @@ impl StartError {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<StoreError>());
                 inner.is_some_and(StoreError::is_damage)
             }
-            Self::Directory(_) | Self::Tuning(_) | Self::Forgotten { .. } | Self::Raft(_) => false,
+            Self::Directory(_) | Self::Tuning(_) | Self::Forgotten { .. } | Self::Replaced(_) | Self::Raft(_) => false,
         }
     }
 }
@@ -259,6 +263,8 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let states = States::open(&directory.join(STATE_DIR), &memory)?;
     options.machine.check(&*states.current())?;
     let snapshots = Snapshots::open(&directory.join(SNAPSHOT_DIR), &memory)?;
+    // Copies for backups do not outlive the process that made them.
+    durable::remove_dir(&directory.join(EXPORT_DIR))?;
     let space = Some(Arc::clone(directory.space()));
     let cache = options.tuning.log_cache_bytes;
     // This master never needs entries again that both its rows and its snapshot contain.
@@ -303,6 +309,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
             super::snapshot_gap::close(log.clone(), machine.clone()).await
         };
         let (forgotten, replayed, ()) = tokio::join!(checked, replayed, promised);
+        let forgotten = replaced::reason(&links, &log).map(StartError::Replaced).or(forgotten);
         if let Some(error) = forgotten.or_else(|| replayed.err().map(|error| StartError::Raft(error.to_string()))) {
             return Err(close(log, writer, error).await);
         }
@@ -338,6 +345,8 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let (told, watched) = watch::channel(Leadership::default());
     let (ends, ended) = watch::channel(None);
     let watching = watch_leadership(raft.clone(), log.clone(), peers, lease, told);
+    let (replacing, ends_replaced) = (replaced::watch(Arc::clone(&links), log.clone()), ends.clone());
+    tokio::spawn(async move { ends_replaced.send_replace(Some(replacing.await)) });
     let (unverified, ends_too) = (log.clone(), ends.clone());
     tokio::spawn(async move { ends.send_replace(Some(watching.await)) });
     tokio::spawn(async move {

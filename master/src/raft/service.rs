@@ -23,6 +23,7 @@ use super::log_store::LogStore;
 use super::machine::{Inner, StateMachine};
 use super::peers::master_id;
 use super::pipeline::WINDOW;
+use super::replaced::check_vote;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Snapshot, TypeConfig, Vote};
 use super::wire::{Append, AppendAnswer, Request, Response, TransferAnswer};
@@ -123,7 +124,7 @@ impl Service {
                 }
                 Kind::RaftDown => {
                     if let Err(error) = self.append(&connection, &mut appends, frame).await {
-                        tracing::warn!(peer = %connection.peer(), %error, "an append does not decode");
+                        tracing::warn!(peer = %connection.peer(), %error, "an append is refused");
                         break;
                     }
                 }
@@ -165,8 +166,9 @@ impl Service {
         if appends.as_ref().is_none_or(|(stream, _)| *stream != frame.stream) {
             *appends = Some((frame.stream, self.start_stream(connection.clone(), frame.stream)));
         }
-        self.record_leader_contact();
         let message: Append = decode(&frame.message).map_err(malformed)?;
+        check_vote(&self.log, &message.vote())?;
+        self.record_leader_contact();
         self.note_vote(connection, &message.vote());
         let request = message.decode(&frame.payload).map_err(malformed)?;
         if let Some((_, stream)) = appends {
@@ -212,6 +214,9 @@ impl Service {
     }
 
     async fn handle(&self, connection: &Connection, request: Request, payload: Bytes) -> Result<Response, WireError> {
+        if let Some(vote) = request.vote() {
+            check_vote(&self.log, &vote)?;
+        }
         match request {
             Request::Status => Ok(Response::Status {
                 pristine: self.log.is_pristine(),

@@ -159,6 +159,19 @@ impl Snapshots {
         })
     }
 
+    /// Returns the directory of the newest snapshot in `root`, without changing anything there.
+    pub(crate) fn newest(root: &Path) -> Result<Option<PathBuf>, StoreError> {
+        let names = if root.exists() {
+            durable::list(root)?
+        } else {
+            Vec::new()
+        };
+        Ok(names
+            .iter()
+            .rfind(|name| name.starts_with("snap-"))
+            .map(|name| root.join(name)))
+    }
+
     /// Returns the newest snapshot.
     pub(crate) fn current(&self) -> Option<Arc<SnapshotDir>> {
         self.current.lock().clone()
@@ -166,7 +179,12 @@ impl Snapshots {
 
     /// Opens the rows that `snapshot` contains, read-only.
     pub(crate) fn rows(&self, snapshot: &SnapshotDir) -> Result<StateDb, StoreError> {
-        StateDb::open_read_only(&snapshot.path, &self.memory)
+        self.open_copy(&snapshot.path)
+    }
+
+    /// Opens the copy of the rows in `path`, read-only.
+    pub(crate) fn open_copy(&self, path: &Path) -> Result<StateDb, StoreError> {
+        StateDb::open_read_only(path, &self.memory)
     }
 
     /// Returns a new path, where nothing is, for a snapshot that is not complete yet.

@@ -184,6 +184,18 @@ pub(crate) struct AskVote {
     leadership_transfer: bool,
 }
 
+impl Request {
+    /// Returns the sender's vote, if the request can change the Raft state of its receiver.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        match self {
+            Self::Vote(ask) | Self::PreVote(ask) => Some(ask.vote()),
+            Self::Append(append) => Some(append.vote()),
+            Self::TransferLeader { from: vote, .. } | Self::InstallSnapshot { vote, .. } => Some((*vote).into()),
+            _ => None,
+        }
+    }
+}
+
 impl AskVote {
     /// Returns the candidate's vote for itself.
     pub(crate) fn vote(&self) -> Vote {

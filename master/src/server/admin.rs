@@ -22,7 +22,10 @@ impl Master {
     /// # Errors
     /// The reason why the request is refused; or a redirect to the leader.
     pub(super) async fn admin(&self, operator: &Identity, admin: Admin) -> Result<Response, WireError> {
-        if !matches!(admin, Admin::Overview | Admin::Programs | Admin::Events { .. }) {
+        if !matches!(
+            admin,
+            Admin::Overview | Admin::Programs | Admin::Events { .. } | Admin::Backup(_)
+        ) {
             // This read fails with a redirect if another master leads.
             drop(self.view().await?);
         }
@@ -31,6 +34,8 @@ impl Master {
             Admin::Programs => self.programs().await.map(Response::Programs),
             Admin::Events { from, freshness } => self.list_events(from, freshness).await,
             Admin::Mute { code, for_ms } => self.mute(operator, &code, for_ms).await,
+            Admin::Backup(request) => self.backup(request).await,
+            Admin::Restore(request) => self.restore(request).await,
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,

@@ -160,6 +160,8 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
             let verb = if *drain { "began" } else { "cancelled" };
             format!("{verb} the drain of disk {} of {}", hex(disk), name(server))
         }
+        Admin::Backup(_) => "made a backup".to_owned(),
+        Admin::Restore(_) => "finished the restore".to_owned(),
         // A script may repair thousands of chunks, which would push all other events out.
         Admin::RepairChunk { .. }
         | Admin::MarkHash

@@ -111,6 +111,7 @@ async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<
             .help("the client may be newer than this master: update the masters first")
     })?;
     roles::check(&peer.identity, &request)?;
+    master.check_not_behind(&request)?;
     let timeout = || {
         WireError::new(
             ErrorCode::Timeout,

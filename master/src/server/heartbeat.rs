@@ -124,6 +124,10 @@ impl Master {
         }
         self.memory.programs.lock().heard(server, peer);
         check_program(peer, level)?;
+        if let Some(own) = epoch {
+            let obeyed = &self.memory.obeyed_terms;
+            obeyed.record(server, heartbeat.epoch.term, own.term, monotonic());
+        }
         self.fleet
             .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
         if epoch.is_none() {

@@ -8,6 +8,7 @@
 //! | a replica is missing | logged as suspected, and its server looks again; if that has a disk out of service, as damaged |
 //! | a damaged replica is listed as whole | it counts again, and its server reads it again |
 //! | an unknown replica: no row names it | it is set aside, and removed after `inventory.keep_unknown` |
+//! | a replica of a known chunk that was made before a restore | it is adopted |
 //! | a replica that was never given out | an alarm; it is never removed |
 
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use super::memory::inventories::tracker::Tracker;
 use super::shared::{Master, read_many};
 use crate::plan::inventory::{Differences, compare};
 use crate::replica_digests::ServerSession;
-use crate::state::{Command, inventory, read};
+use crate::state::{Command, inventory, read, restored};
 
 impl Master {
     /// Records a chunkserver's report, compares it with the rows, and answers which part of its replicas the server has to
@@ -126,10 +127,14 @@ impl Master {
         let (found, page) = read_many(view, move |view| Ok((compare(view, server, &page)?, page))).await?;
         let (proven, replicas, complete, listed) = self.memory.inventories.with(server, term, |tracker| {
             let proven = tracker.compared(&page, found, monotonic());
+            tracker.is_logging = !proven.is_empty();
             (proven, tracker.replicas, tracker.complete, tracker.listed.take())
         });
         if !proven.is_empty() {
             self.act_on(server, &proven, (replicas, complete), term).await?;
+            self.memory
+                .inventories
+                .with(server, term, |tracker| tracker.is_logging = false);
         }
         // Not before the missing replicas are logged: the listing verifies the others.
         if let Some((bucket, asked)) = listed {
@@ -147,7 +152,11 @@ impl Master {
         (replicas, complete): (u64, bool),
         term: u64,
     ) -> Result<(), WireError> {
-        log_differences(server, proven, complete);
+        // After a restore, differences are expected, and `gabion admin restore status` sums them up.
+        if !self.read_stale(|view| restored::is_open(view)).await? {
+            log_differences(server, proven, complete);
+        }
+        self.adopt_replicas(server, proven, term).await?;
         let stopped = async || self.read_stale(move |view| inventory::doubt(view, server)).await;
         for command in commands(server, proven, replicas, complete, self.config.inventory.keep_unknown.0) {
             self.propose_in_term(term, &command).await?;

@@ -16,9 +16,8 @@ use gabion_protocol::process::{monotonic, wall_ms};
 
 use super::shared::Master;
 use super::{balance, compaction, levels, peer_heartbeats, reclaim, repair};
-use crate::config::Config;
 use crate::state::reply::Outcome;
-use crate::state::{Bootstrap, Command, LEVEL_FIRST, Settings, read};
+use crate::state::{Bootstrap, Command, LEVEL_FIRST, read};
 use crate::timer::every;
 
 /// A tick advances state time by at most this many periods: a longer gap is a pause of this process.
@@ -86,8 +85,8 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
         let level = master.level_to_begin_with().await?;
         run(Command::Bootstrap(Bootstrap {
             cluster: master.keys.cluster,
-            timeline: Timeline(1),
-            settings: settings(&master.config),
+            timeline: Timeline::FIRST,
+            settings: master.config.cluster_settings(),
             wall_ms: wall_ms(),
         }))
         .await?;
@@ -105,17 +104,6 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     let elected = format!("m{} leads in term {term}", master.id);
     master.log_note("LEADER_ELECTED", &elected, None).await;
     Ok(())
-}
-
-/// Returns the settings with which a new cluster begins.
-fn settings(config: &Config) -> Settings {
-    Settings {
-        replicas: config.cluster.replicas,
-        chunk_bytes: config.cluster.chunk_size.0,
-        session_ms: config.timing.session.millis(),
-        upload_lease_ms: config.timing.upload_lease.millis(),
-        token_ms: config.timing.token.millis(),
-    }
 }
 
 /// Advances state time by `advance`, and does what is due then. If more is due than one tick does, further ticks follow until

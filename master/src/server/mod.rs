@@ -25,6 +25,7 @@
 //! | `inventory` | compares the replicas that chunkservers report with the rows |
 //! | `highest_ids` | keeps new ids above all that chunkservers report |
 //! | `admin` | operators' requests |
+//! | `recovery` | copies of the state for backups, the work after a restore, and masters that are behind their chunkservers |
 //! | `audit` | an event for each change that an operator makes |
 //! | `health` | checks the cluster's health once a second, logs what has changed, and mutes findings |
 //! | `overview` | the overview of the cluster, on any master |
@@ -79,6 +80,7 @@ mod programs;
 mod query;
 mod reclaim;
 mod records;
+mod recovery;
 mod repair;
 mod roles;
 mod rounds;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::health::{self, BackgroundWork, FleetSummary, MasterDisk, Overview, checks};
+use gabion_protocol::health::{self, BackgroundWork, FleetSummary, MasterDisk, Overview, RecoveryFacts, checks};
 use gabion_protocol::ids::{MasterId, ServerId};
 use gabion_protocol::messages::master::{AdminState, Defaults};
 use gabion_protocol::process::{monotonic, wall_ms};
@@ -138,7 +138,7 @@ impl Master {
         self.add_masters(&mut overview, &peers);
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
-        self.add_findings(&mut overview, &stored.log);
+        self.add_findings(&mut overview, &stored.log, self.recovery_facts().await?);
         Ok((overview, stored.log))
     }
 
@@ -219,10 +219,10 @@ impl Master {
     }
 
     /// Adds the findings, each as old as this master has seen it or as an earlier leader has logged it.
-    fn add_findings(&self, overview: &mut Overview, log: &HealthLog) {
+    fn add_findings(&self, overview: &mut Overview, log: &HealthLog, recovery: RecoveryFacts) {
         let (mut since, now) = (self.memory.health.since.lock(), monotonic());
         let before = std::mem::take(&mut *since);
-        let mut findings = health::findings(overview, &self.config.health.thresholds(), |code| {
+        let mut age = |code: &str| {
             let began = before.get(code).copied().unwrap_or(now);
             since.insert(code.to_owned(), began);
             let logged = log
@@ -230,7 +230,14 @@ impl Master {
                 .get(code)
                 .map_or(0, |open| overview.now.0.saturating_sub(open.since.0));
             now.saturating_sub(began).max(Duration::from_millis(logged))
-        });
+        };
+        let mut findings = health::findings(overview, &self.config.health.thresholds(), &mut age);
+        // Chunks that the masters do not know are expected after a restore.
+        findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
+        for finding in recovery.findings() {
+            let age_ms = Span(age(&finding.code)).millis();
+            findings.push(health::Finding { age_ms, ..finding });
+        }
         for finding in &mut findings {
             let mute = log
                 .mutes

@@ -74,6 +74,7 @@ impl StartError {
             Self::Raft(raft::StartError::Forgotten { .. }) => {
                 error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP)
             }
+            Self::Raft(raft::StartError::Replaced(_)) => error(ErrorCode::StaleDirectory).help(raft::REPLACED_HELP),
             Self::Raft(raft::StartError::Directory(DirectoryError::InUse { .. })) => error(ErrorCode::Conflict),
             Self::Raft(raft::StartError::Directory(DirectoryError::NotOurs { .. })) => error(ErrorCode::WrongCluster),
             Self::Raft(raft::StartError::Directory(DirectoryError::Incomplete { .. })) => {
@@ -190,13 +191,14 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     });
     let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
-    let watching: [BoxFuture<'static, ()>; 7] = [
+    let watching: [BoxFuture<'static, ()>; 8] = [
         Box::pin(leader::follow(Arc::clone(&master))),
         Box::pin(health::watch(Arc::clone(&master))),
         Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(space::watch(Arc::clone(&master))),
         Box::pin(async move { raft.step_down_if_log_stalls().await }),
         Box::pin(peer_heartbeats::watch_for_pauses(Arc::clone(&master))),
+        Box::pin(super::recovery::backup::remove_idle_exports(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
     ];
     for task in watching {

@@ -7,7 +7,7 @@ use super::key::ClockKey;
 use super::reply::Outcome;
 use super::rows::RowsError;
 use super::tx::Tx;
-use super::{chunks, conditions, inventory, reclaim, sessions, snapshots, unlinked, upload_end};
+use super::{chunks, conditions, inventory, reclaim, restored, sessions, snapshots, unlinked, upload_end};
 
 /// Advances state time by `advance_ms`, then does a bounded part of the work that is due. A tick of zero does only the
 /// latter.
@@ -18,14 +18,15 @@ pub(super) fn tick(tx: &mut Tx<'_>, advance_ms: u64) -> Result<Outcome, RowsErro
     // Each kind of work has its own share of rows, so that none waits for another. The order matters, because one feeds
     // the next: expired uploads are reclaimed, and reclaimed files and pruned history leave garbage chunks.
     let swept = &mut clock.swept;
+    let may_delete = !restored::is_open(tx.rows())?;
     let more = [
         sessions::expire(tx, &mut swept.sessions, TICK_ROWS_MAX)?,
         upload_end::expire(tx, &mut swept.uploads, TICK_ROWS_MAX)?,
         reclaim(tx, &mut swept.trash)?,
         snapshots::prune(tx, TICK_ROWS_MAX)?,
-        chunks::drop_garbage(tx, &mut swept.garbage, TICK_ROWS_MAX)?,
+        may_delete && chunks::drop_garbage(tx, &mut swept.garbage, TICK_ROWS_MAX)?,
         conditions::advance_removals(tx, TICK_ROWS_MAX)?,
-        inventory::expire(tx, TICK_ROWS_MAX)?,
+        may_delete && inventory::expire(tx, TICK_ROWS_MAX)?,
     ];
     tx.put(&ClockKey, &clock);
     Ok(Outcome::Ticked {

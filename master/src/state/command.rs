@@ -17,6 +17,7 @@ pub use super::client_command::{ClientCommand, ClientRequest};
 use super::compaction::CompactionStep;
 use super::events::HealthChange;
 use super::key::Settings;
+use super::recovery::RecoveryStep;
 use super::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
 /// The version byte of an encoded command.
@@ -165,6 +166,8 @@ pub enum Command {
         /// What changes with it.
         change: HealthChange,
     },
+    /// A step of a backup or a restore. Answer: `Done`.
+    Recovery(RecoveryStep),
 }
 
 /// The command that initialises a cluster.
@@ -211,6 +214,7 @@ impl Command {
             Self::DamageFound { server, .. } => format!("cannot take note of damage on c{server}"),
             Self::DamageCleared { server, .. } => format!("cannot record replicas on c{server}"),
             Self::RecordEvent { .. } => "cannot record an event".to_owned(),
+            Self::Recovery(step) => step.cannot().to_owned(),
             Self::MarkHash => "cannot mark a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

@@ -11,7 +11,8 @@
 //! * a step of a removal deletes the row of a live replica only if as many as are wanted, without reports of damage,
 //!   are on servers that stay. A replica that is still needed keeps the server's row, and the removal can be undone
 //!   until that row is deleted;
-//! * the numbers of servers only grow: a number below the counter that has no row was removed.
+//! * the numbers of servers only grow: a number below the counter that has no row was removed, unless a restore has
+//!   skipped it.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ use super::key::{
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx};
-use super::{chunk_lookup, chunks, inventory};
+use super::{chunk_lookup, chunks, inventory, restored};
 
 /// Admin states that are read at once: as many as there can be servers.
 const CONDITIONS_MAX: usize = 1 << 16;
@@ -70,7 +71,7 @@ pub fn was_removed(rows: &dyn Rows, server: ServerId) -> Result<bool, RowsError>
         return Ok(matches!(of(rows, server)?, Some(Condition::Removing { .. })));
     }
     let next = key::get(rows, &CountersKey)?.map_or(0, |counters| counters.server);
-    Ok(server.0 > 0 && server.0 < next)
+    Ok(server.0 > 0 && server.0 < next && !restored::may_have_joined(rows, server)?)
 }
 
 /// Ends maintenance whose time is over, and continues each removal by about `limit` rows. Returns whether more can be
@@ -114,6 +115,7 @@ fn forget(tx: &mut Tx<'_>, server: ServerId, after: Option<ChunkId>, limit: usiz
     }
     tx.delete(&ServerKey(server));
     tx.delete(&ConditionKey(server));
+    restored::record_removal(tx, server)?;
     Ok(false)
 }
 

@@ -9,7 +9,8 @@
 //! are never issued twice. If its chunk or number was never issued as far as the rows know, it is *forgotten*: the
 //! masters lost their latest state, and nothing may be removed because of that. Forgotten ids are recorded
 //! ([`advance_id_counters`]), because masters that lost state go on counting: sooner or later they would take such
-//! replicas for old ones, or order them dropped when they mean new ones with the same numbers.
+//! replicas for old ones, or order them dropped when they mean new ones with the same numbers. Replicas from
+//! before a restore are forgotten until an operator finishes it, and unknown from then on.
 //!
 //! Invariants: no chunk row names a replica that has an unknown row; a server's count is the number of its unknown
 //! rows; while a server is stopped, none of its unknown replicas is ordered dropped.
@@ -17,7 +18,6 @@
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId, StateTime, VolumeId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
-use super::chunk_lookup;
 use super::key::{
     self, ChunkKey, ClusterKey, CountersKey, DamageKey, DroppingKey, ForgottenIds, ForgottenIdsKey, Key as _, KeyOnly,
     ReplicaKey, ReplicaState, ServerKey, Unknown, UnknownKey, UnknownStats, UnknownStatsKey,
@@ -25,6 +25,7 @@ use super::key::{
 use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx, at_most};
+use super::{chunk_lookup, restored};
 
 /// Unknown replicas that a server may have, however few it holds in all: a small server that was down while some of its
 /// replicas were dropped needs no operator. It is low enough that little is lost if the masters are wrong.
@@ -77,7 +78,7 @@ pub fn standing(
     let given_out = !is_beyond(rows, chunk)? && number.0 < counters.replica && number.0 > 0;
     let tail = key::get(rows, &ForgottenIdsKey)?;
     let lost = tail.is_some_and(|tail| tail.holds(chunk) || tail.holds_number(number));
-    Ok(if given_out && !lost {
+    Ok(if (given_out && !lost) || restored::is_given_up(rows, chunk)? {
         ReplicaLookup::Unknown
     } else {
         ReplicaLookup::Forgotten

@@ -60,6 +60,7 @@ impl Command {
             ) => 1,
             Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
             Self::RecordEvent { .. } => events::LEVEL,
+            Self::Recovery(_) => gabion_protocol::hello::LEVEL_RECOVERY,
         }
     }
 }

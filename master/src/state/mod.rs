@@ -33,11 +33,13 @@
 //! | [`repair`] | background replicas of sealed chunks, and dropping replicas |
 //! | `reclaim` | deleting in steps what unlinked inodes held |
 //! | [`inventory`] | replicas that chunkservers hold and no row names |
+//! | [`recovery`] | the rows of a restore and of the last backup; files that lack chunks |
 //! | [`events`] | the history of the cluster for operators; open findings and their mutes |
 //! | `clock`, `deadlines` | state time, and the work that is due |
 //! | `plans` | what the leader plans in the background |
 //! | `servers` | registration of chunkservers, the replicas they removed, damage reports |
 //! | [`conditions`] | admin states: chunkservers that are drained, in maintenance or removed |
+//! | [`restored`] | what other commands need to know about the last restore |
 //! | [`read`], `lookup`, `chunk_lookup` | queries, and the reads that commands share with them |
 //! | [`check`] | checking the invariants |
 //!
@@ -85,10 +87,12 @@ mod quotas;
 mod ranges;
 pub mod read;
 mod reclaim;
+pub mod recovery;
 mod refusal;
 pub mod repair;
 mod replicas;
 pub mod reply;
+pub mod restored;
 mod resumable;
 mod row_key;
 pub mod rows;
@@ -178,6 +182,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
             run(batch, world, |tx| servers::damage_cleared(tx, *server, intact))
         }
         Command::RecordEvent { event, change } => run(batch, world, |tx| events::record(tx, event, change)),
+        Command::Recovery(step) => run(batch, world, |tx| recovery::run(tx, step)),
         Command::MarkHash => Ok(Reply(Ok(Outcome::Marked { index: at.index }))),
         Command::SetLevel { level } => run(batch, world, |tx| level::set(tx, *level)),
         Command::BeginTrash { keep_ms } => run(batch, world, |tx| Ok(trash::begin(tx, *keep_ms)?)),

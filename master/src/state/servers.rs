@@ -9,7 +9,7 @@ use super::key::{ChunkKey, Damage, DamageKey, Named, Server, ServerKey, ServerNa
 use super::reply::{Outcome, Refusal};
 use super::rows::RowsError;
 use super::tx::{ApplyError, Tx, at_most};
-use super::{chunks, conditions, inventory};
+use super::{chunks, conditions, inventory, restored};
 
 /// Bytes of a damage report's text that are stored.
 pub const DAMAGE_TEXT_BYTES_MAX: usize = 200;
@@ -59,6 +59,9 @@ pub(super) fn register(tx: &mut Tx<'_>, name: &str, registration: &Registration)
 /// Refuses a directory that is not the one registered under the number `server`.
 fn admit(tx: &Tx<'_>, server: ServerId, name: &str, registration: &Registration) -> Result<(), ApplyError> {
     let Some(known) = tx.get(&ServerKey(server))? else {
+        if restored::may_have_joined(tx.rows(), server)? {
+            return Ok(());
+        }
         return Err(conditions::absent(tx, server)?.into());
     };
     if conditions::was_removed(tx.rows(), server)? {

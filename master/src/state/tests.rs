@@ -32,6 +32,7 @@ mod links;
 mod merges;
 pub(crate) mod model;
 mod quotas;
+mod recovery;
 pub(crate) mod repair;
 mod resumable;
 mod salvage;

@@ -168,6 +168,12 @@ pub(super) fn extend(tx: &mut Tx<'_>, ino: Ino) -> Result<Outcome, RowsError> {
 /// files, the oldest first. Those that a client has asked for since are freed only if `with_readers`. Returns whether
 /// there was too much for one command.
 pub(super) fn reclaim_early(tx: &mut Tx<'_>, bytes: u64, with_readers: bool) -> Result<Outcome, RowsError> {
+    if super::restored::is_open(tx.rows())? {
+        return Ok(Outcome::Ticked {
+            now: tx.now(),
+            more: false,
+        });
+    }
     let (mut freed, mut more) = chunks::drop_early(tx, bytes, TICK_ROWS_MAX)?;
     let oldest = oldest(tx.rows(), SCANNED_MAX)?;
     let (is_cut, mut given_up) = (oldest.len() == SCANNED_MAX, 0);
@@ -220,7 +226,7 @@ pub struct Waiting {
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn waiting(rows: &dyn Rows) -> Result<Waiting, RowsError> {
-    if lookup::level(rows)? < LEVEL {
+    if lookup::level(rows)? < LEVEL || super::restored::is_open(rows)? {
         return Ok(Waiting::default());
     }
     let now = lookup::now(rows)?;

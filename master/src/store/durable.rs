@@ -4,7 +4,7 @@
 //! Invariant: after a crash a published name has its complete content or does not exist.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use super::StoreError;
@@ -18,7 +18,7 @@ pub(crate) fn create_dir(path: &Path) -> Result<(), StoreError> {
         create_dir(parent)?;
     }
     match fs::create_dir(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
             return Err(StoreError::file("create the directory", path)(error));
         }
         Ok(()) | Err(_) => {}
@@ -67,7 +67,7 @@ pub(crate) fn write_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
 pub(crate) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StoreError::file("read", path)(error)),
     }
 }
@@ -82,7 +82,7 @@ pub(crate) fn temporary_name(path: &Path) -> PathBuf {
 /// Removes a directory tree, if it exists.
 pub(crate) fn remove_dir(path: &Path) -> Result<(), StoreError> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(StoreError::file("remove", path)(error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(StoreError::file("remove", path)(error)),
         Ok(()) | Err(_) => Ok(()),
     }
 }
@@ -121,13 +121,29 @@ pub(crate) fn clone_database(source: &Path, target: &Path) -> Result<(), StoreEr
     for name in database_files(source)? {
         let (from, to) = (source.join(&name), target.join(&name));
         if name.ends_with(".sst") || name.ends_with(".blob") {
-            fs::hard_link(&from, &to).map_err(StoreError::file("link", &to))?;
+            match fs::hard_link(&from, &to) {
+                // A restore may read from another file system, or from the files of another user.
+                Err(error) if matches!(error.kind(), ErrorKind::CrossesDevices | ErrorKind::PermissionDenied) => {
+                    copy_file(&from, &to)?;
+                }
+                linked => linked.map_err(StoreError::file("link", &to))?,
+            }
         } else {
-            fs::copy(&from, &to).map_err(StoreError::file("copy to", &to))?;
-            sync_file(&to)?;
+            copy_file(&from, &to)?;
         }
     }
     sync_dir(target)
+}
+
+/// Copies the content of a file, and syncs the copy. The copy is writable even if the original is not.
+pub(crate) fn copy_file(from: &Path, to: &Path) -> Result<(), StoreError> {
+    let mut source = File::open(from).map_err(StoreError::file("read", from))?;
+    let mut copy = || {
+        let mut target = File::create(to)?;
+        std::io::copy(&mut source, &mut target)?;
+        target.sync_all()
+    };
+    copy().map_err(StoreError::file("copy to", to))
 }
 
 /// Returns the names of the files that make up a closed RocksDB directory, without its text logs and lock.

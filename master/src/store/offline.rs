@@ -5,7 +5,6 @@
 use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
-use rocksdb::{DB, Options};
 
 use super::hash::state_hash;
 use super::memory::{Memory, MemoryLimits};
@@ -81,12 +80,7 @@ pub fn verify(
     mut command: impl FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<Report, OfflineError> {
     let log_path = dir.join(crate::raft::LOG_DIR);
-    let mut options = Options::default();
-    options.set_paranoid_checks(true);
-    // The same as when a master opens the log: with the default a flipped bit in the WAL would count as its end, and
-    // the entries before it as a valid log.
-    options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
-    let log = DB::open_for_read_only(&options, &log_path, false).map_err(LogError::database(&log_path))?;
+    let log = log_scan::open_read_only(&log_path)?;
     let (mut first, mut entries, mut commands) = (None, 0, 0);
     let mut undecodable = None;
     let verified = log_scan::scan(&log, &log_path, 0, &mut |entry| {

@@ -5,12 +5,14 @@
 //! | [`tree`] | a local tree with one of the cluster, in both directions, by content |
 //! | [`replicas`] | every replica of every chunk, read again by its server, with what the masters hold |
 //! | [`masters`] | the masters' state with each other's, at one log index |
+//! | [`backup`] | a backup of the masters' state with its manifest, and its rows with each other |
 //! | [`offline`] | the directory of a stopped server with its own checksums |
 //!
 //! The checks change nothing, except that they report damage to the masters. Exit codes: 7 if bytes are wrong or a
 //! state differs, else 8 if something is missing or could not be checked, else 0.
 
 mod away;
+pub mod backup;
 pub mod masters;
 pub mod offline;
 pub mod replicas;

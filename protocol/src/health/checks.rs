@@ -53,7 +53,11 @@ checks! {
     NO_LEADER: Error, exit 5, grace 5,
         "No master leads.",
         "Files can be neither opened nor changed; transfers wait. Nothing is lost.",
-        "Start masters until more than half of them run and reach each other.";
+        "Start masters until more than half of them run and reach each other. If that many are lost permanently, restore the cluster from a surviving master or a backup: `gabion-master restore`.";
+    MASTERS_BEHIND: Error, exit 7, grace 0,
+        "Most chunkservers have obeyed a newer leader than these masters know of.",
+        "The masters run on old copies of their directories, or a restore has replaced them. They refuse all changes, and nothing is deleted.",
+        "Stop these masters, and use the newest ones. If those are lost, continue from the old copy: `gabion-master restore`.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
         "A chunk has no good replica, except on lost chunkservers.",
         "Parts of files cannot be read.",
@@ -61,7 +65,7 @@ checks! {
     CHUNKS_FORGOTTEN: Error, exit 7, grace 0,
         "Chunkservers hold chunks that these masters never gave out.",
         "The masters run on old copies of their directories, and lack the files written since. Those chunks are kept.",
-        "Stop the masters, and start them on their newest directories.";
+        "Stop the masters, and start them on their newest directories. If those are lost, continue from the old copy: `gabion-master restore`.";
     MASTERS_FULL: Error, exit 9, grace 0,
         "No majority of the masters has enough free disk space.",
         "New files and directories are refused; reading and removing go on.",
@@ -81,7 +85,7 @@ checks! {
     MASTER_DOWN: Warning, exit EXIT_WARNING, grace 30,
         "A master does not answer.",
         "The cluster works only while more than half of its masters do: of three, no other may fail.",
-        "Start it. If its directory is lost, replace it: `gabion admin raft add` with `--replaces`.";
+        "Start it. If its directory is lost and the cluster has a leader, replace it: `gabion admin raft add` with `--replaces`.";
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver that is not in maintenance has been silent for `timing.lost`.",
         "Its replicas do not count, and are made anew on other chunkservers if there are enough.",
@@ -119,6 +123,14 @@ checks! {
         "A chunkserver holds unusually many replicas that the masters do not know.",
         "None of them is removed, because the masters may be the ones who are wrong.",
         "Find out where they come from. If they may go: `gabion admin inventory accept`.";
+    RESTORE_OPEN: Warning, exit EXIT_WARNING, grace 0,
+        "The masters were restored, and the restore has not been finished.",
+        "The cluster works, but it deletes no chunks, so removing files frees no space.",
+        "Check for missing files, salvage what was written after the backup, and then run `gabion admin restore finish`.";
+    BACKUP_OLD: Warning, exit EXIT_WARNING, grace 0,
+        "The last backup is older than `health.backup_age`. A cluster that was never backed up has no such finding.",
+        "If the masters are lost, the changes since that backup are lost or must be salvaged.",
+        "Run `gabion admin backup create`, and find out why the scheduled backup fails.";
     SCRUB_LATE: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver has not completed a scrub pass for `health.scrub_age`.",
         "Damage on its disks may go unnoticed.",

@@ -4,13 +4,16 @@
 //! |---|---|
 //! | [`checks`] | the table: when each check finds something, what that means, and what to do |
 //! | `rules` | [`findings`], the function |
+//! | `recovery` | the checks about backups and restores |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
 pub mod checks;
+mod recovery;
 mod report;
 mod rules;
 
 pub use checks::{CHECKS, Check};
+pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};
 pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, has_repair_work, sort};
 

@@ -109,7 +109,13 @@ fn is_being_emptied(server: &ServerOverview) -> bool {
 }
 
 /// Returns a finding about `count` things; `None` if that is 0. `command` is what follows `gabion`.
-fn finding(check: &Check, count: u64, summary: String, details: Vec<String>, command: &str) -> Option<Finding> {
+pub(super) fn finding(
+    check: &Check,
+    count: u64,
+    summary: String,
+    details: Vec<String>,
+    command: &str,
+) -> Option<Finding> {
     (count > 0).then(|| Finding {
         code: check.code.to_owned(),
         severity: check.severity,

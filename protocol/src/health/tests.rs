@@ -166,7 +166,19 @@ fn each_fault_has_its_finding_and_no_other() {
             "case {number}"
         );
     }
-    let covered: BTreeSet<_> = cases.iter().flat_map(|case| case.0).collect();
+    let mut covered: BTreeSet<_> = cases.iter().flat_map(|case| case.0).collect();
+    let all_wrong = RecoveryFacts {
+        overruled: Some((1, 2)),
+        is_restore_open: true,
+        overdue_backup: Some(Duration::ZERO),
+    };
+    assert_eq!(RecoveryFacts::default().findings(), []);
+    covered.extend(
+        all_wrong
+            .findings()
+            .iter()
+            .map(|finding| &finding.check().unwrap().code),
+    );
     assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
 }
 

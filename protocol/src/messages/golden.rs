@@ -26,6 +26,7 @@ mod options;
 mod quotas;
 mod reclaim;
 mod records;
+mod recovery;
 mod resume;
 mod salvage;
 mod samples;
@@ -151,6 +152,7 @@ fn golden_messages() {
     all.extend(upgrades::programs());
     all.extend(sessions::timed());
     all.extend(salvage::salvage());
+    all.extend(recovery::recovery());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

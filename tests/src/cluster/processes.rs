@@ -26,7 +26,8 @@ impl Cluster {
     }
 
     /// Returns whether a server runs, and is neither paused nor cut off from the network.
-    pub(super) fn is_reachable(&self, name: &str) -> bool {
+    #[must_use]
+    pub fn is_reachable(&self, name: &str) -> bool {
         self.node(name).answers() && !self.network.as_ref().is_some_and(|network| network.is_cut(name))
     }
 

@@ -72,8 +72,8 @@ impl ServerRecord {
                 text::count(self.unknown, "replica")
             )),
             "forgotten" => Some(format!(
-                "{name} holds {} of chunks these masters never gave out: they were started from an old copy of their \
-                 directories. Nothing is removed; stop the masters and start them with their newest directories",
+                "{name} holds {} of chunks that the masters do not know, because they were restored or started from an old copy \
+                 of their directories. These replicas are kept; `gabion admin health` says what to do",
                 text::count(self.forgotten, "replica")
             )),
             "disk_out" => Some(format!(

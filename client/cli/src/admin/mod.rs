@@ -1,6 +1,7 @@
 //! `gabion admin`: commands about the cluster itself, a file for each noun. Lasting changes print a plan first, and are
 //! made with `--apply`.
 
+mod backup;
 mod balance;
 mod chunk;
 mod disk;
@@ -10,6 +11,7 @@ mod inventory;
 mod lookup;
 mod monitoring;
 mod raft;
+mod restore;
 mod salvage;
 mod scrub;
 mod server;
@@ -21,6 +23,7 @@ use gabion_client::terminal::Failure;
 
 use crate::args::balance::Balance;
 use crate::args::inventory::Inventory;
+use crate::args::recovery::{Backup, Restore};
 use crate::args::upgrade::Upgrade;
 use crate::args::{Admin, Chunk, Disk, Raft, Scrub, Server};
 use crate::context::Context;
@@ -65,6 +68,9 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
             Inventory::Status(status) => Box::pin(inventory::status(context, status)),
             Inventory::Accept(accept) => Box::pin(inventory::accept(context, accept)),
         },
+        Admin::Backup(Backup::Create(create)) => Box::pin(backup::create(context, create)),
+        Admin::Restore(Restore::Status(status)) => Box::pin(restore::status(context, status)),
+        Admin::Restore(Restore::Finish(finish)) => Box::pin(restore::finish(context, finish)),
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {

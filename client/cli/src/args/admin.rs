@@ -5,7 +5,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
 use super::common::{Printing, PrintingSizes, remote_path};
-use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, salvage, upgrade};
+use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, recovery, salvage, upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
@@ -36,6 +36,12 @@ pub(crate) enum Admin {
     /// Compare what chunkservers hold with what the masters know
     #[command(subcommand)]
     Inventory(inventory::Inventory),
+    /// Back up the masters' state: all names, and where their bytes are
+    #[command(subcommand)]
+    Backup(recovery::Backup),
+    /// Check a cluster after `gabion-master restore`, and finish the restore
+    #[command(subcommand)]
+    Restore(recovery::Restore),
     /// See how far the change to a newer release is, and finish it
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),

@@ -7,10 +7,12 @@ pub(crate) mod activity;
 pub(crate) mod compactions;
 pub(crate) mod counters;
 pub(crate) mod disks;
+pub(crate) mod exports;
 pub(crate) mod health;
 pub(crate) mod highest_ids;
 pub(crate) mod inventories;
 pub(crate) mod levels;
+pub(crate) mod obeyed_terms;
 pub(crate) mod programs;
 pub(crate) mod reclaims;
 pub(crate) mod repairs;
@@ -52,4 +54,6 @@ pub(crate) struct Memory {
     pub(crate) levels: levels::Levels,
     pub(crate) programs: Mutex<programs::ServerPrograms>,
     pub(crate) reclaims: reclaims::Reclaims,
+    pub(crate) exports: exports::Exports,
+    pub(crate) obeyed_terms: obeyed_terms::ObeyedTerms,
 }

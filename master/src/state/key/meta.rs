@@ -11,7 +11,7 @@ use super::Revision;
 pub struct Cluster {
     /// Id of the cluster.
     pub cluster: ClusterId,
-    /// Counts restorations from a backup; 1 for a new cluster.
+    /// 1 for a new cluster; each restore begins a higher one.
     pub timeline: Timeline,
     /// Added to log indexes to make [`super::Revision`]s. It grows with a restoration, so that revisions never go back.
     pub moment_base: u64,

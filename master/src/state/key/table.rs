@@ -146,6 +146,8 @@ table! {
         PruningKey = 13 => Pruning,
         HealthLogKey = 20 => HealthLog,
         ForgottenIdsKey = 22 => ForgottenIds,
+        RestoreKey = 23 => Restore,
+        LastBackupKey = 24 => LastBackup,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
     }

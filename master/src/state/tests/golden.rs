@@ -24,6 +24,7 @@ mod holes;
 mod inventory;
 mod merges;
 mod quotas;
+mod recovery;
 mod salvage;
 mod unlinked;
 mod upload_targets;
@@ -961,6 +962,7 @@ fn bytes_are_frozen() {
         events::all,
         counted_holes,
         salvage::all,
+        recovery::all,
     ] {
         part(&mut golden);
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{EventsFrom, Freshness, Load};
+use super::{BackupRequest, EventsFrom, Freshness, Load, RestoreRequest};
 use crate::ids::{ChunkId, Generation, Ino, MasterId, ReplicaNumber, ServerId, StateTime};
 
 /// A request of an operator to the leader.
@@ -121,6 +121,10 @@ pub enum Admin {
         /// The offset in the file at which the page begins.
         from: u64,
     },
+    /// A step of a backup. Each says what it is answered with.
+    Backup(BackupRequest),
+    /// A request about the last restore. Each says what it is answered with.
+    Restore(RestoreRequest),
 }
 
 impl Admin {
@@ -128,6 +132,8 @@ impl Admin {
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         match self {
+            Self::Backup(request) => *request != BackupRequest::Record,
+            Self::Restore(request) => *request != RestoreRequest::Finish,
             Self::ScrubStatus
             | Self::InventoryStatus
             | Self::DiskStatus

@@ -27,6 +27,7 @@ mod overview;
 mod programs;
 mod quota;
 mod record;
+mod recovery;
 mod salvage;
 mod scrub;
 mod snapshots;
@@ -76,6 +77,9 @@ pub use overview::{
 pub use programs::{Program, ProgramReport, Programs, ServerProgram};
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
+pub use recovery::{
+    BackupFile, BackupRequest, BackupSource, ExportPage, MissingFile, RecoveryAnswer, RestoreRequest, RestoreStatus,
+};
 pub use salvage::{
     ChunkLookup, ChunkStanding, FoundChunk, KnownInode, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent,
     UNFINISHED_DIRECTORY,
@@ -521,4 +525,6 @@ pub enum Response {
     ChunkLookups(Vec<ChunkLookup>),
     /// The inode that was asked for; `None` if it has no path.
     KnownInode(Option<KnownInode>),
+    /// The answer to a request about a backup or a restore.
+    Recovery(RecoveryAnswer),
 }

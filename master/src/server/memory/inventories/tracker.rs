@@ -44,6 +44,8 @@ pub(crate) struct Tracker {
     pub(crate) complete: bool,
     /// From the last report: the number of orders that the server refused because their leader was overruled.
     pub(crate) refused: u64,
+    /// Whether the differences that the last comparison has proven are not logged yet.
+    pub(crate) is_logging: bool,
     /// Number of buckets compared replica by replica.
     pub(crate) compared: u64,
     /// Number of replicas found missing.
@@ -75,6 +77,8 @@ struct Differing {
     next: Duration,
     /// The wait after the next comparison.
     rest: Duration,
+    /// Whether the bucket has been compared since either digest last changed.
+    is_compared: bool,
 }
 
 /// The part of a bucket that is being compared.
@@ -184,9 +188,11 @@ impl Tracker {
             next_busy: now,
             next: now,
             rest: REST,
+            is_compared: false,
         });
         if seen.pair != pair {
             (seen.pair, seen.since, seen.next, seen.rest) = (pair, now, now, REST);
+            seen.is_compared = false;
         }
         seen.since = seen.since.max(changed);
     }
@@ -318,6 +324,9 @@ impl Tracker {
         } else {
             self.forgotten.remove(&bucket);
         }
+        if let Some(differing) = self.differing.get_mut(&bucket) {
+            differing.is_compared = true;
+        }
         self.back_off(bucket, now);
     }
 
@@ -334,6 +343,17 @@ impl Tracker {
         for differing in self.differing.values_mut() {
             (differing.next, differing.rest) = (Duration::ZERO, REST);
         }
+    }
+
+    /// Forgets the results of all comparisons, and repeats them without a wait.
+    pub(crate) fn compare_again(&mut self) {
+        self.forgotten.clear();
+        self.reset_backoff();
+    }
+
+    /// Returns whether every bucket that differs has been compared replica by replica, and the results are logged.
+    pub(crate) fn is_compared(&self) -> bool {
+        !self.is_logging && self.differing.values().all(|differing| differing.is_compared)
     }
 
     /// Returns the number of buckets whose digests the server has reported.

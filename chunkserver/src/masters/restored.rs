@@ -1,0 +1,41 @@
+//! What this server does after the masters were restored: it introduces itself to the new ones, and refuses the former ones.
+//!
+//! The epoch that the server has stored tells the newest timeline that it knows.
+
+use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, WireError};
+
+use super::handle::Masters;
+
+impl Masters {
+    /// Checks the timeline of the leader at `address`. Registers this server again if that is a new one, because the restored
+    /// state may have an outdated address or rack for it.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Fenced`] if a restore has replaced that leader; or the error of the registration.
+    pub(super) async fn check_timeline(&self, leader: Epoch, address: &str) -> Result<(), WireError> {
+        let known = self.0.epoch.lock().timeline();
+        if leader.timeline() > known {
+            tracing::info!(timeline = %leader.timeline(), "the masters were restored");
+            self.register_at(address).await?;
+        } else if leader.timeline() < known {
+            let message = format!("the master at {address} was replaced by the restore that began timeline {known}");
+            let error = WireError::new(ErrorCode::Fenced, message).action(Action::GiveUp);
+            return Err(error.help("stop that master, and remove it from this server's `masters`"));
+        }
+        Ok(())
+    }
+
+    /// Refuses a client's write of a chunk that was allocated before the last restore. Otherwise former masters that still run
+    /// could acknowledge uploads which the restored cluster never learns of.
+    ///
+    /// # Errors
+    /// [`ErrorCode::BadToken`], so that the client asks for another chunk.
+    pub(crate) fn check_writable(&self, chunk: ChunkId) -> Result<(), WireError> {
+        if chunk.timeline >= self.0.epoch.lock().timeline() {
+            return Ok(());
+        }
+        let message = format!("cannot write chunk {chunk}: the masters that allocated it were replaced by a restore");
+        Err(WireError::new(ErrorCode::BadToken, message)
+            .help("configure the client with the addresses of the restored masters"))
+    }
+}

@@ -1,0 +1,155 @@
+//! `gabion admin backup create`: fetches a copy of a master's state into a directory of backups.
+
+mod writer;
+
+use futures_util::{StreamExt as _, stream};
+use gabion_client::StateExport;
+use gabion_client::terminal::{Failure, Format, text};
+use gabion_protocol::hello::LEVEL_RECOVERY;
+use gabion_protocol::limits::BACKUP_PART_BYTES;
+use gabion_protocol::messages::master::Status;
+use gabion_protocol::{ErrorCode, MasterId};
+use serde::Serialize;
+
+use self::writer::BackupWriter;
+use crate::args::recovery::BackupCreate;
+use crate::context::Context;
+use crate::print::print_record;
+
+/// Parts of a file that are requested at a time.
+const PARTS_IN_FLIGHT: usize = 8;
+
+#[derive(Serialize)]
+struct BackupRecord {
+    number: u64,
+    made: String,
+    master: u64,
+    index: u64,
+    bytes: u64,
+    copied_bytes: u64,
+    removed_backups: usize,
+}
+
+pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result<(), Failure> {
+    let status = context.operator.status().await?;
+    let writer = BackupWriter::open(&arguments.directory, status.cluster)?;
+    let mut failure = Failure::defect("the cluster has no master");
+    for master in masters_in_order(&status, writer.last_master()) {
+        match context
+            .until_stopped(back_up(context, &writer, master, status.applied))
+            .await
+        {
+            Ok(record) => return finish(context, &writer, record, &arguments, status.level).await,
+            // Another master does not help against the local disk, or a key that is refused.
+            Err(error) if error.is_interrupt() || !is_of_one_master(&error) => return Err(error),
+            Err(error) => {
+                context.say(&format!("note: {}", error.line()));
+                failure = error;
+            }
+        }
+    }
+    Err(failure)
+}
+
+fn is_of_one_master(failure: &Failure) -> bool {
+    let codes = [ErrorCode::Protocol, ErrorCode::DiskFailed, ErrorCode::ChecksumMismatch];
+    failure.exit_code() == ErrorCode::Unreachable.exit_code() || codes.iter().any(|code| code.name() == failure.name())
+}
+
+/// Returns the masters in the order in which they are asked. The one that made the last backup comes first, because only its files
+/// are in the directory already. Then come the followers with the longest logs, which spares the leader.
+fn masters_in_order(status: &Status, last: Option<MasterId>) -> Vec<MasterId> {
+    let mut masters: Vec<_> = status.masters.iter().collect();
+    masters.sort_by_key(|master| {
+        let id = Some(master.id);
+        (id != last, id == status.leader, std::cmp::Reverse(master.matched))
+    });
+    masters.into_iter().map(|master| master.id).collect()
+}
+
+/// Makes a backup from `master` that contains the log up to `index`.
+async fn back_up(
+    context: &Context,
+    writer: &BackupWriter,
+    master: MasterId,
+    index: u64,
+) -> Result<BackupRecord, Failure> {
+    let export = context.operator.export_state(master, index).await?;
+    let (copied, manifest) = (copy_files(&export, writer).await, export.manifest().clone());
+    export.release().await;
+    let copied_bytes = copied?;
+    Ok(BackupRecord {
+        number: writer.publish(&manifest)?,
+        made: text::rfc3339(manifest.source.made_ms),
+        master: master.0,
+        index: manifest.source.index,
+        bytes: manifest.bytes(),
+        copied_bytes,
+        removed_backups: 0,
+    })
+}
+
+/// Fetches the files of which the directory has no intact copy, and returns their total size.
+async fn copy_files(export: &StateExport, writer: &BackupWriter) -> Result<u64, Failure> {
+    let mut copied = 0;
+    for (position, file) in (0..).zip(&export.manifest().files) {
+        if writer.has(file) {
+            // Checking many large files takes long, and the master removes a copy that nobody asks for.
+            export.read(position, file.bytes).await?;
+            continue;
+        }
+        let mut incoming = writer.begin_file()?;
+        let offsets = stream::iter((0..file.bytes).step_by(BACKUP_PART_BYTES));
+        let mut parts = offsets
+            .map(|offset| export.read(position, offset))
+            .buffered(PARTS_IN_FLIGHT);
+        while let Some(part) = parts.next().await {
+            incoming.write(&part?)?;
+        }
+        writer.keep_file(incoming, file)?;
+        copied += file.bytes;
+    }
+    Ok(copied)
+}
+
+/// Removes old backups, tells the cluster about the new one, and prints the result.
+async fn finish(
+    context: &Context,
+    writer: &BackupWriter,
+    mut record: BackupRecord,
+    arguments: &BackupCreate,
+    level: u32,
+) -> Result<(), Failure> {
+    let number = record.number;
+    let is_complete =
+        |failure: Failure| failure.in_part(format!("backup {number} is complete"), "run the command again");
+    record.removed_backups = writer
+        .prune(arguments.keep, &|note| context.say(note))
+        .map_err(is_complete)?;
+    if level >= LEVEL_RECOVERY {
+        context
+            .operator
+            .record_backup()
+            .await
+            .map_err(|error| is_complete(error.into()))?;
+    } else {
+        context.say(
+            "note: health cannot warn about an old backup until the upgrade is finished: gabion admin upgrade status",
+        );
+    }
+    if arguments.printing.output != Format::Table {
+        return print_record(arguments.printing.output, &record, &|_| Ok(()));
+    }
+    let removed = match record.removed_backups {
+        0 => String::new(),
+        removed => format!("; removed {}", text::count(removed as u64, "old backup")),
+    };
+    context.say(&format!(
+        "made backup {number} from m{} at log index {}: {}, of which {} were copied{removed}",
+        record.master,
+        record.index,
+        text::size(record.bytes),
+        text::size(record.copied_bytes),
+    ));
+    Ok(())
+}

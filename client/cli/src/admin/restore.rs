@@ -1,0 +1,205 @@
+//! `gabion admin restore`: what an operator does in a cluster whose masters were restored.
+
+use std::time::Duration;
+
+use gabion_client::terminal::{Failure, Format, Output, text};
+use gabion_protocol::ErrorCode;
+use gabion_protocol::messages::master::{MissingFile, RestoreStatus};
+use serde::Serialize;
+
+use crate::args::recovery::{self, RestoreFinish};
+use crate::context::Context;
+
+/// Time between two looks at the comparison.
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Serialize)]
+struct StatusRecord<'a> {
+    timeline: u32,
+    restored: String,
+    state_of: Option<String>,
+    open: bool,
+    silent_servers: &'a [String],
+    comparing_servers: &'a [String],
+    unclaimed_replicas: u64,
+    missing: Vec<MissingRecord>,
+}
+
+#[derive(Serialize)]
+struct MissingRecord {
+    path: String,
+    in_trash: bool,
+    missing_bytes: u64,
+}
+
+async fn last_restore(context: &Context) -> Result<RestoreStatus, Failure> {
+    let never = || {
+        Failure::code(
+            ErrorCode::NotFound,
+            "this cluster was never restored",
+            "see: gabion-master restore --help",
+        )
+    };
+    context.operator.restore_status().await?.ok_or_else(never)
+}
+
+fn names(servers: &[String]) -> String {
+    text::printable(&servers.join(", ")).into_owned()
+}
+
+/// Returns sentences about what makes the results uncertain.
+fn doubts(status: &RestoreStatus) -> Vec<String> {
+    let silent = format!(
+        "These chunkservers are down, so their replicas are not counted: {}.",
+        names(&status.silent)
+    );
+    let comparing = format!(
+        "These chunkservers are still being compared: {}.",
+        names(&status.comparing)
+    );
+    let doubts = [(silent, &status.silent), (comparing, &status.comparing)].into_iter();
+    doubts
+        .filter(|(_, servers)| !servers.is_empty())
+        .map(|(doubt, _)| doubt)
+        .collect()
+}
+
+pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus) -> Result<(), Failure> {
+    let mut status = last_restore(context).await?;
+    if arguments.until_compared && !status.comparing.is_empty() {
+        context.say(&format!(
+            "waiting until these chunkservers have been compared: {}",
+            names(&status.comparing)
+        ));
+        while !status.comparing.is_empty() {
+            context.sleep(POLL).await?;
+            status = last_restore(context).await?;
+        }
+    }
+    let (format, mut output) = (arguments.printing.output, Output::stdout());
+    let (mut missing, mut count) = (Vec::new(), 0);
+    each_missing(context, &mut |file| {
+        count += 1;
+        match format {
+            Format::Json => missing.push(file),
+            Format::Jsonl => output.object(format, &file)?,
+            Format::Table => {
+                let place = if file.in_trash { ", in the trash" } else { "" };
+                let bytes = text::size(file.missing_bytes);
+                output.line(&format!("{}  ({bytes} missing{place})", text::printable(&file.path)))?;
+            }
+        }
+        Ok(())
+    })
+    .await?;
+    if format == Format::Json {
+        let record = StatusRecord {
+            timeline: status.timeline.0,
+            restored: text::rfc3339(status.restored_ms),
+            state_of: status.state_of_ms.map(text::rfc3339),
+            open: status.is_open,
+            silent_servers: &status.silent,
+            comparing_servers: &status.comparing,
+            unclaimed_replicas: status.unclaimed,
+            missing,
+        };
+        output.object(format, &record)?;
+    }
+    output.flush()?;
+    context.say(&summary(&status, count).join("\n"));
+    let code = match (count, doubts(&status).is_empty()) {
+        (0, true) => return Ok(()),
+        (0, false) => ErrorCode::Busy,
+        _ => ErrorCode::Missing,
+    };
+    Err(Failure::Told {
+        exit_code: code.exit_code(),
+    })
+}
+
+/// Passes each file that lacks a chunk to `take`, once, although it may continue on the next page.
+async fn each_missing(
+    context: &Context,
+    take: &mut dyn FnMut(MissingRecord) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let (mut after, mut held) = (Some(Vec::new()), None::<MissingRecord>);
+    while let Some(cursor) = after {
+        context.check_stopped()?;
+        let files;
+        (files, after) = context.operator.missing_files(cursor).await?;
+        for MissingFile {
+            path,
+            is_in_trash: in_trash,
+            missing_bytes,
+        } in files
+        {
+            match &mut held {
+                Some(last) if (&last.path, last.in_trash) == (&path, in_trash) => last.missing_bytes += missing_bytes,
+                _ => held
+                    .replace(MissingRecord {
+                        path,
+                        in_trash,
+                        missing_bytes,
+                    })
+                    .map_or(Ok(()), &mut *take)?,
+            }
+        }
+    }
+    held.map_or(Ok(()), take)
+}
+
+fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
+    let state = status
+        .state_of_ms
+        .map(|ms| format!("the state of {}", text::rfc3339(ms)));
+    let state = state.unwrap_or_else(|| "an empty state".to_owned());
+    let mut lines = vec![format!(
+        "The masters were restored at {} to {state}.",
+        text::rfc3339(status.restored_ms)
+    )];
+    lines.extend(doubts(status));
+    lines.push(match missing {
+        0 => "No file lacks a chunk.".to_owned(),
+        _ => format!(
+            "Chunks are missing from {}. If all chunkservers are up, these files were deleted or changed after the backup.",
+            text::count(missing, "file")
+        ),
+    });
+    if status.is_open {
+        lines.push(format!(
+            "The chunkservers hold {} of chunks that the masters do not know. To get their files back: gabion admin salvage --to /salvaged",
+            text::count(status.unclaimed, "replica")
+        ));
+        lines.push("No chunk is deleted until you run: gabion admin restore finish".to_owned());
+    } else {
+        lines.push("The restore is finished.".to_owned());
+    }
+    lines
+}
+
+pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Result<(), Failure> {
+    let status = last_restore(context).await?;
+    if !status.is_open {
+        context.say("the restore is finished already");
+        return Ok(());
+    }
+    let doubts = doubts(&status);
+    if !doubts.is_empty() && !arguments.force {
+        return Err(Failure::code(
+            ErrorCode::Conflict,
+            format!("the restore cannot be finished yet. {}", doubts.join(" ")),
+            "start all chunkservers and run `gabion admin restore status --until-compared`, or add --force",
+        ));
+    }
+    context.say(&format!(
+        "plan: the cluster deletes unused chunks again. Uploads that were in progress at the time of the backup are deleted at once, \
+         and {} of unknown chunks after inventory.keep_unknown. They cannot be salvaged afterwards.",
+        text::count(status.unclaimed, "replica")
+    ));
+    if !arguments.apply {
+        return context.not_applied();
+    }
+    context.operator.finish_restore().await?;
+    context.say("finished the restore");
+    Ok(())
+}

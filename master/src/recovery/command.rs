@@ -1,0 +1,271 @@
+//! `gabion-master restore`: makes a master's directory from which a cluster of one master starts, in a new timeline.
+
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use gabion_protocol::config::Override;
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::hello::LEVEL_RECOVERY;
+use gabion_protocol::ids::{ClusterId, Timeline};
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::{count, printable, size};
+
+use super::error::Failed;
+use super::source::{Kind, Source};
+use crate::config::{self, Config};
+use crate::plan::events::note;
+use crate::raft::MasterNode;
+use crate::raft::restart::{Locked, Staged, Survivor};
+use crate::state::events::HealthChange;
+use crate::state::recovery::RecoveryStep;
+use crate::state::{Bootstrap, Command, read};
+use crate::store::memory::{Memory, MemoryLimits};
+
+/// How long another master may take to accept a connection before it counts as stopped.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+const EXAMPLES: &str = "\
+Stop all masters first, and run the command as the user that the master runs as. Without --apply, it checks the source and shows
+what it would do. Whatever the master's directory holds is kept in a subdirectory.
+
+Examples:
+  gabion-master restore --config master.toml --from /var/lib/gabion-master --apply
+  gabion-master restore --config master.toml --from /var/backups/gabion --apply
+  gabion-master restore --config master.toml --from /var/backups/gabion --number 12";
+
+/// The arguments of `gabion-master restore`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct RestoreArguments {
+    /// The configuration file of the master that is to run on the restored state.
+    #[arg(long, env = config::FILE_VARIABLE)]
+    pub(crate) config: Option<PathBuf>,
+    /// Change a setting: KEY=VALUE, with dots between tables.
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
+    pub(crate) set: Vec<Override>,
+    /// The directory of a surviving master, which may be this master's own, or a directory with backups.
+    #[arg(long, value_name = "DIR", required_unless_present = "empty")]
+    from: Option<PathBuf>,
+    /// The number of the backup to restore [default: the newest].
+    #[arg(long, value_name = "N", conflicts_with = "empty")]
+    number: Option<u64>,
+    /// Start without any files, because neither a master nor a backup is left. The files can then be salvaged.
+    #[arg(long, conflicts_with = "from")]
+    empty: bool,
+    /// Begin a timeline above this one. Only needed if health reports MASTERS_BEHIND after a restore, because of a wrong clock.
+    #[arg(long, value_name = "N")]
+    after_timeline: Option<u32>,
+    /// Restore although something listens at the address of another master.
+    #[arg(long)]
+    force: bool,
+    /// Carry out the restore.
+    #[arg(long)]
+    apply: bool,
+}
+
+/// Runs the command.
+pub(crate) fn run(arguments: &RestoreArguments, config: &Config) -> Result<(), WireError> {
+    restore(arguments, config).map_err(|Failed(mut error)| {
+        error.message = format!("cannot restore: {}", error.message);
+        error
+    })
+}
+
+fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> {
+    let key = config.root_key().map_err(|error| {
+        let error = WireError::new(ErrorCode::WrongKey, error.to_string());
+        error.help("a restore needs the cluster's original root key, which backups do not contain")
+    })?;
+    check_user(&config.dir)?;
+    let memory = Memory::new(MemoryLimits::default());
+    // Without --apply nothing is created, but a directory that exists is locked, so that a running master is noticed.
+    let target = (arguments.apply || Survivor::is_at(&config.dir)).then(|| Locked::new(&config.dir));
+    let target = target.transpose()?;
+    let source = open_source(arguments, &config.dir, &memory)?;
+    let (cluster, old_timeline) = source.origin.unwrap_or((key.cluster, Timeline::FIRST));
+    if cluster != key.cluster {
+        let message = format!(
+            "the source belongs to cluster {cluster}, but the root key to cluster {}",
+            key.cluster
+        );
+        let error = WireError::new(ErrorCode::WrongCluster, message);
+        return Err(error.help("set key_file to that cluster's original root key").into());
+    }
+    if !arguments.force {
+        check_others_are_stopped(config, &source)?;
+    }
+    let after = old_timeline.max(Timeline(arguments.after_timeline.unwrap_or(0)));
+    let timeline = after.next_at(wall_ms());
+    let aside = format!("before-restore-{timeline}");
+    eprintln!("{}", plan(config, &source, &aside));
+    let Some(target) = target.filter(|_| arguments.apply) else {
+        eprintln!("Nothing has been changed. Run the same command with --apply to restore.");
+        return Ok(());
+    };
+
+    let mut staged = source.stage(target, &memory)?;
+    begin_timeline(&mut staged, config, (cluster, timeline), source.state_of_ms)?;
+    let total = read::totals(staged.rows())?;
+    drop(source);
+    let node = MasterNode {
+        raft_address: config.raft_address().to_owned(),
+        client_address: config.client_address().to_owned(),
+    };
+    staged.install((cluster, timeline), (config.id, node), &aside)?;
+    // Timelines count seconds, and the next restore must get a higher one even if it starts from the same source.
+    while after.next_at(wall_ms()) == timeline && after.next_at(wall_ms() + 1000) != timeline {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    eprintln!(
+        "Restored {} with {} in timeline {timeline}.\nNext, start this master and all chunkservers, and run: gabion admin restore status --until-compared",
+        count(total.files, "file"),
+        size(total.bytes),
+    );
+    Ok(())
+}
+
+fn open_source(arguments: &RestoreArguments, own: &Path, memory: &Memory) -> Result<Source, Failed> {
+    let Some(from) = &arguments.from else {
+        return Ok(Source::empty());
+    };
+    let identify = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino()));
+    let found = identify(from).map_err(|error| {
+        let message = format!("cannot read {}: {error}", from.display());
+        WireError::new(ErrorCode::NotFound, message).help("name a master's directory, or a directory with backups")
+    })?;
+    match (Survivor::is_at(from), arguments.number) {
+        (false, number) => Source::backup(from, number, memory),
+        (true, None) => Source::survivor(from, identify(own).is_ok_and(|own| own == found), memory),
+        (true, Some(_)) => {
+            let message = format!(
+                "--number chooses a backup, but {} is a master's directory",
+                from.display()
+            );
+            Err(WireError::new(ErrorCode::InvalidArgument, message)
+                .help("leave --number out")
+                .into())
+        }
+    }
+}
+
+/// Refuses to run as another user than the owner of the master's directory, who could not read the new files.
+fn check_user(directory: &Path) -> Result<(), WireError> {
+    match directory.metadata() {
+        Ok(found) if found.uid() != 0 && found.uid() != rustix::process::geteuid().as_raw() => {
+            let message = format!("{} belongs to another user", directory.display());
+            let help = format!(
+                "run the command as that user: sudo -u '#{}' gabion-master restore …",
+                found.uid()
+            );
+            Err(WireError::new(ErrorCode::InvalidArgument, message).help(help))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses to restore while another master seems to run. A restore replaces the cluster, and a master that is still there has newer
+/// data than any backup.
+fn check_others_are_stopped(config: &Config, source: &Source) -> Result<(), WireError> {
+    let stored = source.members.iter().map(|(id, node)| (*id, &node.raft_address));
+    let listed = config.members.iter().map(|member| (member.id, &member.raft));
+    let others: std::collections::BTreeSet<_> = stored.chain(listed).collect();
+    for (id, address) in others {
+        let mut sockets = address.to_socket_addrs().into_iter().flatten();
+        if sockets.any(|socket| TcpStream::connect_timeout(&socket, PROBE_TIMEOUT).is_ok()) {
+            let message = format!("master {id} seems to be running at {}", printable(address));
+            return Err(WireError::new(ErrorCode::Conflict, message)
+                .why("a restore replaces all masters, and a surviving one may have newer data than this source")
+                .help("stop all masters first; if another program listens at that address, add --force"));
+        }
+    }
+    Ok(())
+}
+
+/// Says what the restore starts from, what it will do, and what may be lost.
+fn plan(config: &Config, source: &Source, aside: &str) -> String {
+    let time = source
+        .state_of_ms
+        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    let time = time.map_or_else(
+        || "an unknown time".to_owned(),
+        |time| time.strftime("%F %T UTC").to_string(),
+    );
+    let mut lines = match &source.kind {
+        Kind::Backup { number, manifest, .. } => vec![
+            format!("Backup {number} is intact. It was made at {time}, at log index {}.", manifest.source.index),
+            "All changes since then are lost: files that were written must be salvaged, and files that were deleted are listed as missing.".to_owned(),
+        ],
+        Kind::Survivor { survivor, end, .. } => {
+            let master = survivor.id.map_or_else(|| "the master".to_owned(), |id| format!("master {id}"));
+            let risk = match end.leader {
+                Some(leader) if Some(leader) == survivor.id => "It was the leader, so it lacks at most the changes of its last moment, and those of any leader after it.",
+                _ => "It was not the leader. The other masters may have acknowledged changes after that time, which are lost.",
+            };
+            vec![
+                format!("The directory of {master} is intact. Its log ends at index {}, and its last change was made at {time}.", end.index),
+                risk.to_owned(),
+                "If several masters have survived, restore from the one with the highest index.".to_owned(),
+            ]
+        }
+        Kind::Empty => vec!["The cluster will have no files. Their contents stay on the chunkservers, and can be salvaged.".to_owned()],
+    };
+    lines.push(format!(
+        "Master {} will be the only master, at {} for masters and {} for clients. All other masters will be refused.",
+        config.id,
+        config.raft_address(),
+        config.client_address()
+    ));
+    lines.push(format!(
+        "The cluster will have feature level {LEVEL_RECOVERY} or higher, so all chunkservers must run this release."
+    ));
+    if Survivor::is_at(&config.dir) {
+        lines.push(format!(
+            "The present state of this master will be kept in {}.",
+            config.dir.join(aside).display()
+        ));
+    }
+    lines.join("\n")
+}
+
+/// Applies the commands that begin `timeline` to the restored rows.
+fn begin_timeline(
+    staged: &mut Staged,
+    config: &Config,
+    (cluster, timeline): (ClusterId, Timeline),
+    state_of_ms: Option<i64>,
+) -> Result<(), Failed> {
+    let (restored_ms, level) = (wall_ms(), read::level(staged.rows())?.max(LEVEL_RECOVERY));
+    let event = note(
+        "RESTORED",
+        &format!("m{} was restored, and began timeline {timeline}", config.id),
+        restored_ms,
+    );
+    let commands = [
+        // These two change nothing unless the rows are empty.
+        Command::Bootstrap(Bootstrap {
+            cluster,
+            timeline: Timeline::FIRST,
+            settings: config.cluster_settings(),
+            wall_ms: restored_ms,
+        }),
+        Command::BeginTrash {
+            keep_ms: config.cluster.trash.millis(),
+        },
+        Command::SetLevel { level },
+        Command::Recovery(RecoveryStep::Restore {
+            timeline,
+            restored_ms,
+            state_of_ms,
+        }),
+        Command::RecordEvent {
+            event,
+            change: HealthChange::Nothing,
+        },
+    ];
+    for command in commands {
+        staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
+    }
+    Ok(())
+}

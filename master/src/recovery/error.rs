@@ -1,0 +1,65 @@
+//! Errors of a restore, in terms that suit an operator who has no running cluster.
+
+use gabion_protocol::backup::BackupError;
+use gabion_protocol::error::{ErrorCode, WireError};
+
+use crate::raft::StartError;
+use crate::raft::directory::DirectoryError;
+use crate::space::is_full;
+use crate::state::rows::{RowsError, says_newer};
+use crate::store::StoreError;
+
+/// Why a restore or a verification has failed.
+#[derive(Debug)]
+pub(super) struct Failed(pub(super) WireError);
+
+impl From<StartError> for Failed {
+    fn from(error: StartError) -> Self {
+        // The advice for a running cluster does not apply here.
+        let text = error.to_string().replace("; replace this master under a new id", "");
+        let (code, help) = match &error {
+            StartError::Directory(DirectoryError::InUse { path, pid }) => {
+                let message = format!("a master is running on {} as process {pid}", path.display());
+                return Self(WireError::new(ErrorCode::Conflict, message).help("stop all masters first"));
+            }
+            _ if is_full(&error) => (
+                ErrorCode::NoSpace,
+                "free space on that disk, then run the command again",
+            ),
+            _ if says_newer(&text) => (ErrorCode::WrongVersion, "use the release that the cluster last ran"),
+            _ if error.is_damage() => (
+                ErrorCode::Corrupt,
+                "restore from another master's directory or another backup",
+            ),
+            _ => (
+                ErrorCode::DiskFailed,
+                "check the path, its permissions and its disk, then run the command again",
+            ),
+        };
+        Self(WireError::new(code, text).help(help))
+    }
+}
+
+impl From<StoreError> for Failed {
+    fn from(error: StoreError) -> Self {
+        StartError::from(error).into()
+    }
+}
+
+impl From<RowsError> for Failed {
+    fn from(error: RowsError) -> Self {
+        StartError::from(error).into()
+    }
+}
+
+impl From<BackupError> for Failed {
+    fn from(error: BackupError) -> Self {
+        Self(error.into())
+    }
+}
+
+impl From<WireError> for Failed {
+    fn from(error: WireError) -> Self {
+        Self(error)
+    }
+}

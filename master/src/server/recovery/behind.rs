@@ -1,0 +1,65 @@
+//! Masters that are behind their chunkservers, because they run on old copies of their directories or a restore has replaced
+//! them. Whatever they accept is lost as soon as the operator notices, so they accept nothing.
+
+use std::time::Duration;
+
+use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::health::{RecoveryFacts, describe_overruled};
+use gabion_protocol::ids::Timeline;
+use gabion_protocol::messages::master::{Admin, Query, Request};
+
+use crate::server::shared::Master;
+use crate::state::key::{self, LastBackupKey};
+use crate::state::{read, restored};
+
+impl Master {
+    /// Returns the term in which this master leads and the higher one that most chunkservers have obeyed, if they have.
+    fn overruled(&self) -> Option<(u64, u64)> {
+        // Almost always there is none, and this saves a look at the leadership.
+        self.memory.obeyed_terms.above(0)?;
+        let own = self.epoch()?.term;
+        Some((own, self.memory.obeyed_terms.above(own)?))
+    }
+
+    /// Refuses changes while this master is behind. If a restore has replaced it, it also refuses to read files, so that clients
+    /// which still list it go on to the restored masters.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NoLeader`], after which clients try other masters.
+    pub(in crate::server) fn check_not_behind(&self, request: &Request) -> Result<(), WireError> {
+        let Some((own, theirs)) = self.overruled() else {
+            return Ok(());
+        };
+        let is_replaced = Timeline::of_number(theirs) > Timeline::of_number(own);
+        let is_refused = match request {
+            Request::Command { .. } | Request::Commands(_) | Request::Append(_) => true,
+            // A backup of the outdated state could push the last good one out.
+            Request::Admin(Admin::Backup(_)) => true,
+            Request::OpenSession | Request::OpenTimedSession | Request::Register(_) => is_replaced,
+            _ => is_replaced && request.query().is_some_and(|(query, _)| *query != Query::Status),
+        };
+        if !is_refused {
+            return Ok(());
+        }
+        let error = WireError::new(ErrorCode::NoLeader, describe_overruled(own, theirs));
+        Err(error
+            .action(Action::Retry { after_ms: 100 })
+            .help("see: gabion admin health"))
+    }
+
+    /// Returns what the health checks need to know about backups and restores.
+    pub(in crate::server) async fn recovery_facts(&self) -> Result<RecoveryFacts, WireError> {
+        let stored = self.read_stale(|view| {
+            let now = read::now(view)?;
+            let age = key::get(view, &LastBackupKey)?.map(|backup| now.0.saturating_sub(backup.at.0));
+            Ok((restored::is_open(view)?, age.map(Duration::from_millis)))
+        });
+        let (is_restore_open, backup_age) = stored.await?;
+        let limit = self.config.health.backup_age.0;
+        Ok(RecoveryFacts {
+            overruled: self.overruled(),
+            is_restore_open,
+            overdue_backup: backup_age.filter(|age| !limit.is_zero() && *age > limit),
+        })
+    }
+}

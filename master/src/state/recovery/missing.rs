@@ -1,0 +1,142 @@
+//! Lists the files that lack a chunk, by their paths: live files, those in the trash, and those that only a snapshot shows.
+//!
+//! No index leads from a chunk to its files, so this walks over all extents, and then over the old values that snapshots keep.
+
+use gabion_protocol::ids::{ChunkId, Ino, ServerId};
+use gabion_protocol::limits::{DEPTH_MAX, MESSAGE_BYTES_MAX};
+use gabion_protocol::messages::master::MissingFile;
+
+use crate::state::key::{
+    self, ChunkKey, Extent, ExtentKey, HistoryKey, InodeKey, Key as _, OldValue, ReplicaState, Revision, SnapshotKey,
+    TrashKey, Value as _,
+};
+use crate::state::rows::{Row, Rows, RowsError};
+use crate::state::{chunk_lookup, history};
+
+/// Rows that one page reads.
+const PAGE_ROWS: usize = 8192;
+/// A page ends when its paths have this many bytes, so that it fits into a message.
+const PAGE_BYTES: usize = MESSAGE_BYTES_MAX / 2;
+
+/// A page of files, and the key after which the next one begins.
+type Page = (Vec<MissingFile>, Option<Vec<u8>>);
+
+/// Returns a page of the files with a chunk that has no intact replica on a server for which `answers` is true. The page begins
+/// after the key `after`.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn missing_files(rows: &dyn Rows, answers: &dyn Fn(ServerId) -> bool, after: &[u8]) -> Result<Page, RowsError> {
+    let extents_end = key::prefix_end(ExtentKey::ALL);
+    let is_history = after >= &extents_end[..];
+    let prefix = if is_history { HistoryKey::ALL } else { ExtentKey::ALL };
+    let from = [after, &[0]].concat().max(prefix.to_vec());
+    let page = rows.scan(&from, &key::prefix_end(prefix), PAGE_ROWS)?;
+    let (mut files, mut bytes) = (Vec::<MissingFile>::new(), 0);
+    for (count, row) in (1..).zip(&page) {
+        if let Some(found) = missing_part(rows, answers, row)? {
+            match files.last_mut() {
+                Some(last) if (&last.path, last.is_in_trash) == (&found.path, found.is_in_trash) => {
+                    last.missing_bytes += found.missing_bytes;
+                }
+                _ => {
+                    bytes += found.path.len() + size_of::<MissingFile>();
+                    files.push(found);
+                }
+            }
+        }
+        if bytes >= PAGE_BYTES || count == PAGE_ROWS {
+            return Ok((files, Some(row.0.clone())));
+        }
+    }
+    Ok((files, (!is_history).then_some(extents_end)))
+}
+
+/// Returns the file to which `row` belongs, if the row is an extent, live or old, whose chunk is missing.
+fn missing_part(
+    rows: &dyn Rows,
+    answers: &dyn Fn(ServerId) -> bool,
+    (row_key, value): &Row,
+) -> Result<Option<MissingFile>, RowsError> {
+    let damaged = |why| key::corrupt(row_key, why);
+    let (extent_key, extent, valid) = match HistoryKey::decode(row_key) {
+        None => (key::decode(row_key)?, Extent::decode(value).map_err(damaged)?, None),
+        Some(HistoryKey { key, until }) => {
+            let Some(extent_key) = ExtentKey::decode(&key) else {
+                return Ok(None);
+            };
+            let old = OldValue::decode(value).map_err(damaged)?;
+            (
+                extent_key,
+                Extent::decode(&old.value).map_err(damaged)?,
+                Some(old.since..until),
+            )
+        }
+    };
+    if is_readable(rows, answers, extent.chunk)? {
+        return Ok(None);
+    }
+    let live = match valid {
+        None => live_path(rows, extent_key.ino)?,
+        Some(_) => None,
+    };
+    // A file that was removed keeps its live extents for a while, and a snapshot may show those.
+    let valid = valid.unwrap_or(extent.since..Revision(u64::MAX));
+    let found = match live {
+        Some(live) => Some(live),
+        None => snapshot_path(rows, extent_key.ino, valid)?.map(|path| (path, false)),
+    };
+    Ok(found.map(|(path, is_in_trash)| MissingFile {
+        path,
+        is_in_trash,
+        missing_bytes: extent.length,
+    }))
+}
+
+/// Returns whether a server that answers has a replica of `chunk` that it has not reported as damaged or absent.
+fn is_readable(rows: &dyn Rows, answers: &dyn Fn(ServerId) -> bool, chunk: ChunkId) -> Result<bool, RowsError> {
+    for replica in key::require(rows, &ChunkKey(chunk))?.replicas_in(ReplicaState::Live) {
+        if answers(replica.server) && !chunk_lookup::is_damaged(rows, replica.server, (chunk, replica.number))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Walks up from `ino` as of the revision `at`, until `top` or an inode without a parent. Returns where the walk has ended, and
+/// the path below that inode.
+fn walk_up(rows: &dyn Rows, mut ino: Ino, top: Ino, at: Option<Revision>) -> Result<(Ino, String), RowsError> {
+    let mut path = String::new();
+    for _ in 0..=DEPTH_MAX {
+        let parent = history::get(rows, &InodeKey(ino), at)?.map(|inode| inode.parent);
+        match parent.filter(|parent| ino != top && ino != Ino::ROOT && parent.ino != key::Parent::NOWHERE) {
+            Some(parent) => (ino, path) = (parent.ino, format!("/{}{path}", parent.name)),
+            None => break,
+        }
+    }
+    Ok((ino, path))
+}
+
+/// Returns the path of a file, and whether that is its former path because it is in the trash. Uploads and files that were
+/// removed permanently have none.
+fn live_path(rows: &dyn Rows, ino: Ino) -> Result<Option<(String, bool)>, RowsError> {
+    Ok(match walk_up(rows, ino, Ino::ROOT, None)? {
+        (Ino::ROOT, path) => Some((path, false)),
+        (top, below) => key::get(rows, &TrashKey(top))?.map(|trash| (format!("{}{below}", trash.path), true)),
+    })
+}
+
+/// Returns the path of a file in the first snapshot that shows it at one of the revisions `valid`.
+fn snapshot_path(rows: &dyn Rows, ino: Ino, valid: std::ops::Range<Revision>) -> Result<Option<String>, RowsError> {
+    for (SnapshotKey { root, name }, snapshot) in key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)? {
+        if !valid.contains(&snapshot.moment) {
+            continue;
+        }
+        let (top, below) = walk_up(rows, ino, root, Some(snapshot.moment))?;
+        if top == root {
+            let (_, directory) = walk_up(rows, root, Ino::ROOT, None)?;
+            return Ok(Some(format!("{directory}/.snapshot/{name}{below}")));
+        }
+    }
+    Ok(None)
+}
