@@ -26,7 +26,7 @@ getent passwd gabion >/dev/null ||
   useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin --comment 'Gabion servers' gabion
 
 %preun
-if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'gabion-*.service' || true; fi
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'gabion-*.timer' 'gabion-*.service' || true; fi
 
 %files
 %dir /etc/gabion
