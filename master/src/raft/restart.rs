@@ -8,15 +8,17 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::ids::{ClusterId, MasterId, Timeline};
+use gabion_protocol::wal_tail;
 use openraft::EntryPayload;
 use rocksdb::{DB, WriteBatch, WriteOptions};
 
 use super::codec::{self, AppliedState};
 use super::directory::{self, COMPLETE};
 use super::log_chain::LogError;
+use super::log_store::Tail;
 use super::node::StartError;
 use super::snapshots::Snapshots;
-use super::types::{Entry, MasterNode, Membership, StoredMembership, Vote, log_id};
+use super::types::{Entry, LogId, MasterNode, Membership, StoredMembership, Vote, log_id};
 use super::{LOG_DIR, SNAPSHOT_DIR, STATE_DIR, installation, log_keys, log_scan};
 use crate::state::rows::{Batch, Rows};
 use crate::state::{LogAt, Reply, apply_bytes, level};
@@ -38,15 +40,18 @@ pub(crate) struct Survivor {
     pub(crate) id: Option<u64>,
     /// The directory with its newest rows.
     pub(crate) rows: PathBuf,
-    log: DB,
+    /// The last entry that these rows contain.
+    applied: Option<LogId>,
+    /// Its log, unless that is missing.
+    log: Option<DB>,
     log_path: PathBuf,
 }
 
 /// How a survivor's log ends.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogEnd {
-    /// The index of the last entry.
-    pub(crate) index: u64,
+    /// The term and the index of the last entry. Of two logs, the one with the higher pair is the newer one.
+    pub(crate) last: (u64, u64),
     /// The last leader that the master has followed, which may be itself.
     pub(crate) leader: Option<u64>,
 }
@@ -57,42 +62,74 @@ impl Survivor {
         path.join(STATE_DIR).exists() || path.join(LOG_DIR).exists() || installation::is_pending(path)
     }
 
-    /// Opens the directory `path`, whose lock the caller holds.
+    /// Opens the directory `path`, whose lock the caller holds. It may lack its log, or its rows if it has a snapshot: an operator
+    /// moves a part away that is damaged.
     pub(crate) fn open(path: &Path, memory: &Memory) -> Result<Self, StartError> {
         let root = path.join(STATE_DIR);
-        let missing = || StoreError::damaged(root.join("CURRENT"), "the file is missing");
-        let mut rows = root.join(states::current_number(&root)?.ok_or_else(missing)?.to_string());
+        let current = states::current_number(&root)?.map(|number| root.join(number.to_string()));
         // A crash while a snapshot was being installed leaves the rows behind it.
-        if let Some(snapshot) = Snapshots::newest(&path.join(SNAPSHOT_DIR))? {
-            let end = |path: &Path| Ok::<_, StoreError>(StateDb::open_read_only(path, memory)?.applied()?.last);
-            if end(&snapshot)? > end(&rows)? {
-                rows = snapshot;
-            }
+        let mut copies = Vec::new();
+        for copy in Snapshots::newest(&path.join(SNAPSHOT_DIR))?.into_iter().chain(current) {
+            copies.push((StateDb::open_read_only(&copy, memory)?.applied()?.last, copy));
         }
+        let newest = copies.into_iter().max_by_key(|(last, _)| *last);
+        let (applied, rows) =
+            newest.ok_or_else(|| StoreError::damaged(&root, "it holds no rows, and there is no snapshot"))?;
         let log_path = path.join(LOG_DIR);
         Ok(Self {
             id: directory::owner(path)?,
             rows,
-            log: log_scan::open_read_only(&log_path)?,
+            applied,
+            log: log_path.exists().then(|| open_log(&log_path)).transpose()?,
             log_path,
         })
     }
 
-    /// Verifies the log, and passes each logged command to `each`.
+    /// Returns whether the directory has a log.
+    pub(crate) fn has_log(&self) -> bool {
+        self.log.is_some()
+    }
+
+    /// Verifies the log, and passes each logged command to `each`. Damage in entries that the rows contain does no harm; `each`
+    /// may then see commands twice.
     pub(crate) fn read_log(&self, each: &mut dyn FnMut(&[u8])) -> Result<LogEnd, StartError> {
-        let tail = log_scan::scan(&self.log, &self.log_path, 0, &mut |entry| {
+        let mut pass = |entry: &Entry| {
             if let EntryPayload::Normal(command) = &entry.payload {
                 each(&command.0);
             }
             Ok(())
-        })?;
+        };
+        let tail = match self.scan(0, &mut pass) {
+            Err(error) if error.is_damage() => self.scan(self.applied.map_or(0, |last| last.index), &mut pass),
+            tail => tail,
+        }?;
         Ok(LogEnd {
-            index: tail.last.map_or(0, |last| last.index),
+            last: tail
+                .last
+                .max(self.applied)
+                .map_or((0, 0), |last| (last.leader_id.term, last.index)),
             leader: tail
                 .vote
                 .filter(|vote| vote.committed)
                 .map(|vote| vote.leader_id.node_id),
         })
+    }
+
+    fn scan(&self, from: u64, each: &mut dyn FnMut(&Entry) -> Result<(), LogError>) -> Result<Tail, LogError> {
+        match &self.log {
+            Some(log) => log_scan::scan(log, &self.log_path, from, each),
+            None => Ok(Tail::default()),
+        }
+    }
+}
+
+/// Opens a log for reading. As a start would, this first removes the zeros that a power cut may have left at its end.
+fn open_log(path: &Path) -> Result<DB, LogError> {
+    match log_scan::open_read_only(path) {
+        Err(error) if error.is_damage() && matches!(wal_tail::trim_zero_tail(path), Ok(Some(_))) => {
+            log_scan::open_read_only(path)
+        }
+        opened => opened,
     }
 }
 
@@ -112,6 +149,12 @@ impl Locked {
         installation::complete(path)?;
         let path = path.to_owned();
         Ok(Self { path, _lock: lock })
+    }
+
+    /// Returns the timeline of the last restore into this directory.
+    pub(crate) fn timeline(&self) -> Timeline {
+        let boot = std::fs::read_to_string(self.path.join("boot")).unwrap_or_default();
+        Timeline::of_number(boot.trim().parse().unwrap_or(0))
     }
 
     /// Begins to write the new content of the directory. `fill` puts the files of the rows into the directory that it is given; if
@@ -162,7 +205,7 @@ impl Staged {
     pub(crate) fn replay(&mut self, survivor: &Survivor) -> Result<(), StartError> {
         let mut result = Ok(());
         let from = self.applied.last.map_or(0, |last| last.index);
-        log_scan::scan(&survivor.log, &survivor.log_path, from, &mut |entry| {
+        survivor.scan(from, &mut |entry| {
             if result.is_ok() {
                 result = self.replay_entry(entry, &survivor.log_path);
             }

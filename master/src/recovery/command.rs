@@ -9,6 +9,7 @@ use gabion_protocol::config::Override;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::ids::{ClusterId, Timeline};
+use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
 
@@ -97,7 +98,13 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         check_others_are_stopped(config, &source)?;
     }
     let after = old_timeline.max(Timeline(arguments.after_timeline.unwrap_or(0)));
+    let after = after.max(target.as_ref().map_or(Timeline::FIRST, Locked::timeline));
     let timeline = after.next_at(wall_ms());
+    if timeline == after.next_at(0) {
+        eprintln!(
+            "Warning: this machine's clock is behind timeline {after}. Correct it if it is wrong. Otherwise, pass --after-timeline {timeline} to any later restore on another machine."
+        );
+    }
     let aside = format!("before-restore-{timeline}");
     eprintln!("{}", plan(config, &source, &aside));
     let Some(target) = target.filter(|_| arguments.apply) else {
@@ -107,6 +114,7 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
 
     let mut staged = source.stage(target, &memory)?;
     begin_timeline(&mut staged, config, (cluster, timeline), source.state_of_ms)?;
+    cancel_drop_orders(&mut staged)?;
     let total = read::totals(staged.rows())?;
     drop(source);
     let node = MasterNode {
@@ -200,13 +208,14 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
         Kind::Survivor { survivor, end, .. } => {
             let master = survivor.id.map_or_else(|| "the master".to_owned(), |id| format!("master {id}"));
             let risk = match end.leader {
+                _ if !survivor.has_log() => "Its log is missing, so all changes after that time are lost.",
                 Some(leader) if Some(leader) == survivor.id => "It was the leader, so it lacks at most the changes of its last moment, and those of any leader after it.",
                 _ => "It was not the leader. The other masters may have acknowledged changes after that time, which are lost.",
             };
             vec![
-                format!("The directory of {master} is intact. Its log ends at index {}, and its last change was made at {time}.", end.index),
+                format!("The directory of {master} is intact. Its log ends in term {} at index {}, and its last change was made at {time}.", end.last.0, end.last.1),
                 risk.to_owned(),
-                "If several masters have survived, restore from the one with the highest index.".to_owned(),
+                "If several masters have survived, restore from the one with the highest term, and among those the highest index.".to_owned(),
             ]
         }
         Kind::Empty => vec!["The cluster will have no files. Their contents stay on the chunkservers, and can be salvaged.".to_owned()],
@@ -266,6 +275,22 @@ fn begin_timeline(
     ];
     for command in commands {
         staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
+    }
+    Ok(())
+}
+
+/// Deletes the rows of replicas that were ordered to be dropped. Masters that ran on an outdated state may have given those orders
+/// in error. A replica that still exists is then adopted, salvaged, or removed when the restore is finished.
+fn cancel_drop_orders(staged: &mut Staged) -> Result<(), Failed> {
+    for (server, _) in read::servers(staged.rows())? {
+        let mut after = None;
+        loop {
+            let done = read::drop_orders_in_turn(staged.rows(), server, after, BATCH_ROWS_MAX)?;
+            let Some(last) = done.last() else { break };
+            after = Some(*last);
+            let command = Command::ReplicasDropped { server, done };
+            staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
+        }
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ impl From<StartError> for Failed {
             _ if says_newer(&text) => (ErrorCode::WrongVersion, "use the release that the cluster last ran"),
             _ if error.is_damage() => (
                 ErrorCode::Corrupt,
-                "restore from another master's directory or another backup",
+                "use another master or a backup; as a last resort, move the damaged `raft` or `state` out of the master's directory",
             ),
             _ => (
                 ErrorCode::DiskFailed,

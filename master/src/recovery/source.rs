@@ -99,7 +99,7 @@ impl Source {
             let newest = events::page(&view, EventsFrom::Newest(1), 0)?;
             state_of_ms = newest.events.last().map(|event| event.time_ms);
         }
-        let mut end = survivor.read_log(&mut |command| match Command::decode(command) {
+        let end = survivor.read_log(&mut |command| match Command::decode(command) {
             Ok(Command::Bootstrap(first)) => {
                 origin = origin.or(Some((first.cluster, first.timeline)));
                 state_of_ms = state_of_ms.max(Some(first.wall_ms));
@@ -108,7 +108,6 @@ impl Source {
             Ok(Command::RecordEvent { event, .. }) => state_of_ms = state_of_ms.max(Some(event.time_ms)),
             _ => {}
         })?;
-        end.index = end.index.max(view.applied_index()?);
         if origin.is_none() {
             let message = format!(
                 "{} belongs to a master that never received the cluster's state",

@@ -131,10 +131,14 @@ impl Master {
             (proven, tracker.replicas, tracker.complete, tracker.listed.take())
         });
         if !proven.is_empty() {
-            self.act_on(server, &proven, (replicas, complete), term).await?;
-            self.memory
-                .inventories
-                .with(server, term, |tracker| tracker.is_logging = false);
+            let logged = self.act_on(server, &proven, (replicas, complete), term).await;
+            self.memory.inventories.with(server, term, |tracker| {
+                tracker.is_logging = false;
+                if logged.is_err() {
+                    tracker.compare_again();
+                }
+            });
+            logged?;
         }
         // Not before the missing replicas are logged: the listing verifies the others.
         if let Some((bucket, asked)) = listed {
@@ -153,12 +157,19 @@ impl Master {
         term: u64,
     ) -> Result<(), WireError> {
         // After a restore, differences are expected, and `gabion admin restore status` sums them up.
-        if !self.read_stale(|view| restored::is_open(view)).await? {
+        let is_restored = self.read_stale(|view| restored::is_open(view)).await?;
+        if !is_restored {
             log_differences(server, proven, complete);
         }
         self.adopt_replicas(server, proven, term).await?;
         let stopped = async || self.read_stale(move |view| inventory::doubt(view, server)).await;
-        for command in commands(server, proven, replicas, complete, self.config.inventory.keep_unknown.0) {
+        for command in commands(
+            server,
+            proven,
+            replicas,
+            (complete, is_restored),
+            self.config.inventory.keep_unknown.0,
+        ) {
             self.propose_in_term(term, &command).await?;
         }
         if !proven.unknown.is_empty()
@@ -269,7 +280,13 @@ fn log_differences(server: ServerId, proven: &Differences, complete: bool) {
 }
 
 /// Returns the commands that log the proven differences. A replica that was never given out gets none: it must not be touched.
-fn commands(server: ServerId, proven: &Differences, held: u64, complete: bool, keep: Duration) -> Vec<Command> {
+fn commands(
+    server: ServerId,
+    proven: &Differences,
+    held: u64,
+    (complete, is_restored): (bool, bool),
+    keep: Duration,
+) -> Vec<Command> {
     let batches = |replicas: &std::collections::BTreeSet<ReplicaId>| -> Vec<Vec<ReplicaId>> {
         let replicas: Vec<_> = replicas.iter().copied().collect();
         replicas.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec).collect()
@@ -290,7 +307,8 @@ fn commands(server: ServerId, proven: &Differences, held: u64, complete: bool, k
             what: what.to_owned(),
         };
         let found = replicas.into_iter().map(damage);
-        commands.push(if complete {
+        // After a restore there may be millions, and a server looks at only a few dozen a second.
+        commands.push(if complete && !is_restored {
             let found = found.map(|damage| (server, damage)).collect();
             Command::DamageSuspected { found }
         } else {

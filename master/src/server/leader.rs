@@ -70,6 +70,10 @@ async fn lead(master: &Master, term: u64) {
         let advance = now.saturating_sub(last).min(period * TICKS_MAX);
         // Also if the tick fails: its outcome is in doubt, and the same time must not pass twice.
         last = now;
+        // Uploads that an outdated state takes for abandoned may have been committed, so they must not expire.
+        if master.overruled().is_some() {
+            continue;
+        }
         if let Err(error) = tick(master, term, advance).await {
             tracing::debug!(%error, "state time did not move");
         }

@@ -21,7 +21,7 @@ use super::reply::{Outcome, Refusal};
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx, at_most};
 use super::uploads::{self, Owner};
-use super::{chunks, compaction, holes, lookup, names, replicas, totals, write_leases};
+use super::{chunks, compaction, holes, lookup, names, replicas, restored, totals, write_leases};
 
 /// The feature level from which on a file's generation wraps around. Below it, the generation stops at its maximum.
 const WRAP_LEVEL: u32 = 3;
@@ -329,7 +329,9 @@ pub(super) fn update(
     holes::count(tx, content, after + cleared, before + stored);
     inode.generation = match tx.world.level >= WRAP_LEVEL {
         // Clients take generation 0 for a file that has not changed since its upload.
-        true => inode.generation.checked_add(1).unwrap_or(1),
+        true => restored::generation_after(tx, file, inode.generation)
+            .checked_add(1)
+            .unwrap_or(1),
         false => inode.generation.saturating_add(1),
     };
     inode.modified_ms = wall_ms;

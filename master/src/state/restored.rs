@@ -1,10 +1,13 @@
 //! What other commands need to know about the last restore. [`super::recovery`] makes and finishes it.
 
-use gabion_protocol::ids::{ChunkId, ServerId, VolumeId};
+use gabion_protocol::ids::{ChunkId, Ino, ServerId, Timeline, VolumeId};
 
 use super::key::{self, ClusterKey, CountersKey, RestoreKey};
 use super::rows::{Rows, RowsError};
 use super::tx::Tx;
+
+/// How many generations each timeline has for a file that is older than the timeline.
+const GENERATIONS: u32 = 1 << 24;
 
 /// Returns whether a restore is open. No chunk may be deleted then: what the restored state takes for garbage may belong to a
 /// file that was completed after the backup.
@@ -40,4 +43,18 @@ pub(super) fn record_removal(tx: &mut Tx<'_>, server: ServerId) -> Result<(), Ro
         tx.put(&RestoreKey, &restore);
     }
     Ok(())
+}
+
+/// Returns the generation from which the next change of `file` counts on, if it has `generation` now.
+///
+/// Clients may remember versions of the file that a restore has undone, for example as ETags. A new change must not get one of
+/// those. So a file from before the restore continues in a range of generations that depends on the timeline.
+pub(super) fn generation_after(tx: &Tx<'_>, file: Ino, generation: u32) -> u32 {
+    let timeline = tx.world.cluster.timeline;
+    let first = (1 << 31) + timeline.0.wrapping_mul(0x9e37_79b1) % ((1 << 31) - GENERATIONS);
+    if Timeline::of_number(file.0) >= timeline || (first..first + GENERATIONS).contains(&generation) {
+        generation
+    } else {
+        first
+    }
 }

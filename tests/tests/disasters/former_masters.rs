@@ -5,7 +5,7 @@ use gabion_tests::files::assert_right;
 use gabion_tests::{Cluster, DEADLINE, MIB};
 
 use super::procedure::Procedure;
-use super::{copy, kill_masters, plan, restore, upload};
+use super::{back_up, copy, kill_masters, plan, restore, upload};
 
 /// Returns how a client reaches only `masters`.
 fn access_to(cluster: &Cluster, masters: &[&str]) -> Access {
@@ -126,6 +126,7 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
         cluster.make_leader(&cluster.follower());
     }
     upload(&cluster, "/new", MIB + 2);
+    back_up(&cluster).run().ok();
     // A heartbeat to the last leader makes each chunkserver store its term.
     cluster.fresh_status();
     kill_masters(&mut cluster);
@@ -140,6 +141,10 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
         .args(["--wait", "2s", "mkdir", "/lost"])
         .run()
         .fails(5, &["old copies"]);
+    back_up(&cluster)
+        .args(["--keep", "1"])
+        .run()
+        .fails(4, &["older state than the last backup"]);
 
     Procedure::read("disaster-recovery.md", "Restore from a surviving master", "m1").run(&mut cluster);
     cluster.wait_ready();

@@ -61,6 +61,8 @@ impl Procedure {
                 cluster.start(&self.master);
                 return None;
             }
+            // Tests run everything as one user.
+            ["install" | "chown", ..] => return None,
             ["gabion", "admin", "raft", "add", id, ..] => {
                 let joining = cluster.prepare_joining_master();
                 assert_eq!(joining, format!("m{id}"));

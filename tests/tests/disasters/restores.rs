@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::messages::master::ReplicaState;
+use gabion_protocol::Ino;
+use gabion_protocol::messages::master::{AttributeFilter, ReplicaState};
 use gabion_tests::catalogue::{self, assert_same};
-use gabion_tests::cluster::in_state;
+use gabion_tests::cluster::{fs_path, in_state};
 use gabion_tests::command::Tool;
 use gabion_tests::files::assert_right;
-use gabion_tests::load::Load;
+use gabion_tests::load::{Load, connect};
 use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, skip, syscalls, until};
 use serde_json::Value;
 
@@ -225,8 +226,9 @@ fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
         let mut cluster = Cluster::plan().host(released::HOST).left_in(dir).prepare();
         let index = |master: &String| {
             let shown = restore(&cluster, master, &cluster.node(master).dir).run().ok().stderr;
-            let (_, rest) = shown.split_once("ends at index ").unwrap();
-            rest.split(',').next().unwrap().parse::<u64>().unwrap()
+            let (_, rest) = shown.split_once("ends in term ").unwrap();
+            let numbers = rest.split([' ', ',']).filter_map(|word| word.parse().ok());
+            numbers.take(2).collect::<Vec<u64>>()
         };
         let best = cluster.masters().into_iter().max_by_key(index).unwrap();
         let mut source = cluster.node(&best).dir.clone();
@@ -248,5 +250,55 @@ fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
             assert_same(&kept[part], &now[part]);
         }
         cluster.assert_clean();
+    }
+}
+
+#[test]
+fn a_survivor_that_lacks_its_log_or_its_rows_is_still_a_source() {
+    let mut cluster = plan().masters(1).start();
+    upload(&cluster, "/in-snapshot", 10);
+    operate(&cluster, "admin raft snapshot");
+    until("the snapshot is there", DEADLINE, || cluster.status().snapshot);
+    upload(&cluster, "/in-log", 10);
+    cluster.kill("m1");
+    let (dir, partial) = (cluster.node("m1").dir.clone(), cluster.scratch("partial"));
+    copy(&dir, &cluster.scratch("whole"));
+    for (lost, said) in [("state", "Restored 2 files"), ("raft", "Its log is missing")] {
+        copy(&cluster.scratch("whole"), &partial);
+        std::fs::remove_dir_all(partial.join(lost)).unwrap();
+        let restored = restore(&cluster, "m1", &partial).arg("--apply").run().ok();
+        assert!(restored.stderr.contains(said), "{restored}");
+    }
+    cluster.start("m1");
+    cluster.wait_ready();
+    assert!(cluster.stat("/in-snapshot").is_some());
+}
+
+#[test]
+fn a_version_that_the_restore_has_undone_is_not_used_again() {
+    let mut cluster = plan().masters(1).start();
+    upload(&cluster, "/f", 10);
+    back_up(&cluster).run().ok();
+    let append = |cluster: &Cluster, text: &str| {
+        cluster
+            .gabion()
+            .args(["append", "-", "/f"])
+            .run_with(text.as_bytes())
+            .ok();
+        let stat = async {
+            let root = connect(&cluster.access()).await.at(Ino::ROOT);
+            root.stat(&fs_path("/f"), AttributeFilter::None).await.unwrap()
+        };
+        cluster.runtime().block_on(stat).generation
+    };
+    let mut versions = vec![append(&cluster, "lost")];
+    for text in ["once", "more"] {
+        cluster.kill("m1");
+        restore(&cluster, "m1", &backups(&cluster)).arg("--apply").run().ok();
+        cluster.start("m1");
+        cluster.wait_ready();
+        let version = append(&cluster, text);
+        assert!(!versions.contains(&version), "{version:?}");
+        versions.push(version);
     }
 }

@@ -161,7 +161,7 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
     lines.push(match missing {
         0 => "No file lacks a chunk.".to_owned(),
         _ => format!(
-            "Chunks are missing from {}. If all chunkservers are up, these files were deleted or changed after the backup.",
+            "Chunks are missing from {}. If all chunkservers are up, these files were deleted, changed or compacted after the backup. Salvage brings back the last two kinds.",
             text::count(missing, "file")
         ),
     });

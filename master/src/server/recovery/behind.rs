@@ -6,7 +6,7 @@ use std::time::Duration;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::health::{RecoveryFacts, describe_overruled};
 use gabion_protocol::ids::Timeline;
-use gabion_protocol::messages::master::{Admin, Query, Request};
+use gabion_protocol::messages::master::{Query, Request};
 
 use crate::server::shared::Master;
 use crate::state::key::{self, LastBackupKey};
@@ -14,7 +14,7 @@ use crate::state::{read, restored};
 
 impl Master {
     /// Returns the term in which this master leads and the higher one that most chunkservers have obeyed, if they have.
-    fn overruled(&self) -> Option<(u64, u64)> {
+    pub(in crate::server) fn overruled(&self) -> Option<(u64, u64)> {
         // Almost always there is none, and this saves a look at the leadership.
         self.memory.obeyed_terms.above(0)?;
         let own = self.epoch()?.term;
@@ -33,8 +33,6 @@ impl Master {
         let is_replaced = Timeline::of_number(theirs) > Timeline::of_number(own);
         let is_refused = match request {
             Request::Command { .. } | Request::Commands(_) | Request::Append(_) => true,
-            // A backup of the outdated state could push the last good one out.
-            Request::Admin(Admin::Backup(_)) => true,
             Request::OpenSession | Request::OpenTimedSession | Request::Register(_) => is_replaced,
             _ => is_replaced && request.query().is_some_and(|(query, _)| *query != Query::Status),
         };

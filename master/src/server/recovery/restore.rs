@@ -4,19 +4,14 @@ use std::collections::BTreeSet;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
-use gabion_protocol::inventory::BUCKETS;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, FINDING_DETAILS_MAX};
 use gabion_protocol::messages::master::{Health, RecoveryAnswer, Response, RestoreRequest, RestoreStatus};
 
 use crate::plan::inventory::Differences;
 use crate::server::shared::{Master, batches, read_many};
-use crate::state::key::{self, ClusterKey, DamageKey, Key as _, RestoreKey};
+use crate::state::key::{self, ClusterKey, RestoreKey};
 use crate::state::recovery::{self, RecoveryStep};
-use crate::state::rows::{Rows, RowsError};
 use crate::state::{Command, conditions, read};
-
-/// Damage reports that are read at a time.
-const REPORTS_PAGE: usize = 4096;
 
 impl Master {
     /// Carries out an operator's request about the last restore.
@@ -54,8 +49,7 @@ impl Master {
         let (compared, unclaimed) = {
             let trackers = self.memory.inventories.servers.lock();
             let current = || trackers.iter().filter(|(_, tracker)| tracker.term == term);
-            let compared = current()
-                .filter(|(_, tracker)| tracker.reported_buckets() == usize::from(BUCKETS) && tracker.is_compared());
+            let compared = current().filter(|(_, tracker)| tracker.is_compared());
             let compared: BTreeSet<ServerId> = compared.map(|(id, _)| *id).collect();
             (compared, current().map(|(_, tracker)| tracker.forgotten()).sum())
         };
@@ -63,7 +57,6 @@ impl Master {
             let Some(restore) = key::get(view, &RestoreKey)? else {
                 return Ok(None);
             };
-            let rereading = servers_with_open_reports(view)?;
             let (mut silent, mut comparing) = (Vec::new(), Vec::new());
             for (id, server) in read::servers(view)? {
                 if server.retired || conditions::was_removed(view, id)? {
@@ -71,7 +64,7 @@ impl Master {
                 }
                 if at.fleet.health(id, server.incarnation, at.now) == Health::Lost {
                     silent.push(server.name);
-                } else if !compared.contains(&id) || rereading.contains(&id) {
+                } else if !compared.contains(&id) {
                     comparing.push(server.name);
                 }
             }
@@ -115,19 +108,5 @@ impl Master {
             self.propose_in_term(term, &command).await?;
         }
         Ok(())
-    }
-}
-
-/// Returns the servers that still have to read a replica again before it is known to be intact or gone.
-fn servers_with_open_reports(rows: &dyn Rows) -> Result<BTreeSet<ServerId>, RowsError> {
-    let (mut servers, mut after) = (BTreeSet::new(), None);
-    loop {
-        let page = key::scan_after::<DamageKey>(rows, DamageKey::ALL, after.as_ref(), REPORTS_PAGE)?;
-        let open = page.iter().filter(|(_, damage)| !damage.confirmed);
-        servers.extend(open.map(|(report, _)| report.server));
-        match page.into_iter().next_back() {
-            Some((last, _)) => after = Some(last),
-            None => return Ok(servers),
-        }
     }
 }

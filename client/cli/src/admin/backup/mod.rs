@@ -91,6 +91,7 @@ async fn back_up(
 
 /// Fetches the files of which the directory has no intact copy, and returns their total size.
 async fn copy_files(export: &StateExport, writer: &BackupWriter) -> Result<u64, Failure> {
+    writer.check_newer(&export.manifest().source)?;
     let mut copied = 0;
     for (position, file) in (0..).zip(&export.manifest().files) {
         if writer.has(file) {

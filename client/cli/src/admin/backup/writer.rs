@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use gabion_client::terminal::Failure;
 use gabion_protocol::backup::{BackupDirectory, Manifest, hash_file};
 use gabion_protocol::keys::unhex;
-use gabion_protocol::messages::master::BackupFile;
+use gabion_protocol::messages::master::{BackupFile, BackupSource};
 use gabion_protocol::{ClusterId, ErrorCode, MasterId, WireError};
 
 /// The name of a file while it is being written. A later backup overwrites what an interrupted one has left.
@@ -94,6 +94,23 @@ impl BackupWriter {
     /// Returns the master that made the last backup.
     pub(super) fn last_master(&self) -> Option<MasterId> {
         self.last.as_ref().map(|last| last.source.master)
+    }
+
+    /// Refuses a state that is older than the last backup. It would become the one that a restore takes, and push the good one out.
+    pub(super) fn check_newer(&self, source: &BackupSource) -> Result<(), Failure> {
+        let position = |source: &BackupSource| (source.timeline, source.index);
+        if self
+            .last
+            .as_ref()
+            .is_none_or(|last| position(&last.source) <= position(source))
+        {
+            return Ok(());
+        }
+        Err(Failure::code(
+            ErrorCode::Conflict,
+            "the masters have an older state than the last backup, so no backup is made",
+            "they may run on old copies of their directories, or a restore has replaced them; see: gabion admin health",
+        ))
     }
 
     /// Returns whether the directory has an intact copy of `file`. The copy is read, because damage to a shared file would

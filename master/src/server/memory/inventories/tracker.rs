@@ -10,12 +10,12 @@
 //! replicas the server holds. Without it, no replica of a chunk that is not much older than the leader could be dropped
 //! because of the others, and a drain would wait for the load to end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::ReplicaNumber;
 use gabion_protocol::ids::ChunkId;
-use gabion_protocol::inventory::Bucket;
+use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::messages::master::{BucketPage, BucketRequest, InventoryReport};
 
 use crate::plan::inventory::{Differences, is_sound};
@@ -53,6 +53,8 @@ pub(crate) struct Tracker {
     /// The digests that the server has reported in its present session.
     theirs: BTreeMap<Bucket, u64>,
     differing: BTreeMap<Bucket, Differing>,
+    /// The buckets that were equal, or were compared replica by replica, at some time in the present session.
+    checked: BTreeSet<Bucket>,
     /// Number of replicas that were never given out, by the bucket in which they were found.
     forgotten: BTreeMap<Bucket, u64>,
     asked: Option<Asked>,
@@ -77,8 +79,6 @@ struct Differing {
     next: Duration,
     /// The wait after the next comparison.
     rest: Duration,
-    /// Whether the bucket has been compared since either digest last changed.
-    is_compared: bool,
 }
 
 /// The part of a bucket that is being compared.
@@ -137,6 +137,7 @@ impl Tracker {
         if self.since != since {
             self.since = since;
             self.theirs.clear();
+            self.checked.clear();
             self.differing.clear();
             self.asked = None;
         }
@@ -175,6 +176,7 @@ impl Tracker {
         };
         let pair = (*theirs, ours.digest);
         if pair.0 == pair.1 {
+            self.checked.insert(bucket);
             self.differing.remove(&bucket);
             self.forgotten.remove(&bucket);
             return;
@@ -188,11 +190,9 @@ impl Tracker {
             next_busy: now,
             next: now,
             rest: REST,
-            is_compared: false,
         });
         if seen.pair != pair {
             (seen.pair, seen.since, seen.next, seen.rest) = (pair, now, now, REST);
-            seen.is_compared = false;
         }
         seen.since = seen.since.max(changed);
     }
@@ -324,9 +324,7 @@ impl Tracker {
         } else {
             self.forgotten.remove(&bucket);
         }
-        if let Some(differing) = self.differing.get_mut(&bucket) {
-            differing.is_compared = true;
-        }
+        self.checked.insert(bucket);
         self.back_off(bucket, now);
     }
 
@@ -348,12 +346,13 @@ impl Tracker {
     /// Forgets the results of all comparisons, and repeats them without a wait.
     pub(crate) fn compare_again(&mut self) {
         self.forgotten.clear();
+        self.checked.clear();
         self.reset_backoff();
     }
 
-    /// Returns whether every bucket that differs has been compared replica by replica, and the results are logged.
+    /// Returns whether every bucket has been checked once in the present session, and the results are logged.
     pub(crate) fn is_compared(&self) -> bool {
-        !self.is_logging && self.differing.values().all(|differing| differing.is_compared)
+        !self.is_logging && self.checked.len() == usize::from(BUCKETS)
     }
 
     /// Returns the number of buckets whose digests the server has reported.
