@@ -26,7 +26,8 @@
 //! | [`http_port`] | where servers answer HTTP by default |
 //! | [`process`] | what every server process does at start: logging, limits, panic, signals |
 //! | [`service`] | readiness and watchdog, for a service manager |
-//! | [`output`] | the one place that writes to standard output |
+//! | [`output`] | writes data to standard output, and notes to standard error |
+//! | `setup` | the settings files of a new cluster |
 //!
 //! Invariants: bytes on the wire and on disk are pinned by golden tests; no decoder panics or allocates above its
 //! limit on any input; numbers that travel have explicit widths.
@@ -53,6 +54,9 @@ pub mod path;
 pub mod process;
 pub mod reserve;
 pub mod service;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod setup;
 pub mod text;
 pub mod text_file;
 mod timeline;

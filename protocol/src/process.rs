@@ -27,6 +27,8 @@ pub fn init_logging() {
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        // A failed write would be reported with `eprintln!`, which panics for the same reason.
+        .log_internal_errors(false)
         .with_ansi(rustix::termios::isatty(std::io::stderr()))
         .try_init();
 }

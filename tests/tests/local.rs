@@ -245,3 +245,16 @@ fn a_server_alone_reports_ready_and_feeds_the_watchdog() {
         );
     }
 }
+
+/// A server that kept its caller's descriptors would hold the locks and pipes of a script for as long as it runs.
+#[test]
+fn nodes_do_not_keep_the_descriptors_of_their_caller() {
+    let local = Local::new();
+    let lock = local.scratch.path().join("lock");
+    let script = local
+        .tool(Path::new("/bin/bash"))
+        .args(["-c", "exec 9>\"$1\" && flock 9 && \"$0\" start c1"]);
+    let _ = script.arg(binary("gabion-local")).arg(&lock).run().ok();
+    assert!(local.pid("c1").is_some());
+    std::fs::File::open(lock).unwrap().try_lock().unwrap();
+}

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use gabion_client::Client;
 use gabion_client::terminal::Failure;
+use gabion_protocol::setup::shell_word;
 use gabion_protocol::{ErrorCode, config, text_file};
 
 /// The name of the node that is the S3 gateway.
@@ -292,18 +293,6 @@ pub(crate) fn program(name: &str) -> Result<PathBuf, Failure> {
             "install it, or name its directory in GABION_BIN",
         )
     })
-}
-
-/// Returns `text` as one word of a POSIX shell.
-pub(crate) fn shell_word(text: &str) -> String {
-    if !text.is_empty()
-        && text
-            .chars()
-            .all(|char| char.is_ascii_alphanumeric() || "/.,:_-".contains(char))
-    {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Returns what turns the error of doing `action` to `path` into a failure.

@@ -1,4 +1,4 @@
-//! Writes the keys and settings of a new cluster. The files are examples for real machines, so they have comments.
+//! Writes the keys and settings of a new cluster.
 
 use std::fs::{DirBuilder, File};
 use std::io::{ErrorKind, Write as _};
@@ -10,14 +10,14 @@ use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::setup::{
+    CHUNKSERVER_PORTS, CLIENT_PORTS, ChunkserverFile, MasterAddresses, MasterFile, RAFT_PORTS,
+};
 
 use crate::args::Shape;
 use crate::cluster::{Cluster, GATEWAY, Node, cannot};
 
 // What is added to the base port, besides the number of the node. The servers choose the HTTP ports by themselves.
-const CLIENT_PORTS: u16 = 0;
-const RAFT_PORTS: u16 = 100;
-const CHUNKSERVER_PORTS: u16 = 200;
 pub(crate) const MASTER_HTTP_PORTS: u16 = CLIENT_PORTS + http_port::DISTANCE;
 const CHUNKSERVER_HTTP_PORTS: u16 = CHUNKSERVER_PORTS + http_port::DISTANCE;
 const GATEWAY_PORT: u16 = 500;
@@ -183,64 +183,44 @@ impl<'a> Layout<'a> {
             .into()
     }
 
-    fn master_settings(&self, node: &Node<'_>, number: u16) -> String {
-        let addresses = |id| [RAFT_PORTS, CLIENT_PORTS].map(|ports| self.address('m', id, ports));
-        let member = |id| {
-            let [raft, client] = addresses(id);
-            format!("\n[[members]]\nid = {id}\nraft = \"{raft}\"\nclient = \"{client}\"\n")
-        };
-        let [raft, client] = addresses(number);
-        format!(
-            r#"# Master m{number} of a Gabion cluster. Every setting: gabion-master --print-config
-id = {number}
-dir = {dir}
-# The cluster's root key: on masters only.
-key_file = {key}
+    fn master_addresses(&self) -> impl Iterator<Item = MasterAddresses> {
+        (1..=self.masters).map(|number| MasterAddresses {
+            raft: self.address('m', number, RAFT_PORTS).to_string(),
+            client: self.address('m', number, CLIENT_PORTS).to_string(),
+        })
+    }
 
-# Where other masters reach this one. On real machines: listen on 0.0.0.0 or [::], advertise the host's name.
-raft_listen = "{raft}"
-raft_advertise = "{raft}"
-# Where clients and chunkservers reach it.
-client_listen = "{client}"
-client_advertise = "{client}"
-{members}
-[cluster]
-# Defaults of new files.
-replicas = {replicas}
-chunk_size = "64MiB"
-"#,
-            dir = toml_path(&node.dir().join("data")),
-            key = toml_path(&node.cluster.key("root")),
-            members = (1..=self.masters).map(member).collect::<String>(),
-            replicas = self.replicas,
-        )
+    fn master_settings(&self, node: &Node<'_>, number: u16) -> String {
+        let (id, members) = (usize::from(number), self.master_addresses().collect::<Vec<_>>());
+        let file = MasterFile {
+            id,
+            dir: &node.dir().join("data"),
+            key_file: &node.cluster.key("root"),
+            listen: &members[id - 1],
+            members: &members,
+            replicas: self.replicas,
+        };
+        file.to_string()
     }
 
     fn chunkserver_settings(&self, node: &Node<'_>, number: u16) -> String {
-        let masters = (1..=self.masters).map(|id| self.address('m', id, CLIENT_PORTS).to_string());
+        let address = self.address('c', number, CHUNKSERVER_PORTS).to_string();
+        let masters: Vec<_> = self.master_addresses().map(|master| master.client).collect();
+        let file = ChunkserverFile {
+            name: &node.name,
+            dirs: &[node.dir().join("data")],
+            key_file: &node.cluster.key(&node.name),
+            listen: &address,
+            advertise: &address,
+            masters: &masters,
+            rack: None,
+        };
         // The HTTP ports of the first ones would be those at which the last ones serve clients.
         let http = if self.chunkservers < http_port::DISTANCE {
             ""
         } else {
             "http = \"\"\n"
         };
-        format!(
-            r#"# Chunkserver c{number} of a Gabion cluster. Every setting: gabion-chunkserver --print-config
-name = "c{number}"
-dirs = [{dir}]
-key_file = {key}
-listen = "{address}"
-advertise = "{address}"
-masters = {masters}
-{http}"#,
-            dir = toml_path(&node.dir().join("data")),
-            key = toml_path(&node.cluster.key(&node.name)),
-            address = self.address('c', number, CHUNKSERVER_PORTS),
-            masters = toml::Value::from(masters.collect::<Vec<_>>()),
-        )
+        format!("{file}{http}")
     }
-}
-
-fn toml_path(path: &Path) -> toml::Value {
-    path.display().to_string().into()
 }

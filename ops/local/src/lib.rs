@@ -25,6 +25,7 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use gabion_client::terminal::Failure;
+use gabion_protocol::output::note;
 
 use args::{Arguments, Verb};
 use cluster::Cluster;
@@ -39,6 +40,9 @@ pub fn command() -> clap::Command {
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if matches!(arguments.verb, Some(Verb::Supervise(_))) {
+        supervisor::close_inherited_descriptors();
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let ended = runtime
         .map_err(|error| Failure::local("start", "the runtime", &error))
@@ -81,7 +85,7 @@ async fn run(arguments: Arguments) -> Result<(), Failure> {
 async fn start(cluster: &Cluster, name: &str, restarts: bool) -> Result<(), Failure> {
     let node = cluster.node(name)?;
     if let Some(pid) = control::server_of(&node) {
-        show::say(format!("{name} runs already (pid {pid})"));
+        note(format!("{name} runs already (pid {pid})"));
     }
     control::start(&node, restarts).await.map(drop)
 }
@@ -89,7 +93,7 @@ async fn start(cluster: &Cluster, name: &str, restarts: bool) -> Result<(), Fail
 async fn stop(cluster: &Cluster, name: &str, how: Stop) -> Result<(), Failure> {
     let node = cluster.node(name)?;
     if control::server_of(&node).is_none() {
-        show::say(format!("{name} does not run"));
+        note(format!("{name} does not run"));
     }
     control::stop(&node, how).await
 }
@@ -99,9 +103,9 @@ async fn remove(cluster: &Cluster, apply: bool) -> Result<(), Failure> {
     if apply {
         control::stop_all(&nodes, Stop::AtOnce).await?;
         cluster.remove()?;
-        show::say(format!("removed {cluster}"));
+        note(format!("removed {cluster}"));
     } else {
-        show::say(format!(
+        note(format!(
             "would stop {cluster} and delete all its files for good: {}",
             cluster.hint("remove --apply")
         ));

@@ -1,27 +1,23 @@
 //! The commands that only print: status, leader, logs, and the settings of a shell.
 
-use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::time::Duration;
 
 use gabion_client::terminal::Failure;
+use gabion_protocol::output::note;
+use gabion_protocol::setup::shell_word;
 use gabion_protocol::{ErrorCode, output};
 
-use crate::cluster::{Cluster, GATEWAY, Node, program, shell_word};
+use crate::cluster::{Cluster, GATEWAY, Node, program};
 use crate::control;
 
 /// How long `leader` waits for an election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Writes a line to standard error. Unlike `eprintln!` it goes on if the terminal is gone: the cluster must still be stopped.
-pub(crate) fn say(line: String) {
-    let _ = writeln!(std::io::stderr(), "{line}");
-}
-
 /// Writes `failure` to standard error.
 pub(crate) fn failure(failure: &Failure) {
-    failure.report().into_iter().for_each(say);
+    failure.report().into_iter().for_each(note);
 }
 
 fn print(line: &str) -> Result<(), Failure> {
@@ -44,7 +40,7 @@ pub(crate) fn status(cluster: &Cluster) -> Result<(), Failure> {
                 print(&format!("{:4} does not run", node.name))?;
                 last_event(&events, &node.name)
                     .into_iter()
-                    .for_each(|event| say(format!("     last event: {event}")));
+                    .for_each(|event| note(format!("     last event: {event}")));
             }
         }
     }

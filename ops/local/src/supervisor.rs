@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::os::fd::RawFd;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
@@ -72,6 +73,19 @@ impl Requests {
             _ = self.gracefully.recv() => Stop::Gracefully,
             _ = self.at_once.recv() => Stop::AtOnce,
         }
+    }
+}
+
+/// Closes all descriptors except the standard streams. Otherwise the node would hold the pipes and locks of the script that
+/// started it for as long as it runs. Call this before the process opens anything of its own.
+pub(crate) fn close_inherited_descriptors() {
+    let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let open: Vec<RawFd> = entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .collect();
+    for descriptor in open.into_iter().filter(|descriptor| *descriptor > 2) {
+        // One of them belonged to the listing, and is closed already.
+        let _ = nix::unistd::close(descriptor);
     }
 }
 

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use gabion_client::terminal::{Failure, text};
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, process, service};
 use rustix::process::{Pid, test_kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -15,7 +16,7 @@ use crate::args::Shape;
 use crate::cluster::{Cluster, GATEWAY, Kind, Node, cannot};
 use crate::control::{self, Stop};
 use crate::create::{self, MASTER_HTTP_PORTS};
-use crate::show::{self, say};
+use crate::show;
 
 /// How long a cluster may take until it serves.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,7 +71,7 @@ pub(crate) async fn in_foreground(cluster: &Cluster, shape: &Shape, restarts: bo
 /// Stops all nodes gracefully.
 pub(crate) async fn down(cluster: &Cluster) -> Result<(), Failure> {
     control::stop_all(&cluster.nodes()?, Stop::Gracefully).await?;
-    say(format!(
+    note(format!(
         "{cluster} is stopped; its data stays until: {}",
         cluster.hint("remove")
     ));
@@ -136,7 +137,7 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let page = running.iter().find_map(|(_, node)| status_page(node));
-    say(format!(
+    note(format!(
         "ready after {}: {}, {}{}",
         text::span(began.elapsed()),
         text::count(count(&running, Kind::Master) as u64, "master"),
@@ -210,17 +211,17 @@ fn status_page(node: &Node<'_>) -> Option<SocketAddr> {
 }
 
 fn say_next_steps(cluster: &Cluster, how_to_stop: &str) {
-    say(format!(
+    note(format!(
         "use it:    eval \"$({})\"; gabion upload FILE /; gabion ls -l /",
         cluster.hint("env")
     ));
     if let Ok(address) = cluster.node(GATEWAY).and_then(|node| node.setting("listen")) {
-        say(format!(
+        note(format!(
             "with S3:   eval \"$({})\"; aws s3 ls    (endpoint http://{address})",
             cluster.hint("env --s3")
         ));
     }
-    say(format!(
+    note(format!(
         "break it:  {}    stop it: {how_to_stop}",
         cluster.hint("kill m1")
     ));
