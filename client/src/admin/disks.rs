@@ -59,7 +59,7 @@ impl Operator {
         };
         let answer = self.inner.masters.admin(request).await;
         unpack!(answer, Response::Done => ())
-            .context(|| format!("cannot change what a disk of chunkserver c{server} is there for"))
+            .context(|| format!("cannot change what a disk of chunkserver number {server} is there for"))
     }
 
     /// Returns what the masters have recorded about one chunk.

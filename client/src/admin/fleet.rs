@@ -25,7 +25,8 @@ impl Operator {
     pub async fn server_plan(&self, server: ServerId) -> Result<ServerPlan, Error> {
         let query = Query::ServerPlan { server };
         let answer = self.inner.masters.query(query).await;
-        unpack!(answer, Response::ServerPlan(plan) => *plan).context(|| format!("cannot look at chunkserver c{server}"))
+        unpack!(answer, Response::ServerPlan(plan) => *plan)
+            .context(|| format!("cannot look at chunkserver number {server}"))
     }
 
     /// Changes the admin state of a chunkserver: in service, draining, in maintenance, or removed.
@@ -60,7 +61,7 @@ impl Operator {
         let answer = self.inner.masters.command(op).await;
         answer
             .map(drop)
-            .context(|| format!("cannot change the condition of chunkserver c{server}"))
+            .context(|| format!("cannot change the condition of chunkserver number {server}"))
     }
 
     /// Returns how full the chunkservers are and which replicas would be moved between them. The leader scans replicas

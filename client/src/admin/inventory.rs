@@ -25,7 +25,7 @@ impl Operator {
     /// `ErrorCode::Conflict` if nothing is stopped for `server`, `ErrorCode::WrongRole` without the key of an operator,
     /// and any error of reaching the masters ([`Error`]).
     pub async fn accept_unknown_replicas(&self, server: ServerId) -> Result<(), Error> {
-        let what = format!("cannot accept the unknown replicas of c{server}");
+        let what = format!("cannot accept the unknown replicas of chunkserver number {server}");
         self.request(Admin::AcceptUnknown { server }, &what).await
     }
 }

@@ -104,7 +104,8 @@ pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<Se
     let needed = usize::from(request.wanted).min(2);
     if usable.len() < needed {
         let is_full = |of: &&Candidate| of.is_serving() && of.disks_ok > 0 && of.bytes_free < request.chunk_bytes;
-        let passed_over = |of: &Candidate| Some((format!("c{} {}", of.server, of.name), obstacle(request, of)?));
+        let passed_over =
+            |of: &Candidate| Some((format!("{} (number {})", of.name, of.server), obstacle(request, of)?));
         return Err(PlacementFailure {
             usable: usable.len(),
             needed,
@@ -383,7 +384,7 @@ mod tests {
             error.message,
             "cannot upload to /a: 1 chunkservers can take a replica, 2 are needed"
         );
-        assert_eq!(error.tried[0].what, "c2 c2");
+        assert_eq!(error.tried[0].what, "c2 (number 2)");
         assert!(
             place(&request(1, 1), &[candidate(3)]).is_ok(),
             "one replica needs one server"

@@ -38,7 +38,7 @@ impl Master {
     /// Returns what a chunkserver holds, and what draining, maintenance or removal would do to its chunks.
     pub(super) async fn server_plan(&self, view: View, server: ServerId) -> Result<Response, WireError> {
         let plan = self.plan_of(view, server).await?;
-        let unknown = || WireError::new(ErrorCode::NotFound, format!("there is no chunkserver c{server}"));
+        let unknown = || WireError::new(ErrorCode::NotFound, format!("there is no chunkserver number {server}"));
         let plan = plan.ok_or_else(unknown)?;
         Ok(Response::ServerPlan(Box::new(plan)))
     }

@@ -58,11 +58,13 @@ impl Master {
         let name = hex(&disk);
         match self.memory.disks.state(server, disk) {
             None => {
-                let message = format!("c{server} has reported no disk {name} to this leader");
+                let message = format!("chunkserver number {server} has reported no disk {name} to this leader");
                 return refuse(ErrorCode::NotFound, message, "see: gabion admin disk list");
             }
             Some(DiskState::OutOfService) => {
-                let message = format!("disk {name} of c{server} is out of service: its replicas are made anew already");
+                let message = format!(
+                    "disk {name} of chunkserver number {server} is out of service: its replicas are made anew already"
+                );
                 return refuse(ErrorCode::NotFound, message, "see: gabion admin disk list");
             }
             Some(_) => {}
@@ -75,7 +77,7 @@ impl Master {
             let (others, wanted) = (plan.others.len(), plan.wanted_max);
             if others < usize::from(wanted) {
                 let message = format!(
-                    "cannot drain disk {name} of c{server}: {others} other servers are in service, and some chunks want \
+                    "cannot drain disk {name} of chunkserver number {server}: {others} other servers are in service, and some chunks want \
                      {wanted} replicas"
                 );
                 let help = "add a chunkserver first; with --force the disk holds its replicas until there is one";

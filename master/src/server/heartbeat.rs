@@ -112,7 +112,7 @@ impl Master {
         });
         let (was_removed, row, now, level) = known.await?;
         if was_removed {
-            let cannot = format!("c{server} ({}) may not serve", identity.id);
+            let cannot = format!("{} (number {server}) may not serve", identity.id);
             return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
         }
         let epoch = self.epoch();
@@ -254,7 +254,7 @@ pub(super) fn check(
     let stale = |why: &str| {
         WireError::new(
             ErrorCode::StaleDirectory,
-            format!("c{server} ({}) may not serve: {why}", row.name),
+            format!("{} (number {server}) may not serve: {why}", row.name),
         )
         .help("start it with its newest directory, or with an empty one")
     };

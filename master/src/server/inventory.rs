@@ -234,7 +234,7 @@ impl Master {
             // The answer to an earlier request may have been lost.
             Some(doubt) if doubt.accepted => return Ok(Response::Done),
             _ => {
-                let message = format!("nothing is to be accepted of c{server}: it is not stopped");
+                let message = format!("nothing is to be accepted of chunkserver number {server}: it is not stopped");
                 let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
                 return Err(error.help("see: gabion admin inventory status"));
             }

@@ -212,7 +212,10 @@ impl Master {
             Some(access) => Ok(Response::Access(access)),
             // This master may lag behind the registration.
             None if self.epoch().is_none() => Err(self.not_leader()),
-            None => Err(WireError::new(ErrorCode::NotFound, format!("no chunkserver c{id}"))),
+            None => Err(WireError::new(
+                ErrorCode::NotFound,
+                format!("no chunkserver number {id}"),
+            )),
         }
     }
 

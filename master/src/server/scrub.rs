@@ -50,7 +50,10 @@ impl Master {
         let epoch = self.leading()?;
         let serving = self.serving().await?;
         if let Some(stranger) = asked.iter().find(|server| !serving.contains_key(server)) {
-            let error = WireError::new(ErrorCode::NotFound, format!("no chunkserver c{stranger} is registered"));
+            let error = WireError::new(
+                ErrorCode::NotFound,
+                format!("no chunkserver number {stranger} is registered"),
+            );
             return Err(error.action(Action::GiveUp).help("see: gabion admin status"));
         }
         let servers: Vec<_> = if asked.is_empty() {

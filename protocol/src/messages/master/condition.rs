@@ -99,7 +99,7 @@ impl ServerPlan {
             condition,
             retired,
         } = &self.server;
-        let name = format!("c{} ({})", info.server, info.name);
+        let name = format!("{} (number {})", info.name, info.server);
         let refuse = |code, message: String, help| Err(WireError::new(code, message).action(Action::GiveUp).help(help));
         match (change, condition) {
             (AdminStateChange::Serve, _)
