@@ -245,3 +245,13 @@ fn many_unreachable_files_cost_one_wait() {
     );
     cluster.resume(hung);
 }
+
+/// The master waits for more chunkservers longer than the client does, and no follower can say that it is up.
+#[test]
+fn a_single_master_that_waits_for_chunkservers_is_not_called_unreachable() {
+    let cluster = Cluster::plan().masters(1).chunkservers(1).start();
+    let upload = cluster
+        .gabion()
+        .args(["upload", "--replicas", "3", "--wait", "3s", "-", "/file"]);
+    let _ = upload.run_with(b"data").fails(5, &["TOO_FEW_SERVERS"]);
+}

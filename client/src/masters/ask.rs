@@ -328,7 +328,8 @@ impl<'a> PendingRequest<'a> {
         self.with_tried(error, &endpoints)
     }
 
-    /// Returns the master that others name as the leader, if it is connected and does not answer.
+    /// Returns the leader if it is connected and does not answer. That is the master that others name, or the only master that
+    /// was asked: there is no other, or the time was up before the next one's turn.
     fn silent_leader(&self, endpoints: &[Arc<Endpoint>]) -> Option<String> {
         let named: Vec<&str> = self
             .tried
@@ -340,7 +341,11 @@ impl<'a> PendingRequest<'a> {
             .iter()
             .zip(endpoints)
             .filter(|(tried, _)| tried.asked.is_some());
-        let (_, silent) = asked.find(|(_, endpoint)| endpoint.is_connected() && named.contains(&endpoint.address()))?;
+        let is_alone = self.tried.iter().filter(|tried| tried.attempts > 0).count() == 1;
+        let (_, silent) = asked.find(|(tried, endpoint)| {
+            let leads = (is_alone && tried.error.is_none()) || named.contains(&endpoint.address());
+            leads && endpoint.is_connected()
+        })?;
         Some(silent.label())
     }
 
