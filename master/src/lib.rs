@@ -2,6 +2,7 @@
 //! sessions. `ARCHITECTURE.md` describes the modules.
 
 mod blocking;
+mod cluster_command;
 pub mod config;
 pub mod fleet;
 mod grant_rows;

@@ -10,6 +10,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::KeyFileError;
 use gabion_protocol::{output, process, service};
 
+use crate::cluster_command::{self, ClusterCommand};
 use crate::config::{self, Config, SettingsError};
 use crate::keys_command::{self, KeysCommand, KeysError};
 use crate::raft::{REPLACED_HELP, says_replaced};
@@ -36,6 +37,9 @@ enum Command {
     Keys(KeysCommand),
     /// Rebuild a cluster that has lost most of its masters, from a surviving master's directory or from a backup.
     Restore(RestoreArguments),
+    /// Write the keys and settings for the machines of a cluster.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
 }
 
 #[derive(Debug, clap::Args)]
@@ -69,6 +73,7 @@ pub fn main() -> ExitCode {
     let done = match arguments.command {
         Some(Command::Keys(command)) => keys(&command).map(|()| ExitCode::SUCCESS),
         Some(Command::Restore(restore)) => self::restore(&restore).map(|()| ExitCode::SUCCESS),
+        Some(Command::Cluster(command)) => cluster(&command).map(|()| ExitCode::SUCCESS),
         Some(Command::Run(run)) => self::run(&run),
         None => run(&arguments.run),
     };
@@ -77,7 +82,7 @@ pub fn main() -> ExitCode {
         Err(error) => {
             let told = error.downcast_ref::<WireError>().cloned();
             let told = told.unwrap_or_else(|| WireError::new(ErrorCode::Internal, format!("{error:#}")));
-            eprintln!("{}", told.report());
+            output::note(told.report());
             ExitCode::from(process::exit_code(told.code))
         }
     }
@@ -97,7 +102,12 @@ fn keys(command: &KeysCommand) -> anyhow::Result<()> {
         };
         WireError::new(code, error.to_string())
     })?;
-    eprintln!("{done}");
+    output::note(done);
+    Ok(())
+}
+
+fn cluster(command: &ClusterCommand) -> anyhow::Result<()> {
+    output::note(cluster_command::run(command)?);
     Ok(())
 }
 
@@ -135,10 +145,7 @@ fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
             .map_err(server::StartError::from)
             .map_err(|error| error.to_wire())?;
         let server = format!("master {}", config.id);
-        eprintln!(
-            "{}",
-            describe_checked(&server, key.cluster, arguments.config.as_deref())
-        );
+        output::note(describe_checked(&server, key.cluster, arguments.config.as_deref()));
         return Ok(ExitCode::SUCCESS);
     }
     process::init_logging();

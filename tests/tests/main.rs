@@ -60,6 +60,7 @@ mod s3_clients;
 mod salvage;
 mod scrub;
 mod serial;
+mod setup;
 mod sizes;
 mod snapshot;
 mod snapshots;

@@ -1,0 +1,239 @@
+//! The directory with a cluster's keys and settings. Files are only ever added to it.
+//!
+//! | path | content |
+//! |---|---|
+//! | `root.key` | the root key, from which further keys are issued |
+//! | `machines/HOST/` | the files for `/etc/gabion` on that machine |
+//! | `operator/` | the files for an operator's `~/.config/gabion` |
+//! | `deploy.sh`, `install.sh` | the scripts that copy and install a machine's files |
+
+use std::fs::{DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::setup::{ChunkserverFile, MasterAddresses, MasterFile};
+use gabion_protocol::{ErrorCode, WireError, config};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::host::Host;
+
+pub(super) const ROOT_KEY: &str = "root.key";
+pub(super) const OPERATOR: &str = "operator";
+pub(super) const DEPLOY: &str = "deploy.sh";
+/// The master's directory, which its systemd unit creates.
+pub(super) const MASTER_DIR: &str = "/var/lib/gabion-master";
+/// The directory in which the systemd units look for settings.
+const CONFIG_DIR: &str = "/etc/gabion";
+const MACHINES: &str = "machines";
+const CLIENT_SETTINGS: &str = "config.toml";
+const CHUNKSERVER_SETTINGS: &str = "chunkserver.toml";
+const CHUNKSERVER_KEY: &str = "chunkserver.key";
+
+/// A chunkserver that is to be added.
+#[derive(Debug)]
+pub(super) struct Chunkserver {
+    pub(super) host: Host,
+    pub(super) listen: String,
+    pub(super) advertise: String,
+    pub(super) rack: Option<String>,
+    pub(super) disks: Vec<PathBuf>,
+}
+
+/// What later chunkservers need from the operator's settings.
+#[derive(Deserialize)]
+struct ClientSettings {
+    masters: Vec<String>,
+}
+
+/// What later chunkservers need from the settings of an earlier one.
+#[derive(Debug, Deserialize)]
+struct KnownChunkserver {
+    name: String,
+    #[serde(default)]
+    rack: String,
+}
+
+/// A cluster's directory.
+#[derive(Debug)]
+pub(super) struct Directory {
+    path: PathBuf,
+    root: KeyFile,
+    /// The masters' addresses for clients.
+    masters: Vec<String>,
+    chunkservers: Vec<KnownChunkserver>,
+}
+
+impl Directory {
+    /// Creates a cluster with the masters `members` in `path`, which must be missing or empty. It has no machines yet.
+    pub(super) fn create(path: &Path, members: &[MasterAddresses]) -> Result<Self, WireError> {
+        create_dir(path)?;
+        if path.read_dir().map_err(cannot("read", path))?.next().is_some() {
+            let message = format!("{} is not empty, and may hold the keys of a cluster", path.display());
+            return Err(WireError::new(ErrorCode::Exists, message)
+                .help("choose another --out; to add chunkservers to that cluster, use gabion-master cluster add"));
+        }
+        std::fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(cannot("protect", path))?;
+        let directory = Self {
+            path: path.to_owned(),
+            root: KeyFile::new_root(),
+            masters: members.iter().map(|member| member.client.clone()).collect(),
+            chunkservers: Vec::new(),
+        };
+        directory.root.create(&path.join(ROOT_KEY)).map_err(key_error)?;
+        write(&path.join(DEPLOY), include_str!("deploy.sh"), 0o755)?;
+        write(&path.join("install.sh"), include_str!("install.sh"), 0o755)?;
+        let operator = path.join(OPERATOR);
+        create_dir(&operator)?;
+        directory.issue(Role::Operator, "admin", &operator.join("admin.key"))?;
+        let masters = toml::Value::from(directory.masters.clone());
+        let settings = format!("masters = {masters}\n# Relative to this file.\nkey_file = \"admin.key\"\n");
+        write(&operator.join(CLIENT_SETTINGS), &settings, 0o644)?;
+        Ok(directory)
+    }
+
+    /// Opens a directory that [`Self::create`] has written.
+    pub(super) fn open(path: &Path) -> Result<Self, WireError> {
+        let root = KeyFile::load_for(&path.join(ROOT_KEY), &KeyOwner::Root)
+            .map_err(|error| key_error(error).help("--dir must be the directory that `cluster new` created"))?;
+        let ClientSettings { masters } = read(&path.join(OPERATOR).join(CLIENT_SETTINGS))?;
+        let (machines, mut chunkservers) = (path.join(MACHINES), Vec::new());
+        for machine in machines.read_dir().map_err(cannot("read", &machines))? {
+            let machine = machine.map_err(cannot("read", &machines))?;
+            let settings = machine.path().join(CHUNKSERVER_SETTINGS);
+            if settings.exists() {
+                chunkservers.push(read(&settings)?);
+            }
+        }
+        Ok(Self {
+            path: path.to_owned(),
+            root,
+            masters,
+            chunkservers,
+        })
+    }
+
+    /// Returns the machine of the first master, and its port for clients.
+    pub(super) fn first_master(&self) -> Result<(Host, u16), WireError> {
+        let address = self.masters.first().and_then(|address| address.rsplit_once(':'));
+        let parsed = address.and_then(|(host, port)| Some((Host::parse(host).ok()?, port.parse().ok()?)));
+        parsed.ok_or_else(|| {
+            let file = self.path.join(OPERATOR).join(CLIENT_SETTINGS);
+            let message = format!("{} does not list the masters as host:port", file.display());
+            WireError::new(ErrorCode::InvalidArgument, message).help("correct its setting `masters`")
+        })
+    }
+
+    pub(super) fn has_racks(&self) -> bool {
+        self.chunkservers.iter().any(|server| !server.rack.is_empty())
+    }
+
+    /// Fails if there are files for a chunkserver on `host`.
+    pub(super) fn check_no_chunkserver(&self, host: &Host) -> Result<(), WireError> {
+        let files = [CHUNKSERVER_SETTINGS, CHUNKSERVER_KEY].map(|name| self.machine(host).join(name));
+        let Some(file) = files.iter().find(|file| file.exists()) else {
+            return Ok(());
+        };
+        let message = format!("{host} has a chunkserver already: {} exists", file.display());
+        Err(WireError::new(ErrorCode::Exists, message).help(format!("to install it again, run {DEPLOY} {host}")))
+    }
+
+    /// Writes the files of the master `id`, which is one of `members`.
+    pub(super) fn add_master(
+        &self,
+        host: &Host,
+        id: usize,
+        listen: &MasterAddresses,
+        members: &[MasterAddresses],
+        replicas: u16,
+    ) -> Result<(), WireError> {
+        let machine = self.machine(host);
+        create_dir(&machine)?;
+        self.root.create(&machine.join(ROOT_KEY)).map_err(key_error)?;
+        let file = MasterFile {
+            id,
+            dir: Path::new(MASTER_DIR),
+            key_file: &Path::new(CONFIG_DIR).join(ROOT_KEY),
+            listen,
+            members,
+            replicas,
+        };
+        write(&machine.join("master.toml"), &file.to_string(), 0o644)
+    }
+
+    /// Writes the files of `server`, and returns its name, which follows the highest one so far.
+    pub(super) fn add_chunkserver(&mut self, server: &Chunkserver) -> Result<String, WireError> {
+        let known = self.chunkservers.iter();
+        let numbers = known.filter_map(|known| known.name.strip_prefix('c')?.parse::<u32>().ok());
+        let name = format!("c{}", u64::from(numbers.max().unwrap_or(0)) + 1);
+        let machine = self.machine(&server.host);
+        create_dir(&machine)?;
+        self.issue(Role::Chunkserver, &name, &machine.join(CHUNKSERVER_KEY))?;
+        let file = ChunkserverFile {
+            name: &name,
+            dirs: &server.disks,
+            key_file: &Path::new(CONFIG_DIR).join(CHUNKSERVER_KEY),
+            listen: &server.listen,
+            advertise: &server.advertise,
+            masters: &self.masters,
+            rack: server.rack.as_deref(),
+        };
+        write(&machine.join(CHUNKSERVER_SETTINGS), &file.to_string(), 0o644)?;
+        self.chunkservers.push(KnownChunkserver {
+            name: name.clone(),
+            rack: server.rack.clone().unwrap_or_default(),
+        });
+        Ok(name)
+    }
+
+    fn machine(&self, host: &Host) -> PathBuf {
+        self.path.join(MACHINES).join(host.to_string())
+    }
+
+    fn issue(&self, role: Role, id: &str, file: &Path) -> Result<(), WireError> {
+        let id = id.to_owned();
+        self.root.issue(Identity { role, id }).create(file).map_err(key_error)
+    }
+}
+
+fn create_dir(path: &Path) -> Result<(), WireError> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+    created.map_err(cannot("create", path))
+}
+
+/// Writes a new file. Fails if it exists.
+fn write(path: &Path, text: &str, mode: u32) -> Result<(), WireError> {
+    let write = || {
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()
+    };
+    write().map_err(cannot("write", path))
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Result<T, WireError> {
+    config::load(Some(path), &[]).map_err(|error| WireError::new(ErrorCode::InvalidArgument, error.to_string()))
+}
+
+fn cannot<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> WireError + 'a {
+    move |error| WireError::new(code_of(&error), format!("cannot {action} {}: {error}", path.display()))
+}
+
+fn key_error(error: KeyFileError) -> WireError {
+    let code = match &error {
+        KeyFileError::Io { source, .. } => code_of(source),
+        _ => ErrorCode::WrongKey,
+    };
+    WireError::new(code, error.to_string())
+}
+
+fn code_of(error: &io::Error) -> ErrorCode {
+    match error.kind() {
+        ErrorKind::AlreadyExists => ErrorCode::Exists,
+        ErrorKind::NotFound => ErrorCode::NotFound,
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ErrorCode::NoSpace,
+        _ => ErrorCode::InvalidArgument,
+    }
+}
