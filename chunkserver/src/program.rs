@@ -149,8 +149,6 @@ fn failed(error: &WireError) -> ExitCode {
 
 /// Writes `text` to standard error and returns the exit code `code`.
 fn end(text: &str, code: u8) -> ExitCode {
-    use std::io::Write as _;
-    // There is nowhere to report that standard error is closed.
-    let _ = writeln!(std::io::stderr(), "{text}");
+    output::note(text);
     ExitCode::from(code)
 }

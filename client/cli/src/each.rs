@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use gabion_client::terminal::{Failure, Tally};
+use gabion_protocol::output::note;
 
 /// Calls `act` for each of `items` and counts the results. After a failure that would affect all of them, such as that of
 /// a cluster that cannot be reached, the others are skipped.
@@ -25,5 +26,5 @@ pub(crate) async fn each<'i, T: Display + 'i>(
 
 /// Ends a command, and lists its failures on standard error. Fails as [`Tally::finish`] does.
 pub(crate) fn finish(tally: Tally, noun: &str, verb: &str) -> Result<(), Failure> {
-    tally.finish(noun, verb, &mut |line| eprintln!("{line}"))
+    tally.finish(noun, verb, &mut |line| note(line))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::messages::master::{Entry, EntryKind, Health};
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath};
 use serde::Serialize;
 
@@ -231,11 +232,11 @@ impl Totals {
             return Ok(());
         }
         let have = if self.degraded == 1 { "has" } else { "have" };
-        eprintln!(
+        note(format_args!(
             "degraded: {} {have} fewer replicas than asked for, because too few chunkservers could take one; \
              see: gabion admin status",
             text::count(self.degraded, "file")
-        );
+        ));
         Err(Failure::Told { exit_code: PARTIAL })
     }
 }

@@ -11,6 +11,7 @@ use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::Entry;
+use gabion_protocol::output::note;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::args::Tail;
@@ -72,14 +73,14 @@ async fn follow(context: &Context, tail: &Tail, mut place: Place) -> Result<(), 
             Ok((_, entry)) => entry,
             Err(error) if tail.follow_name && error.code() == ErrorCode::NotFound => {
                 if !std::mem::replace(&mut is_missing, true) {
-                    eprintln!("gabion tail: {path} is gone; waiting for it");
+                    note(format_args!("gabion tail: {path} is gone; waiting for it"));
                 }
                 pause = PAUSE_MAX;
                 continue;
             }
             // A user who follows a file for days wants this to survive an outage.
             Err(error) if error.exit_code() == 5 => {
-                eprintln!("gabion tail: {}", error.report());
+                note(format_args!("gabion tail: {}", error.report()));
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -111,11 +112,11 @@ async fn catch_up(context: &Context, tail: &Tail, mut place: Place) -> Result<Op
     };
     let entry = reader.entry();
     if entry.ino != place.ino {
-        eprintln!("gabion tail: {path} was replaced; following the new file");
+        note(format_args!("gabion tail: {path} was replaced; following the new file"));
         place = Place { ino: entry.ino, at: 0 };
     }
     if entry.length < place.at {
-        eprintln!("gabion tail: {path} became shorter");
+        note(format_args!("gabion tail: {path} became shorter"));
         place.at = 0;
     }
     write_out(&reader, place.at).await?;

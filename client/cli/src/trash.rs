@@ -222,10 +222,8 @@ fn ask(chosen: &[TrashEntry]) -> Result<(), Failure> {
             "say that it may: --force",
         ));
     }
-    eprint!("remove {what}, for good? [y/N] ");
     let mut answer = String::new();
-    let read = std::io::stderr()
-        .flush()
+    let read = write!(std::io::stderr(), "remove {what}, for good? [y/N] ")
         .and_then(|()| std::io::stdin().lock().read_line(&mut answer));
     read.map_err(|error| Failure::local("read", "the answer", &error))?;
     match answer.trim() {

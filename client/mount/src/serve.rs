@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use gabion_client::ErrorCode;
 use gabion_client::terminal::{Failure, text};
+use gabion_protocol::output::note;
 use gabion_protocol::{process, service};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -67,9 +68,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             mountpoint.display(),
             if context.is_read_only { ", read-only" } else { "" },
         );
-        eprintln!("mounted {} at {shown}{how}", text::printable(directory.as_str()));
+        note(format_args!(
+            "mounted {} at {shown}{how}",
+            text::printable(directory.as_str())
+        ));
         if mount.hides_files {
-            eprintln!("warning: the local directory {shown} is not empty; its files are hidden until you unmount");
+            note(format_args!(
+                "warning: the local directory {shown} is not empty; its files are hidden until you unmount"
+            ));
         }
     }
     background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;

@@ -3,6 +3,7 @@
 use gabion_client::Client;
 use gabion_client::terminal::text::printable;
 use gabion_client::terminal::{Column, Failure, Format, Output, Table};
+use gabion_protocol::output::note;
 use serde_json::{Value, json};
 
 use crate::args::{Common, Keys, KeysVerb, Print};
@@ -74,7 +75,7 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
             tokio::time::sleep(CACHE_TIME).await;
             match command.json {
                 true => output.object(Format::Json, &json!({ "access_key_id": name }))?,
-                false => eprintln!("removed the access key {name}"),
+                false => note(format_args!("removed the access key {name}")),
             }
         }
     }

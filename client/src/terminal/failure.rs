@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
+use gabion_protocol::output::note;
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 /// Exit code of a command that did a part of its work, or left something degraded.
@@ -205,7 +206,7 @@ impl Failure {
     #[must_use]
     pub fn print(self) -> u8 {
         if let Some(report) = self.report() {
-            eprintln!("{report}");
+            note(report);
         }
         self.exit_code()
     }

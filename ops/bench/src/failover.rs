@@ -14,6 +14,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use gabion_client::terminal::{Column, Format, Table};
 use gabion_client::{Client, CreateOptions, FsPath, Health};
+use gabion_protocol::output::note;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::nodes::Nodes;
@@ -108,7 +109,7 @@ impl<'a> InjectedFault<'a> {
 impl Drop for InjectedFault<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.recover() {
-            eprintln!("warning: {} is left as it is: {error:#}", self.node);
+            note(format_args!("warning: {} is left as it is: {error:#}", self.node));
         }
     }
 }
@@ -239,7 +240,7 @@ async fn repeat(files: Arc<Files>, writes: bool, stop: Arc<AtomicBool>) -> Finis
         match done {
             Ok(()) => finished.push(Instant::now()),
             Err(error) => {
-                eprintln!("{error:#}");
+                note(format_args!("{error:#}"));
                 failed += 1;
             }
         }

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use gabion_client::terminal::{Columns, Format};
+use gabion_protocol::output::note;
 
 use crate::failover::{self, Stalls};
 use crate::fill::{self, Filled};
@@ -189,14 +190,14 @@ pub(crate) async fn run(format: Format, arguments: &All, shape: Shape, script: &
             Part::Repair => shape.with_chunkservers_at_least(4),
             _ => shape,
         };
-        eprintln!("gabion-bench --local {shape} {}", step.command);
+        note(format_args!("gabion-bench --local {shape} {}", step.command));
         match measure(step, shape, script).await {
             Ok(judged) => {
-                eprintln!("{}", judged.table);
+                note(judged.table);
                 figures.extend(judged.figures);
             }
             Err(error) => {
-                eprintln!("error: {error:#}");
+                note(format_args!("error: {error:#}"));
                 figures.push(Figure::missing(step.command));
             }
         }

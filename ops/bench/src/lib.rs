@@ -53,6 +53,7 @@ use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, Config};
+use gabion_protocol::output::note;
 
 use crate::report::mib;
 
@@ -185,8 +186,8 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
 fn failed(error: &anyhow::Error) -> ExitCode {
     let known = error.downcast_ref::<gabion_client::Error>();
     match known {
-        Some(known) => eprintln!("{}", known.report()),
-        None => eprintln!("error: {error:#}"),
+        Some(known) => note(known.report()),
+        None => note(format_args!("error: {error:#}")),
     }
     ExitCode::from(known.map_or(1, gabion_client::Error::exit_code))
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode, ExitStatus};
 
 use anyhow::{Context, Result, bail, ensure};
+use gabion_protocol::output::note;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
@@ -163,7 +164,10 @@ impl Local {
 impl Drop for Local {
     fn drop(&mut self) {
         if let Err(error) = self.script(&["down"]) {
-            eprintln!("warning: {error:#}; what is left is in {}", self.0.dir.display());
+            note(format_args!(
+                "warning: {error:#}; what is left is in {}",
+                self.0.dir.display()
+            ));
             return;
         }
         // If the directory cannot be removed, there is nothing to do but leave it.

@@ -7,6 +7,7 @@ use gabion_cli::tree::print;
 use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, text};
 use gabion_client::{Client, MasterId};
 use gabion_protocol::keys::hex;
+use gabion_protocol::output::note;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -99,7 +100,7 @@ pub async fn run(client: &Client, wait: Duration, format: Format, quiet: bool) -
     let answers = Answers::new(index, join_all(asked).await);
     print(format, &answers, &answers.masters, || answers.table())?;
     if !quiet {
-        eprintln!("{}", answers.summary());
+        note(answers.summary());
     }
     super::end(answers.findings())
 }

@@ -12,6 +12,7 @@ use gabion_master::state::rows::{MemoryRows, RowsError};
 use gabion_master::state::{Command, check};
 use gabion_master::store::offline::{self, OfflineError};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::output::note;
 use serde::Serialize;
 
 use super::{Severity, cell};
@@ -119,7 +120,7 @@ pub fn run(directory: &Path, format: Format, quiet: bool) -> Result<(), Failure>
     let report = verify(directory)?;
     print(format, &report, &report.findings, || report.table())?;
     if !quiet {
-        eprintln!("{}", report.summary());
+        note(report.summary());
     }
     super::end((report.damaged > 0).then_some(Severity::Damaged))
 }

@@ -13,6 +13,7 @@ use gabion_cli::tree::print;
 use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Progress, Table, text};
 use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, Walk};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::output::note;
 use serde::Serialize;
 
 use super::away::Verifier;
@@ -196,7 +197,7 @@ pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: 
             text::span(took),
             text::rate(checked.bytes, took)
         );
-        eprintln!("{}", summary(&found, &took));
+        note(summary(&found, &took));
     }
     super::end(findings.iter().map(|finding| finding.kind.severity()))
 }

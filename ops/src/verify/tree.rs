@@ -7,6 +7,7 @@ use gabion_cli::tree::{Comparing, Counts, Depth, Difference, Selection, compare_
 use gabion_client::terminal::{Columns, Failure, Format, Table, text};
 use gabion_client::{Client, FsPath};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::output::note;
 use serde::Serialize;
 
 use super::{Severity, remote_path};
@@ -88,7 +89,7 @@ pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: 
     print(format, &report, &findings, || table(&findings))?;
     if !quiet {
         let took = format!("{} ({})", text::span(took), text::rate(compared.bytes, took));
-        eprintln!("{}", summary(compared, &findings, how, &took));
+        note(summary(compared, &findings, how, &took));
     }
     super::end(worst)
 }

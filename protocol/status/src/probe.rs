@@ -5,6 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::settings::HttpSettings;
@@ -19,7 +20,7 @@ pub fn probe(settings: &HttpSettings<'_>) -> ExitCode {
         Ok(answer) => (answer, ExitCode::SUCCESS),
         Err(error) => (error.report(), ExitCode::FAILURE),
     };
-    eprintln!("{text}");
+    note(text);
     code
 }
 

@@ -11,6 +11,7 @@ use gabion_client::Client;
 use gabion_client::terminal::{Failure, Progress, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::EntryKind;
+use gabion_protocol::output;
 use serde::Serialize;
 
 use super::file_diff::FileDiff;
@@ -124,7 +125,7 @@ pub async fn compare_trees(
     let here = Listing::local(local, &how.selection)?;
     let there = Listing::remote(client, remote, &how.selection).await?;
     for note in here.notes.iter().filter(|_| !how.quiet) {
-        eprintln!("{}", text::printable(note));
+        output::note(text::printable(note));
     }
     let mut pairs = pair_up(here.nodes, there.nodes);
     let jobs = Jobs::new(how.jobs);

@@ -18,6 +18,7 @@ use gabion_client::terminal::{Failure, failure};
 use gabion_client::{AttributeChange, Attributes, Client, LinkAttributes};
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
 use gabion_protocol::messages::master::Entry;
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
 
@@ -66,10 +67,10 @@ impl SkippedMetadata {
             return Ok(());
         }
         for what in &self.warnings {
-            eprintln!("warning: {what}");
+            note(format_args!("warning: {what}"));
         }
         if self.more > 0 {
-            eprintln!("warning: and {} more of the kind", self.more);
+            note(format_args!("warning: and {} more of the kind", self.more));
         }
         Err(Failure::Told {
             exit_code: failure::PARTIAL,

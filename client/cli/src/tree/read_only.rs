@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use super::local;
 use super::place::Place;
 use super::plan::{Act, Plan};
+use gabion_protocol::output::note;
 
 /// The permission bits that the owner of a directory needs to change its entries.
 const OWNER_CHANGES: u32 = 0o300;
@@ -70,7 +71,10 @@ impl Drop for Unlocked<'_> {
             if self.directory(path).is_some()
                 && let Err(error) = std::fs::set_permissions(path, before.permissions())
             {
-                eprintln!("warning: cannot make {} read-only again: {error}", path.display());
+                note(format_args!(
+                    "warning: cannot make {} read-only again: {error}",
+                    path.display()
+                ));
             }
         }
     }
