@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use gabion_protocol::frame::{Frame, FrameCodec, FrameLimits, Kind};
 use gabion_protocol::ids::RequestId;
-use gabion_protocol::messages::master::{Op, Order, Request, Response};
+use gabion_protocol::messages::master::{Admin, Op, Order, Request, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::{ChunkId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
@@ -71,6 +71,11 @@ impl Asked {
                 kind: CARRIED.to_owned(),
                 text: format!("{carried:?}"),
                 requests: carried.records.iter().map(|order| order.unverified().request).collect(),
+            }),
+            Request::Admin(admin @ Admin::TransferLeader { .. }) => Some(Self {
+                kind: "TransferLeader".to_owned(),
+                text: format!("{admin:?}"),
+                requests: Vec::new(),
             }),
             _ => None,
         }

@@ -397,3 +397,22 @@ fn nobody_there() {
     assert!(!cluster.names("/").contains(&"x".to_owned()) || cluster.stat("/x").unwrap().length == 0);
     cluster.assert_clean();
 }
+
+#[test]
+fn standard_error_that_cannot_be_written_changes_no_exit_code() {
+    let cluster = Cluster::plan().masters(1).chunkservers(1).start();
+    for (program, line, code) in [
+        ("gabion", "-v upload --replicas 1 - /file", 0),
+        ("gabion", "cat /file /missing", 8),
+        ("gabion", "stat /missing", 3),
+        ("gabion-verify", "replicas /", 0),
+        ("gabion-master", "--check-config", 2),
+    ] {
+        let run = |redirection: &str| {
+            let shell = cluster.access().tool(Path::new("/bin/sh"));
+            let shell = shell.args(["-c", &format!("exec \"$0\" {line} {redirection}")]);
+            shell.arg(cluster.program(program)).run_with(b"data")
+        };
+        assert_eq!(run("2>/dev/full").code(), code, "{program} {line}");
+    }
+}

@@ -282,3 +282,48 @@ fn maintenance_holds_repair_back_and_ends() {
     });
     cluster.assert_clean();
 }
+
+/// The drain needs c4, which is stopped, so the waiting command is certain to see the leader die in the middle of it.
+#[test]
+fn waiting_for_a_drain_survives_the_leader_and_names_obstacles() {
+    let plan = Cluster::plan().chunkservers(4).short_tokens();
+    let mut cluster = plan.short_timeouts(Detect::Leader).start();
+    cluster.placing_on(&["c1", "c2", "c3"], || {
+        cluster.gabion().args(["upload", "-", "/four"]).run_with(b"four").ok();
+    });
+    let setrep = |cluster: &Cluster, replicas| drop(cluster.gabion().args(["setrep", replicas, "/four"]).run().ok());
+    let refused = server(&cluster, ["drain", "c2", "--wait"]).run();
+    refused.fails(4, &["c2 is not being drained", "--apply"]);
+
+    // With a value, the option is the common one, and the command returns although this drain cannot end.
+    setrep(&cluster, "4");
+    let start = server(&cluster, ["drain", "c2", "--force", "--apply", "--wait", "1m"]);
+    start.run().ok();
+    let blocked = server(&cluster, ["drain", "c2", "--wait"]).env("GABION_WAIT", "3s");
+    let words = ["cannot end", "need 4 replicas", "3 other chunkservers"];
+    blocked.run().fails(5, &words);
+    server(&cluster, ["drain", "c2", "--cancel", "--apply"]).run().ok();
+
+    setrep(&cluster, "3");
+    cluster.placing_on(&["c1", "c2", "c3"], || {
+        cluster.gabion().args(["upload", "-", "/last"]).run_with(b"last").ok();
+    });
+    cluster.stop("c4");
+    let waiting = server(&cluster, ["drain", "c2", "--force", "--apply", "--wait"]);
+    let mut waiting = waiting.env("GABION_WAIT", "2m").start();
+    until("the drain has started", DEADLINE, || {
+        (condition(&cluster, "c2")? == "draining").then_some(())
+    });
+    let leader = cluster.wait_leader();
+    cluster.kill(&leader);
+    cluster.wait_leader_other_than(&leader);
+    assert!(waiting.is_running());
+    cluster.start("c4");
+    let said = waiting.wait().ok().stderr;
+    assert!(
+        said.contains("still to copy") && said.contains("c2 is drained"),
+        "{said}"
+    );
+    let left = until("the leader tells", DEADLINE, || held(&cluster, "c2"));
+    assert!(left["copies"] == 0 && left["unsettled"] == 0, "{left}");
+}

@@ -53,6 +53,7 @@ mod released;
 mod released_programs;
 mod renamed;
 mod repair;
+mod report;
 mod restart;
 mod resume;
 mod s3;

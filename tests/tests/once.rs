@@ -192,3 +192,17 @@ fn a_command_runs_once_across_a_failover() {
     assert_eq!(cluster.names("/"), ["d"]);
     cluster.assert_clean();
 }
+
+/// The request is sent again, to the new leader, which must not hand over in turn.
+#[test]
+fn leadership_is_handed_over_once() {
+    let (cluster, proxies) = with_proxies(Cluster::plan());
+    let leader = cluster.wait_leader();
+    proxies.lose_next("TransferLeader", Loss::Cut);
+    let _ = cluster.operator().args(["admin", "raft", "transfer-leader"]).run().ok();
+    assert_eq!(proxies.lost().len(), 1, "the planned loss did not happen");
+    let mut requests: Vec<_> = cluster.events().iter().map(|event| event["text"].clone()).collect();
+    requests.retain(|text| text.to_string().contains("hand its leadership over"));
+    requests.dedup();
+    assert_eq!(requests, [format!("asked {leader} to hand its leadership over")]);
+}

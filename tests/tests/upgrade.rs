@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod clients;
+mod procedure;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -126,23 +127,47 @@ impl Upgrade {
         }
     }
 
-    /// Upgrades every server and raises the feature level, which is refused as long as one of them is old.
+    /// Upgrades every server in the order that `gabion admin upgrade next` names, and raises the feature level. That is refused
+    /// as long as one of them is old.
     fn finish(&mut self) {
-        for name in ["c1", "m1", "m2"] {
-            self.replace(name, Build::New);
+        // An operator may also restart a server out of order.
+        self.replace("c1", Build::New);
+        let [first, _] = [(); 2].map(|()| self.replace_next());
+        self.cluster.make_leader(&first);
+        let last_master = self.next_server();
+        assert!(last_master.starts_with('m'), "{last_master}");
+        self.finish_is_refused(&last_master);
+        for _ in 0..3 {
+            self.replace_next();
         }
-        self.cluster.make_leader("m1");
-        self.finish_is_refused("m3");
-        for name in ["m3", "c2", "c3"] {
-            self.replace(name, Build::New);
-        }
-        self.finish_is_refused("c4");
+        self.finish_is_refused(&self.next_server());
         self.await_versions();
-        self.replace("c4", Build::New);
+        self.replace_next();
+        assert_eq!(self.next_step()["action"], "finish");
         self.await_versions();
         assert_eq!(self.cluster.status().level, self.release.level);
         released::finish_upgrade(&self.cluster);
         self.await_work();
+    }
+
+    fn next_step(&self) -> Value {
+        let next = ["admin", "upgrade", "next", "--wait", "2m", "-o", "json"];
+        self.cluster.operator().args(next).run().ok().json()
+    }
+
+    fn next_server(&self) -> String {
+        let name = self.next_step()["server"].as_str().unwrap().to_owned();
+        assert!(!self.upgraded.contains(&name), "{name} was upgraded already");
+        name
+    }
+
+    /// Upgrades the server that `gabion admin upgrade next` names, without any other check, and returns its name.
+    fn replace_next(&mut self) -> String {
+        let name = self.next_server();
+        self.cluster.stop(&name);
+        self.await_work();
+        self.start(&name, Build::New);
+        name
     }
 
     fn finish_is_refused(&self, old_server: &str) {

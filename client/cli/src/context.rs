@@ -7,6 +7,7 @@ use gabion_client::terminal::Failure;
 use gabion_client::{Client, Config, Error, Operator, Settings};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Entry;
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath};
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +19,8 @@ pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) operator: Operator,
     pub(crate) quiet: bool,
+    /// How long a request is retried while the cluster is unavailable.
+    pub(crate) timeout: Duration,
     pub(crate) stop: CancellationToken,
 }
 
@@ -34,6 +37,7 @@ impl Context {
             wait: connection.wait.map(|wait| wait.0),
         })?
         .with_bandwidth(verb.bandwidth());
+        let timeout = config.wait;
         let client = match verb {
             Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,
             _ => Client::connect(config).await?,
@@ -42,6 +46,7 @@ impl Context {
             operator: client.operator(),
             client,
             quiet: connection.quiet,
+            timeout,
             stop,
         })
     }
@@ -113,7 +118,7 @@ impl Context {
     /// Prints a note on standard error, unless the user wants to see errors only.
     pub(crate) fn say(&self, line: &str) {
         if !self.quiet {
-            eprintln!("{line}");
+            note(line);
         }
     }
 

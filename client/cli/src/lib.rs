@@ -7,6 +7,11 @@
 //!
 //! Start reading at [`args`].
 
+#![warn(
+    clippy::print_stderr,
+    reason = "it panics if the write fails: use `Context::say` or `output::note`"
+)]
+
 mod admin;
 mod args;
 mod attributes;

@@ -23,6 +23,15 @@ impl Operator {
     /// # Errors
     /// [`ErrorCode::WrongRole`] without the key of an operator, and [`ErrorCode::Unreachable`] if no master answers.
     pub async fn overview(&self) -> Result<Overview, Error> {
+        let overview = self.best_overview().await?;
+        // Without a leader no session is opened, from which a client otherwise learns the masters.
+        let members = overview.masters.iter().map(|master| &master.info);
+        let members: Vec<_> = members.map(|info| (info.id, info.client_address.clone())).collect();
+        self.inner.masters.learn(&members);
+        Ok(overview)
+    }
+
+    async fn best_overview(&self) -> Result<Overview, Error> {
         let what = || "cannot read the cluster's health";
         let (masters, request) = (&self.inner.masters, Request::Admin(Admin::Overview));
         // All are asked: the first to answer may be cut off from a leader that the others have.

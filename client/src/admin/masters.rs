@@ -1,10 +1,16 @@
 //! Calls for operators about the masters: their Raft group, and what each of them has.
 
+use std::cmp::Reverse;
+use std::time::Duration;
+
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{Admin, Query, Response, Status};
 
 use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
+
+/// Longest wait for a follower to show that it runs, before the next one is considered as the successor.
+const SUCCESSOR_MAX: Duration = Duration::from_secs(2);
 
 impl Operator {
     /// Returns an overview of the cluster as the master `master` sees it, which may be out of date.
@@ -57,8 +63,30 @@ impl Operator {
     /// `ErrorCode::WrongRole` without the key of an operator, the reason why the leader refuses, and any error of
     /// reaching the masters ([`Error`]).
     pub async fn transfer_leader(&self, to: Option<MasterId>) -> Result<(), Error> {
+        // The request is sent again if its reply is lost. Unless it names the successor, the new leader would hand over too.
+        let to = match to {
+            Some(to) => Some(to),
+            None => self.successor().await?,
+        };
         let request = Admin::TransferLeader { to };
         self.request(request, "cannot hand leadership over").await
+    }
+
+    /// Returns the voting follower with the longest log, preferably one that answers; `None` if there is no such follower.
+    async fn successor(&self) -> Result<Option<MasterId>, Error> {
+        let Status {
+            mut masters,
+            answered_by,
+            ..
+        } = self.status().await?;
+        masters.retain(|master| master.voter && master.id != answered_by);
+        masters.sort_by_key(|master| Reverse(master.matched));
+        for master in &masters {
+            if let Ok(Ok(_)) = tokio::time::timeout(SUCCESSOR_MAX, self.status_of(master.id)).await {
+                return Ok(Some(master.id));
+            }
+        }
+        Ok(masters.first().map(|master| master.id))
     }
 
     /// Makes the leader build a snapshot of its state, which shortens its log.

@@ -124,7 +124,8 @@ impl Masters {
         known
     }
 
-    fn learn(&self, masters: &[(MasterId, String)]) {
+    /// Records the ids and client addresses of masters.
+    pub(crate) fn learn(&self, masters: &[(MasterId, String)]) {
         let mut fleet = self.fleet.lock();
         for (id, address) in masters {
             if let Some(position) = fleet.position(address) {

@@ -21,7 +21,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(6);
 const OBEYED: Duration = Duration::from_secs(20);
 
 #[derive(Default, Serialize)]
-struct Disks {
+pub(super) struct Disks {
     disks: Vec<DiskRecord>,
     /// Chunkservers that have not reported to this leader yet.
     unheard: Vec<String>,
@@ -85,6 +85,10 @@ impl DiskRecord {
             _ => None,
         }
     }
+}
+
+pub(super) async fn record(context: &Context) -> Result<Disks, Failure> {
+    Ok(records(&context.operator.disks().await?))
 }
 
 pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), Failure> {

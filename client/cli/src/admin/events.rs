@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use gabion_client::terminal::{Failure, Format, Output, text};
 use gabion_protocol::health::{Event, EventsFrom};
+use gabion_protocol::output::note;
 use serde::Serialize;
 
 use crate::args::health::Events;
@@ -14,7 +15,7 @@ use crate::print::Named;
 const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Serialize)]
-struct EventRecord {
+pub(super) struct EventRecord {
     number: u64,
     time: String,
     severity: &'static str,
@@ -46,6 +47,19 @@ pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Fail
     context.until_stopped(list(context, &arguments)).await
 }
 
+/// Returns the newest `count` events, the oldest first.
+pub(super) async fn newest(context: &Context, count: u32) -> Result<Vec<EventRecord>, Failure> {
+    let (mut from, mut events) = (EventsFrom::Newest(count), Vec::new());
+    loop {
+        let page = context.operator.events(from).await?;
+        events.extend(page.events.into_iter().map(EventRecord::from));
+        if !page.more {
+            return Ok(events);
+        }
+        from = EventsFrom::After(page.last);
+    }
+}
+
 async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
     let (mut output, format) = (Output::stdout(), arguments.printing.output);
     let since = arguments.since.map(|since| EventsFrom::Age(since.millis()));
@@ -67,7 +81,7 @@ async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
                 }
             }
             // Events are followed when something is wrong, so masters that are away do not end it.
-            Err(error) if arguments.follow && error.is_retryable() => eprintln!("{}", error.report()),
+            Err(error) if arguments.follow && error.is_retryable() => note(error.report()),
             Err(error) => return Err(error.into()),
         }
         if format == Format::Json {

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::print::print_record;
 
 #[derive(Serialize)]
-struct StatusRecord {
+pub(super) struct StatusRecord {
     servers: Vec<ServerRecord>,
 }
 
@@ -84,11 +84,15 @@ impl ServerRecord {
     }
 }
 
-pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
+pub(super) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
     let servers = context.operator.inventories().await?;
-    let record = StatusRecord {
+    Ok(StatusRecord {
         servers: servers.iter().map(ServerRecord::new).collect(),
-    };
+    })
+}
+
+pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
+    let record = record(context).await?;
     print_record(printing.output, &record, &|output| output.table(&table(&record)))?;
     for advice in record.servers.iter().filter_map(ServerRecord::advice) {
         context.say(&advice);

@@ -12,6 +12,7 @@ mod lookup;
 mod monitoring;
 mod raft;
 mod restore;
+mod report;
 mod salvage;
 mod scrub;
 mod server;
@@ -75,7 +76,9 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {
             Upgrade::Status(status) => Box::pin(upgrade::status(context, status)),
+            Upgrade::Next(next) => Box::pin(upgrade::next(context, next)),
             Upgrade::Finish(finish) => Box::pin(upgrade::finish(context, finish)),
         },
+        Admin::Report => Box::pin(report::run(context)),
     }
 }

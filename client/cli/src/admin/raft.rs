@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::print::print_record;
 
 #[derive(Serialize)]
-struct RaftRecord {
+pub(super) struct RaftRecord {
     leader: Option<u64>,
     term: u64,
     last_log: u64,
@@ -34,7 +34,7 @@ struct RaftMember {
     error: Option<String>,
 }
 
-pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
+pub(super) async fn record(context: &Context) -> Result<RaftRecord, Failure> {
     let status = context.operator.status().await?;
     // All are asked at once: a silent master must not delay the others.
     let asked = status.masters.iter().map(|master| async {
@@ -51,14 +51,18 @@ pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), 
             error,
         }
     });
-    let record = RaftRecord {
+    Ok(RaftRecord {
         leader: status.leader.map(|leader| leader.0),
         term: status.term,
         last_log: status.last_log,
         applied: status.applied,
         snapshot: status.snapshot,
         masters: futures_util::future::join_all(asked).await,
-    };
+    })
+}
+
+pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
+    let record = record(context).await?;
     print_record(printing.output, &record, &|output| output.table(&raft_table(&record)))?;
     for member in &record.masters {
         if let Some(error) = &member.error {
@@ -156,8 +160,7 @@ pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader)
     if let Some(to) = transfer.to {
         require_member(&context.operator.status().await?, to)?;
     }
-    let to = transfer.to.map(MasterId);
-    context.client.admin(Admin::TransferLeader { to }).await?;
+    context.operator.transfer_leader(transfer.to.map(MasterId)).await?;
     let leader = context.operator.status().await?.leader;
     context.say(&leader.map_or_else(|| "no master leads yet".to_owned(), |leader| format!("m{leader} leads")));
     Ok(())

@@ -7,6 +7,7 @@ use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Columns, Failure, Table, ago, or_dash, text};
 use gabion_client::{Error, Operator, ReplicaCheck, Walk};
 use gabion_protocol::messages::master::{Extent, Replica, ScrubPass, ServerInfo, ServerScrub};
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath, ServerId, StateTime};
 use serde::Serialize;
 
@@ -25,9 +26,12 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
     let started = context.operator.start_scrub(&servers).await?;
     let names = |servers: &[ServerId]| {
         let name = |id: &ServerId| known.iter().find(|server| server.server == *id);
-        let names = servers
-            .iter()
-            .map(|id| name(id).map_or_else(|| format!("c{id}"), |server| text::printable(&server.name).into_owned()));
+        let names = servers.iter().map(|id| {
+            name(id).map_or_else(
+                || format!("chunkserver number {id}"),
+                |server| text::printable(&server.name).into_owned(),
+            )
+        });
         names.collect::<Vec<_>>().join(", ")
     };
     if !started.begun.is_empty() {
@@ -39,10 +43,10 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
     if started.waiting.is_empty() {
         return Ok(());
     }
-    eprintln!(
+    note(format_args!(
         "not begun yet: {}; the masters repeat it until they have a new leader; see: gabion admin status",
         names(&started.waiting)
-    );
+    ));
     Err(Failure::Told { exit_code: PARTIAL })
 }
 
@@ -124,11 +128,11 @@ async fn check_file(context: &Context, path: &FsPath, found: &mut Found) -> Resu
                 }
             };
             let server = context.client.server_label(replica.server);
-            eprintln!(
+            note(format_args!(
                 "{}: chunk {} on {server}: {what}",
                 text::printable(path.as_str()),
                 extent.chunk
-            );
+            ));
         }
     }
     Ok(())
@@ -158,7 +162,7 @@ async fn check_replica(operator: &Operator, extent: &Extent, replica: &Replica) 
 }
 
 #[derive(Serialize)]
-struct StatusRecord {
+pub(super) struct StatusRecord {
     state_time_ms: u64,
     servers: Vec<ServerRecord>,
 }
@@ -222,13 +226,18 @@ impl ServerRecord {
     }
 }
 
-pub(crate) async fn status(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+pub(super) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
     let now = context.operator.status().await?.now;
     let servers = context.operator.scrub_status().await?;
-    let record = StatusRecord {
+    Ok(StatusRecord {
         state_time_ms: now.0,
         servers: servers.iter().map(ServerRecord::new).collect(),
-    };
+    })
+}
+
+pub(crate) async fn status(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+    let record = record(context).await?;
+    let now = StateTime(record.state_time_ms);
     print_record(printing.output, &record, &|output| {
         output.table(&table(&record, now, printing.bytes))
     })

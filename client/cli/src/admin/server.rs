@@ -1,6 +1,8 @@
 //! `gabion admin server`: shows and changes the admin states of chunkservers. Changes print a plan first, and are made
 //! with `--apply`. The masters check them again by the same rules.
 
+mod drain_wait;
+
 use std::time::Duration;
 
 use gabion_client::terminal::{Columns, Failure, Table, text};
@@ -15,7 +17,7 @@ use crate::print::{Named, print_record};
 use crate::records::health_name;
 
 #[derive(Serialize)]
-struct ServerRecord {
+pub(super) struct ServerRecord {
     id: u32,
     name: String,
     address: String,
@@ -96,9 +98,13 @@ impl PlanRecord {
     }
 }
 
-pub(crate) async fn list(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+pub(super) async fn record(context: &Context) -> Result<Vec<ServerRecord>, Failure> {
     let (now, servers) = context.operator.servers().await?;
-    let records: Vec<_> = servers.iter().map(|server| ServerRecord::new(server, now)).collect();
+    Ok(servers.iter().map(|server| ServerRecord::new(server, now)).collect())
+}
+
+pub(crate) async fn list(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+    let records = record(context).await?;
     print_record(printing.output, &Named("servers", &records), &|output| {
         output.table(&table(&records, printing.bytes))
     })
@@ -156,7 +162,14 @@ fn render(plan: &ServerPlan, exact: bool) -> String {
 }
 
 pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(), Failure> {
+    if arguments.cancel && arguments.waits() {
+        return Err(Failure::usage("--cancel takes effect immediately", "leave out --wait"));
+    }
     let plan = plan(context, &arguments.server).await?;
+    let wait = context.until_stopped(drain_wait::wait(context, &plan));
+    if arguments.waits() && !arguments.apply {
+        return wait.await;
+    }
     let name = label(&plan);
     let (change, what) = if arguments.cancel {
         (AdminStateChange::Serve, format!("{name} gets replicas again"))
@@ -177,7 +190,16 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
         force: arguments.force,
         apply: arguments.apply,
     };
-    let done = format!("see: gabion admin server show {}", plan.server.info.server);
+    let number = plan.server.info.server;
+    if arguments.waits() {
+        let done = "the drain has started, and continues if you interrupt this command";
+        change.run(context, &plan, &what, done).await?;
+        return wait.await;
+    }
+    let done = match arguments.cancel {
+        true => format!("see: gabion admin server show {number}"),
+        false => format!("to wait until it is empty: gabion admin server drain {number} --wait"),
+    };
     change.run(context, &plan, &what, &done).await
 }
 
@@ -294,7 +316,7 @@ mod tests {
         }
     }
 
-    fn plan_of(condition: AdminState) -> ServerPlan {
+    pub(super) fn plan_of(condition: AdminState) -> ServerPlan {
         ServerPlan {
             server: server(1, condition),
             chunks: 7,
@@ -344,6 +366,13 @@ ID  SERVER  HEALTH  CONDITION                    USED     FREE  CHUNKS  RACK  AD
             assert_eq!(plan.allows(change, false), Ok(()));
         }
         assert!(plan.allows(Remove, true).unwrap_err().message.contains("in service"));
+        plan.server.info.name = "c5".to_owned();
+        assert!(
+            plan.allows(Remove, true)
+                .unwrap_err()
+                .message
+                .contains("remove c5 (number 1):")
+        );
         plan.others.pop();
         assert_eq!(plan.allows(Drain, false).unwrap_err().code, ErrorCode::TooFewServers);
         assert_eq!(plan.allows(Drain, true), Ok(()));

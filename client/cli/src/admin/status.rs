@@ -6,6 +6,7 @@ use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
 use gabion_protocol::messages::master::{MasterInfo, Program, Programs, ServerInfo, ServerInventory, Status};
+use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 use gabion_protocol::{ErrorCode, MasterId};
@@ -20,7 +21,7 @@ use crate::records::health_name;
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 
 #[derive(Serialize)]
-struct StatusRecord {
+pub(super) struct StatusRecord {
     cluster: String,
     answered_by: u64,
     leader: Option<u64>,
@@ -157,7 +158,7 @@ impl ServerRecord {
 }
 
 impl StatusRecord {
-    fn new(status: &Status, programs: &Programs) -> Self {
+    pub(super) fn new(status: &Status, programs: &Programs) -> Self {
         let master = |info: &MasterInfo| WithProgram::new(MasterRecord::new(info, status), programs.of_master(info.id));
         let server = |info: &ServerInfo| WithProgram::new(ServerRecord::new(info), programs.of_server(info.server));
         Self {
@@ -215,7 +216,7 @@ pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<()
         match asked {
             Ok(asked) => show_status(&mut output, &arguments, &asked)?,
             // People watch the status when something is wrong, so an error does not end it.
-            Err(report) => eprintln!("{report}"),
+            Err(report) => note(report),
         }
         output.flush()?;
     }
@@ -258,25 +259,31 @@ async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Ask
     })
 }
 
+/// Returns what `gabion admin status -o json` prints.
+pub(super) async fn record(context: &Context) -> Result<serde_json::Value, Failure> {
+    serde_json::to_value(full_record(&ask_status(context, None).await?)).map_err(Failure::defect)
+}
+
+fn full_record(asked: &Asked) -> FullStatusRecord<'_> {
+    let stopped = asked.inventories.iter().filter(|server| server.stopped);
+    let silent = asked.overview.masters.iter().filter(|master| master.silent.is_some());
+    FullStatusRecord {
+        status: StatusRecord::new(&asked.status, &asked.programs),
+        copies_in_progress: asked.copying,
+        merges_done: asked.merges.done,
+        merges_in_progress: asked.merges.under_way,
+        merges_waiting: asked.merges.waiting,
+        servers_stopped: stopped.count() as u64,
+        copies_forgotten: asked.inventories.iter().map(|server| server.forgotten).sum(),
+        masters_silent: silent.map(|master| master.info.id.0).collect(),
+        health: asked.overview.health(),
+        findings: asked.overview.findings.iter().map(FindingRecord::new).collect(),
+    }
+}
+
 fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> Result<(), Failure> {
     match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => {
-            let stopped = asked.inventories.iter().filter(|server| server.stopped);
-            let silent = asked.overview.masters.iter().filter(|master| master.silent.is_some());
-            let record = FullStatusRecord {
-                status: StatusRecord::new(&asked.status, &asked.programs),
-                copies_in_progress: asked.copying,
-                merges_done: asked.merges.done,
-                merges_in_progress: asked.merges.under_way,
-                merges_waiting: asked.merges.waiting,
-                servers_stopped: stopped.count() as u64,
-                copies_forgotten: asked.inventories.iter().map(|server| server.forgotten).sum(),
-                masters_silent: silent.map(|master| master.info.id.0).collect(),
-                health: asked.overview.health(),
-                findings: asked.overview.findings.iter().map(FindingRecord::new).collect(),
-            };
-            output.object(format, &record)
-        }
+        format @ (Format::Json | Format::Jsonl) => output.object(format, &full_record(asked)),
         Format::Table => {
             let tables = render(
                 &asked.status,

@@ -1,4 +1,7 @@
-//! `gabion admin upgrade`: shows and raises the cluster's feature level.
+//! `gabion admin upgrade`: guides a rolling upgrade, and shows and raises the cluster's feature level.
+
+mod next;
+mod step;
 
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
 use gabion_client::{MasterLevel, ServerProgram, UpgradeStatus};
@@ -9,12 +12,13 @@ use serde::Serialize;
 use crate::args::upgrade as args;
 use crate::context::Context;
 use crate::print::print_record;
+pub(crate) use next::next;
 
 /// The commands that remove a chunkserver and a master.
 const REMOVE: &str = "gabion admin server remove, gabion admin raft remove";
 
 #[derive(Serialize)]
-struct UpgradeRecord {
+pub(super) struct UpgradeRecord {
     /// The cluster's feature level.
     level: u32,
     /// The highest level that any master knows.
@@ -72,17 +76,6 @@ impl UpgradeRecord {
             masters: status.masters.iter().map(master).collect(),
             servers: servers.iter().map(server).collect(),
         }
-    }
-
-    async fn ask(context: &Context) -> Result<Self, Failure> {
-        let status = context.operator.upgrade_status().await?;
-        let servers = match context.operator.programs().await {
-            Ok(programs) => programs.servers,
-            // The masters are too old to tell.
-            Err(error) if error.code() == ErrorCode::Protocol => Vec::new(),
-            Err(error) => return Err(error.into()),
-        };
-        Ok(Self::new(&status, &servers))
     }
 
     /// Returns all masters and chunkservers with their printable names.
@@ -180,8 +173,19 @@ impl Readiness {
     }
 }
 
+pub(super) async fn record(context: &Context) -> Result<UpgradeRecord, Failure> {
+    let status = context.operator.upgrade_status().await?;
+    let servers = match context.operator.programs().await {
+        Ok(programs) => programs.servers,
+        // The masters are too old to tell.
+        Err(error) if error.code() == ErrorCode::Protocol => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(UpgradeRecord::new(&status, &servers))
+}
+
 pub(crate) async fn status(context: &Context, arguments: args::UpgradeStatus) -> Result<(), Failure> {
-    let record = UpgradeRecord::ask(context).await?;
+    let record = record(context).await?;
     print_record(arguments.printing.output, &record, &|output| {
         output.bytes(render(&record).as_bytes())
     })?;
@@ -208,7 +212,7 @@ fn render(record: &UpgradeRecord) -> String {
 }
 
 pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) -> Result<(), Failure> {
-    let mut record = UpgradeRecord::ask(context).await?;
+    let mut record = record(context).await?;
     let (level, newest) = (record.level, record.newest_level);
     if level >= newest {
         context.say(&format!(
@@ -227,7 +231,7 @@ pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) ->
         ));
         if arguments.apply {
             context.operator.finish_upgrade(newest).await?;
-            record = UpgradeRecord::ask(context).await?;
+            record = self::record(context).await?;
             context.say(&format!("the cluster has feature level {}", record.level));
         } else {
             context.not_applied()?;

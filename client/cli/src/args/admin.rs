@@ -49,6 +49,14 @@ pub(crate) enum Admin {
     Monitoring(monitoring::Monitoring),
     /// Rebuild the files that the masters have lost from their chunks; shows the plan, and acts with --apply
     Salvage(salvage::Salvage),
+    /// Collect what someone needs to help you, without keys or file names; also without a leader
+    #[command(after_help = "\
+The report is one JSON document: findings, recent events, versions, and the state of masters, chunkservers and disks. It names
+machines, disk directories and operators. Exit code 8 means that some sections could not be collected; the rest is there.
+
+Example:
+  gabion admin report > report.json")]
+    Report,
 }
 
 impl Admin {
@@ -56,7 +64,7 @@ impl Admin {
     pub(crate) fn works_without_leader(&self) -> bool {
         matches!(
             self,
-            Self::Health(_) | Self::Events(_) | Self::Status(Status { watch: Some(_), .. })
+            Self::Health(_) | Self::Events(_) | Self::Report | Self::Status(Status { watch: Some(_), .. })
         )
     }
 }

@@ -31,8 +31,15 @@ pub(crate) struct ServerShow {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A drained server gets no new replicas. Its replicas are made anew on others, then dropped; it may be used to read from until
-then. When it holds nothing any more (gabion admin server show ID), remove it, or put it back with --cancel.")]
+A server that is being drained gets no new replicas. Its replicas are copied to other servers and then deleted; clients can read
+them until then. When it is empty, remove it, or put it back into service with --cancel.
+
+With --wait, the command shows the progress and returns when the server is empty. It fails with the reason if the drain is blocked
+for 30s (GABION_WAIT). The drain continues if you interrupt the command.
+
+Examples:
+  gabion admin server drain c3 --apply --wait    start the drain and wait for it
+  gabion admin server drain c3 --wait            wait for a drain that was started earlier")]
 pub(crate) struct ServerDrain {
     /// The server, by name or number
     #[arg(value_name = "ID")]
@@ -46,6 +53,17 @@ pub(crate) struct ServerDrain {
     /// Do it
     #[arg(long)]
     pub(crate) apply: bool,
+    /// Wait until the server is empty. With a TIME, only set how long to try while the cluster is unavailable
+    // It replaces the common option of this name, whose meaning with a value is released.
+    #[arg(long, value_name = "TIME")]
+    wait: Option<Option<Span>>,
+}
+
+impl ServerDrain {
+    /// Returns whether the command waits for the end of the drain.
+    pub(crate) fn waits(&self) -> bool {
+        self.wait == Some(None)
+    }
 }
 
 #[derive(Debug, Args)]

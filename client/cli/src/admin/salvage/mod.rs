@@ -22,6 +22,7 @@ use futures_util::StreamExt as _;
 use gabion_client::terminal::{Failure, Tally, text};
 use gabion_protocol::hello::LEVEL_SALVAGE;
 use gabion_protocol::limits::REPLY_SLOTS;
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, Ino};
 
 use crate::args::salvage::Salvage;
@@ -64,10 +65,12 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
     report.totals.incomplete_servers = scanner.problems;
     report.finish(&|line| context.say(line))?;
     for (server, why) in &report.totals.incomplete_servers {
-        eprintln!("warning: chunks that only {server} holds may be missing: {why}");
+        note(format_args!(
+            "warning: chunks that only {server} holds may be missing: {why}"
+        ));
     }
     let has_files = tally.done > 0;
-    tally.finish("file", "salvaged", &mut |line| eprintln!("{line}"))?;
+    tally.finish("file", "salvaged", &mut |line| note(line))?;
     if report.totals.waiting_files > 0 {
         let files = text::count(report.totals.waiting_files, "file");
         let message = format!("{files} cannot be salvaged yet, because the masters still count an upload as open");
@@ -148,7 +151,7 @@ async fn salvage_all(
 
 /// Lists the failures of a run that has not tried all files, and returns its error.
 fn stopped_early(tally: Tally) -> Failure {
-    eprintln!("stopped before all files were tried; remove the cause, then run the same command again");
-    let listed = tally.finish("file", "salvaged", &mut |line| eprintln!("{line}"));
+    note("stopped before all files were tried; remove the cause, then run the same command again");
+    let listed = tally.finish("file", "salvaged", &mut |line| note(line));
     listed.err().unwrap_or_else(Failure::interrupted)
 }

@@ -1,0 +1,114 @@
+//! `gabion admin report`: collects what someone needs to help with a cluster, as one JSON document.
+//!
+//! A report is meant to leave the site. It is built from the records of other `admin` commands, and only from those whose
+//! requests neither take nor return a path in the cluster. It reads no local file, so it cannot contain a key.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use gabion_client::terminal::failure::PARTIAL;
+use gabion_client::terminal::{Failure, Format, text};
+use gabion_protocol::health::HealthRecord;
+use gabion_protocol::limits::EVENTS_PAGE;
+use gabion_protocol::messages::master::Programs;
+use gabion_protocol::process::wall_ms;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{disk, events, inventory, raft, scrub, server, status, upgrade};
+use crate::context::Context;
+use crate::print::print_record;
+
+/// The number of events in a report. Without a leader it has only one page of them, because each page waits for a leader first.
+const EVENTS: u32 = 1000;
+
+#[derive(Serialize)]
+struct Report {
+    made_at: String,
+    /// The version of this program.
+    version: &'static str,
+    /// The sections that could not be collected, each with the reason.
+    missing: BTreeMap<String, String>,
+    #[serde(flatten)]
+    sections: BTreeMap<String, Value>,
+}
+
+/// The name of a section, and the request for its content.
+type Section<'a> = (String, LocalBoxFuture<'a, Result<Value, Failure>>);
+
+fn section<'a, T: Serialize>(name: &str, record: impl Future<Output = Result<T, Failure>> + 'a) -> Section<'a> {
+    let value = record.map(|record| serde_json::to_value(record?).map_err(Failure::defect));
+    (name.to_owned(), value.boxed_local())
+}
+
+pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+    let report = context.until_stopped(collect(context)).await?;
+    print_record(Format::Json, &report, &|_| Ok(()))?;
+    context.say(
+        "the report has no keys and no file names. It does name machines, disk directories and operators, so read it before \
+         you share it",
+    );
+    if report.missing.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<_> = report.missing.keys().map(String::as_str).collect();
+    context.say(&format!(
+        "these sections could not be collected: {}; the report's field \"missing\" says why",
+        names.join(", ")
+    ));
+    Err(Failure::Told { exit_code: PARTIAL })
+}
+
+/// Fails only if no master answers, or the key is not an operator's.
+async fn collect(context: &Context) -> Result<Report, Failure> {
+    let operator = &context.operator;
+    let overview = operator.overview().await?;
+    // Masters of earlier releases do not report versions.
+    let programs: Programs = operator.programs().await.unwrap_or_default();
+    let mut report = Report {
+        made_at: text::rfc3339(wall_ms()),
+        version: env!("CARGO_PKG_VERSION"),
+        missing: BTreeMap::new(),
+        sections: BTreeMap::new(),
+    };
+
+    let has_leader = overview.leader.is_some();
+    let events = if has_leader { EVENTS } else { EVENTS_PAGE as u32 };
+    let mut sections = vec![
+        section("health", async { Ok(HealthRecord::new(&overview)) }),
+        section("events", events::newest(context, events)),
+    ];
+    // Each master's own view shows where they disagree, and lists the chunkservers even without a leader.
+    for master in &overview.masters {
+        let own = operator.status_of(master.info.id).err_into();
+        let own = own.map_ok(|own| status::StatusRecord::new(&own, &programs));
+        sections.push(section(&format!("status_of_m{}", master.info.id), own));
+    }
+    let of_leader = [
+        section("status", status::record(context)),
+        section("raft", raft::record(context)),
+        section("upgrade", upgrade::record(context)),
+        section("servers", server::record(context)),
+        section("disks", disk::record(context)),
+        section("scrub", scrub::record(context)),
+        section("inventory", inventory::record(context)),
+    ];
+    if has_leader {
+        sections.extend(of_leader);
+    } else {
+        let reason = "only the leader can tell, and there is none";
+        report
+            .missing
+            .extend(of_leader.map(|(name, _)| (name, reason.to_owned())));
+    }
+
+    let (names, requests): (Vec<_>, Vec<_>) = sections.into_iter().unzip();
+    for (name, answer) in names.into_iter().zip(join_all(requests).await) {
+        match answer {
+            Ok(value) => drop(report.sections.insert(name, value)),
+            Err(failure) => drop(report.missing.insert(name, failure.line())),
+        }
+    }
+    Ok(report)
+}

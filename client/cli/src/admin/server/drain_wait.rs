@@ -1,0 +1,231 @@
+//! `gabion admin server drain --wait`: follows a drain until it ends, or until it is clear that it cannot.
+//!
+//! The drain is in the masters' log and this command only reads, so a new leader, or an interrupt, changes nothing about it.
+
+use std::time::{Duration, Instant};
+
+use gabion_client::terminal::{Failure, text};
+use gabion_protocol::ErrorCode;
+use gabion_protocol::health::checks::REPAIR_STUCK;
+use gabion_protocol::messages::master::{AdminState, Health, ServerPlan};
+use gabion_protocol::setup::shell_word;
+
+use crate::context::Context;
+
+/// The shortest and the longest time between two requests.
+const POLL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+/// The leader scans all replicas of the server for each request, so the pause is this many times as long as the request took.
+const PAUSE_FACTOR: u32 = 10;
+/// The shortest time between two lines of progress.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+
+/// The state of a drain.
+#[derive(Debug, PartialEq, Eq)]
+enum Drain {
+    /// No chunk depends on the server any more.
+    Done,
+    Running,
+    /// It cannot end unless something changes.
+    Blocked(Obstacle),
+    Cancelled,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Obstacle {
+    code: ErrorCode,
+    reason: String,
+    help: &'static str,
+}
+
+fn judge(plan: &ServerPlan) -> Drain {
+    let blocked = |code, reason, help| Drain::Blocked(Obstacle { code, reason, help });
+    match plan.server.condition {
+        AdminState::Draining => {}
+        // The masters accept a removal only when no replica is needed.
+        AdminState::Removing => return Drain::Done,
+        AdminState::InService | AdminState::Maintenance { .. } => return Drain::Cancelled,
+    }
+    // A server that is gone never confirms that it has deleted its replicas.
+    let is_gone = plan.server.info.health == Health::Lost || plan.server.retired;
+    if plan.needed == 0 {
+        let is_empty = plan.chunks + plan.unsettled == 0;
+        return if is_empty || is_gone {
+            Drain::Done
+        } else {
+            Drain::Running
+        };
+    }
+    if is_gone && plan.last > 0 {
+        let chunks = text::count(plan.last, "chunk");
+        let reason = format!("it is down, and has the only replica of {chunks}");
+        return blocked(ErrorCode::Unreachable, reason, "start it again");
+    }
+    let (others, wanted) = (plan.others.len() as u64, u64::from(plan.wanted_max));
+    if others < wanted {
+        let (wanted, others) = (text::count(wanted, "replica"), text::count(others, "other chunkserver"));
+        let reason = format!("some of its chunks need {wanted}, and {others} can take one");
+        let help = "start or add a chunkserver, or lower the number of replicas with gabion setrep";
+        return blocked(ErrorCode::TooFewServers, reason, help);
+    }
+    if plan.bytes_free < plan.chunk_bytes_max {
+        let reason = format!("the other chunkservers have only {} free", text::size(plan.bytes_free));
+        return blocked(
+            ErrorCode::NoSpace,
+            reason,
+            "add a chunkserver or a disk, or remove files",
+        );
+    }
+    Drain::Running
+}
+
+/// Waits until the server of `first`, the plan from before the wait, is drained.
+///
+/// Fails if the drain is cancelled, or is blocked without any progress for as long as the client waits for an unavailable
+/// cluster. That time covers a chunkserver's restart, and a new leader that has not heard from all chunkservers yet.
+pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Failure> {
+    let (server, name) = (first.server.info.server, text::printable(&first.server.info.name));
+    let word = shell_word(&name);
+    let (mut reporter, mut needed, mut blocked_since) = (Reporter::default(), u64::MAX, None);
+    loop {
+        let asked = Instant::now();
+        let answer = context.operator.server_plan(server).await;
+        let pause = (asked.elapsed() * PAUSE_FACTOR).clamp(POLL.0, POLL.1);
+        let plan = match answer {
+            Ok(plan) => plan,
+            Err(error) if error.code() == ErrorCode::NotFound => {
+                context.say(&format!("{name} was removed"));
+                return Ok(());
+            }
+            Err(error) if error.is_retryable() => {
+                reporter.report(context, format!("waiting for the masters: {error}"));
+                blocked_since = None;
+                tokio::time::sleep(POLL.0).await;
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let has_progressed = plan.needed < std::mem::replace(&mut needed, plan.needed);
+        let obstacle = match judge(&plan) {
+            Drain::Done => {
+                context.say(&format!(
+                    "{name} is drained; to remove it: gabion admin server remove {word} --apply"
+                ));
+                return Ok(());
+            }
+            Drain::Cancelled => {
+                let help = format!("to drain it: gabion admin server drain {word} --apply --wait");
+                return Err(Failure::code(
+                    ErrorCode::Conflict,
+                    format!("{name} is not being drained"),
+                    help,
+                ));
+            }
+            Drain::Blocked(obstacle) => Some(obstacle),
+            Drain::Running if plan.needed > 0 && !has_progressed => stuck_repair(context).await,
+            Drain::Running => None,
+        };
+        let outlook = obstacle.as_ref().map(|obstacle| format!("; {}", obstacle.reason));
+        reporter.report(
+            context,
+            format!("{name}: {}{}", progress(&plan), outlook.unwrap_or_default()),
+        );
+        match obstacle.filter(|_| !has_progressed) {
+            None => blocked_since = None,
+            Some(_) if blocked_since.get_or_insert(asked).elapsed() < context.timeout => {}
+            Some(Obstacle { code, reason, help }) => {
+                let help = format!(
+                    "{help}. The drain then continues; to wait for it: gabion admin server drain {word} --wait"
+                );
+                return Err(Failure::code(
+                    code,
+                    format!("the drain of {name} cannot end: {reason}"),
+                    help,
+                ));
+            }
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Returns the masters' own finding that repair makes no progress. It covers the causes that a plan does not show.
+async fn stuck_repair(context: &Context) -> Option<Obstacle> {
+    let findings = context.operator.overview().await.ok()?.findings;
+    let finding = findings.iter().find(|finding| finding.code == REPAIR_STUCK.code)?;
+    Some(Obstacle {
+        code: ErrorCode::Busy,
+        reason: text::printable(&finding.summary).into_owned(),
+        help: "correct what gabion admin health --detail reports",
+    })
+}
+
+fn progress(plan: &ServerPlan) -> String {
+    if plan.needed == 0 {
+        let left = text::count(plan.chunks + plan.unsettled, "replica");
+        return format!("all chunks are copied; {left} left to delete, or still being written");
+    }
+    let (left, size) = (text::count(plan.chunks, "chunk"), text::size(plan.bytes));
+    format!("{left} left ({size}), {} still to copy", plan.needed)
+}
+
+/// Prints lines of progress, but neither the same one twice nor too many.
+#[derive(Default)]
+struct Reporter(Option<(Instant, String)>);
+
+impl Reporter {
+    fn report(&mut self, context: &Context, line: String) {
+        let is_due = |(at, last): &(Instant, String)| *last != line && at.elapsed() >= REPORT_EVERY;
+        if self.0.as_ref().is_none_or(is_due) {
+            context.say(&line);
+            self.0 = Some((Instant::now(), line));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::plan_of;
+    use super::*;
+
+    fn judged(change: impl FnOnce(&mut ServerPlan)) -> Result<Drain, ErrorCode> {
+        let mut plan = plan_of(AdminState::Draining);
+        plan.needed = 2;
+        change(&mut plan);
+        match judge(&plan) {
+            Drain::Blocked(obstacle) => Err(obstacle.code),
+            drain => Ok(drain),
+        }
+    }
+
+    #[test]
+    fn a_drain_is_done_only_if_nothing_depends_on_the_server() {
+        assert_eq!(judged(|_| ()), Ok(Drain::Running));
+        assert_eq!(
+            judged(|plan| plan.server.info.health = Health::Lost),
+            Ok(Drain::Running)
+        );
+        // An upload may still be writing to it.
+        assert_eq!(judged(|plan| (plan.needed, plan.chunks) = (0, 0)), Ok(Drain::Running));
+        assert_eq!(
+            judged(|plan| (plan.needed, plan.chunks, plan.unsettled) = (0, 0, 0)),
+            Ok(Drain::Done)
+        );
+        assert_eq!(
+            judged(|plan| (plan.needed, plan.server.info.health) = (0, Health::Lost)),
+            Ok(Drain::Done)
+        );
+        assert_eq!(
+            judged(|plan| plan.server.condition = AdminState::InService),
+            Ok(Drain::Cancelled)
+        );
+    }
+
+    #[test]
+    fn each_obstacle_has_its_own_error() {
+        assert_eq!(judged(|plan| plan.others.truncate(2)), Err(ErrorCode::TooFewServers));
+        assert_eq!(judged(|plan| plan.bytes_free = 1), Err(ErrorCode::NoSpace));
+        assert_eq!(
+            judged(|plan| (plan.last, plan.server.info.health) = (1, Health::Lost)),
+            Err(ErrorCode::Unreachable)
+        );
+    }
+}

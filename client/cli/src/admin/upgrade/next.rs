@@ -1,0 +1,261 @@
+//! `gabion admin upgrade next`: asks the cluster what [`step::next`] needs to know, and explains the result.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use gabion_client::terminal::{Failure, text};
+use gabion_client::{Error, Operator};
+use gabion_protocol::health::Overview;
+use gabion_protocol::health::checks::DISK_FAILED;
+use gabion_protocol::messages::master::{MasterInfo, Program, Programs, ServerProgram, Status};
+use gabion_protocol::{ErrorCode, MasterId};
+use serde::Serialize;
+
+use super::step::{self, Cluster, Obstacle, Release, Server, State, Step};
+use crate::args::upgrade::UpgradeNext;
+use crate::context::Context;
+use crate::print::print_record;
+
+/// Time between two requests while the command waits.
+const POLL: Duration = Duration::from_millis(250);
+/// How long a master may take to answer, and to apply the log entries that the leader has applied.
+const CATCH_UP_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Default, Serialize)]
+struct StepRecord {
+    /// `restart`, `finish`, `done` or `wait`.
+    action: &'static str,
+    /// The server to restart, or to wait for.
+    server: Option<String>,
+    /// The machine of that server.
+    host: Option<String>,
+    /// The command to type; for a restart, on that machine.
+    command: Option<&'static str>,
+    /// The step, or the reason to wait, in words.
+    message: String,
+}
+
+pub(crate) async fn next(context: &Context, arguments: UpgradeNext) -> Result<(), Failure> {
+    let (began, wait) = (Instant::now(), arguments.wait.map_or(Duration::ZERO, |wait| wait.0));
+    let own = Release::of(&Program::own(Duration::ZERO)).expect("this program has a version");
+    let (cluster, overview) = loop {
+        let asking = async { Ok(observe(&context.operator).await?) };
+        let (cluster, overview) = context.until_stopped(asking).await?;
+        if !matches!(step::next(&cluster, own), Step::Wait(_)) || began.elapsed() >= wait {
+            break (cluster, overview);
+        }
+        context.sleep(POLL).await?;
+    };
+    let step = step::next(&cluster, own);
+    let record = StepRecord::new(step, &cluster);
+    print_record(
+        arguments.printing.output,
+        &record,
+        &|output| match (step, record.command) {
+            (Step::Wait(_), _) => Ok(()),
+            (_, Some(command)) => output.line(&format!("{}:\n    {command}", record.message)),
+            (_, None) => output.line(&record.message),
+        },
+    )?;
+    if let Step::Wait(obstacle) = step {
+        return Err(Failure::code(ErrorCode::Busy, record.message, advice(obstacle)));
+    }
+    if let Some(warning) = warning(step, &overview) {
+        context.say(&format!("warning: {warning}"));
+    }
+    Ok(())
+}
+
+/// Collects the state of the cluster, with requests that the masters of every release can answer or refuse.
+async fn observe(operator: &Operator) -> Result<(Cluster, Overview), Error> {
+    let status = operator.status().await?;
+    let states = status
+        .masters
+        .iter()
+        .map(|master| master_state(operator, master.id, &status));
+    let states = join_all(states).await;
+    // After the states: a master that was found ready has answered this request too, if its release knows it.
+    let programs = match operator.programs().await {
+        Ok(programs) => Some(programs),
+        Err(error) if error.code() == ErrorCode::Protocol => None,
+        Err(error) => return Err(error),
+    };
+    let overview = operator.overview().await?;
+
+    let master = |(info, state): (&MasterInfo, State)| Server {
+        name: format!("m{}", info.id),
+        host: host(&info.client_address),
+        release: match &programs {
+            Some(programs) => programs.of_master(info.id).and_then(Release::of),
+            None => Some(Release::UNREPORTED),
+        },
+        state,
+    };
+    let mut followers: Vec<_> = status.masters.iter().zip(states).map(master).collect();
+    let position = status.masters.iter().position(|info| info.id == status.answered_by);
+    let leader = match position {
+        Some(position) => followers.remove(position),
+        // The leader has just removed itself, and is about to step down.
+        None => Server {
+            name: format!("m{}", status.answered_by),
+            host: String::new(),
+            release: None,
+            state: State::Down,
+        },
+    };
+    let Programs { servers, .. } = programs.unwrap_or_default();
+    let chunks = &overview.chunks;
+    let is_counted = overview.is_from_leader() && chunks.counted_at_ms.is_some();
+    let cluster = Cluster {
+        level: status.level,
+        leader,
+        followers,
+        chunkservers: servers
+            .iter()
+            .map(|server| chunkserver(server, &status, &overview))
+            .collect(),
+        degraded_chunks: is_counted.then_some(chunks.under_replicated.max(chunks.damaged)),
+    };
+    Ok((cluster, overview))
+}
+
+/// Returns whether the master `id` follows the leader that gave `status`, and has applied as much of the log.
+async fn master_state(operator: &Operator, id: MasterId, status: &Status) -> State {
+    let mut state = State::Down;
+    let asking = async {
+        while let Ok(own) = operator.status_of(id).await {
+            if own.leader == Some(status.answered_by) && own.applied >= status.applied {
+                return State::Ready;
+            }
+            state = State::CatchingUp;
+            tokio::time::sleep(POLL).await;
+        }
+        State::Down
+    };
+    let answer = tokio::time::timeout(CATCH_UP_MAX, asking).await;
+    answer.unwrap_or(state)
+}
+
+fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> Server {
+    let info = status.servers.iter().find(|info| info.server == server.server);
+    let mut findings = overview.findings.iter();
+    let ignores_disks = findings.any(|finding| finding.code == DISK_FAILED.code && finding.is_muted());
+    Server {
+        name: text::printable(&server.name).into_owned(),
+        host: info.map(|info| host(&info.address)).unwrap_or_default(),
+        release: server.program.as_ref().and_then(Release::of),
+        state: match info.filter(|_| !server.is_silent) {
+            None => State::Down,
+            Some(info) if info.load.disks_failed > 0 && !ignores_disks => State::DiskFailed,
+            Some(_) => State::Ready,
+        },
+    }
+}
+
+fn host(address: &str) -> String {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    text::printable(host.trim_matches(['[', ']'])).into_owned()
+}
+
+impl StepRecord {
+    fn new(step: Step<'_>, cluster: &Cluster) -> Self {
+        let about = |server: &Server| Self {
+            server: Some(server.name.clone()),
+            host: Some(server.host.clone()),
+            ..Self::default()
+        };
+        let restart = |server: &Server, role: &str, command| Self {
+            action: "restart",
+            command: Some(command),
+            message: format!(
+                "restart {role} {}. Install the new release on {}, then run there",
+                server.name, server.host
+            ),
+            ..about(server)
+        };
+        match step {
+            Step::RestartMaster(master) => {
+                let role = if *master == cluster.leader {
+                    "the leader"
+                } else {
+                    "master"
+                };
+                restart(master, role, "systemctl restart gabion-master")
+            }
+            Step::RestartChunkserver(server) => restart(server, "chunkserver", "systemctl restart gabion-chunkserver"),
+            Step::Finish => Self {
+                action: "finish",
+                command: Some("gabion admin upgrade finish --apply"),
+                message: "all servers run the new release. Finish the upgrade when you no longer want to go back"
+                    .to_owned(),
+                ..Self::default()
+            },
+            Step::Done => Self {
+                action: "done",
+                message: format!(
+                    "nothing to upgrade: all servers run version {} or later, at feature level {}",
+                    env!("CARGO_PKG_VERSION"),
+                    cluster.level
+                ),
+                ..Self::default()
+            },
+            Step::Wait(obstacle) => Self {
+                action: "wait",
+                message: format!("the upgrade must wait: {}", reason(obstacle)),
+                ..match obstacle {
+                    Obstacle::Server(server) => about(server),
+                    Obstacle::Counting | Obstacle::Repair(_) => Self::default(),
+                }
+            },
+        }
+    }
+}
+
+fn reason(obstacle: Obstacle<'_>) -> String {
+    match obstacle {
+        Obstacle::Server(Server { name, host, state, .. }) => match state {
+            State::Down => format!("{name} on {host} does not answer"),
+            State::CatchingUp => format!("{name} is still catching up with the leader"),
+            State::DiskFailed => format!("{name} has a failed or missing disk"),
+            State::Ready => format!("{name} has not reported its version yet"),
+        },
+        Obstacle::Counting => "the leader has not counted the replicas yet".to_owned(),
+        Obstacle::Repair(chunks) => format!("replicas of {} are missing or damaged", text::count(chunks, "chunk")),
+    }
+}
+
+fn advice(obstacle: Obstacle<'_>) -> String {
+    const WAIT: &str = "gabion admin upgrade next --wait 10m";
+    match obstacle {
+        Obstacle::Server(Server { state: State::Down, .. }) => format!(
+            "if it is starting, wait for it: {WAIT}. Otherwise start it, or remove it if it is gone permanently ({})",
+            super::REMOVE
+        ),
+        Obstacle::Server(Server {
+            state: State::DiskFailed,
+            ..
+        }) => "mount or replace the disk (gabion admin disk list), or continue without it: \
+               gabion admin health mute DISK_FAILED --for 1d"
+            .to_owned(),
+        Obstacle::Repair(_) => format!("wait for the repair: {WAIT}. If it does not end, see: gabion admin health"),
+        Obstacle::Server(_) | Obstacle::Counting => format!("wait for it: {WAIT}"),
+    }
+}
+
+/// Returns what clients will notice of a restart, however long the operator waits.
+fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
+    let voters = overview.masters.iter().filter(|master| master.info.voter).count();
+    let has_single_replicas = overview.chunks.groups.iter().any(|group| group.wanted == 1);
+    match step {
+        Step::RestartMaster(_) if voters < 3 => {
+            Some("with fewer than three masters, clients have to wait until this one is back")
+        }
+        Step::RestartChunkserver(_) if has_single_replicas => {
+            Some("files with a single replica cannot be read while their chunkserver restarts")
+        }
+        Step::RestartChunkserver(_) if overview.fleet.alive < 3 => {
+            Some("with fewer than three chunkservers, writes have to wait until this one is back")
+        }
+        _ => None,
+    }
+}

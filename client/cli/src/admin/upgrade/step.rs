@@ -1,0 +1,126 @@
+//! Decides the next step of a rolling upgrade. It is a pure function of what the cluster has reported.
+//!
+//! The order is that of etcd and HDFS. Masters come first, because an older master does not know a newer server's requests. The
+//! leader is the last of them, so that leadership changes only once. Chunkservers follow, one at a time.
+
+use gabion_protocol::hello::LEVEL_PROGRAMS;
+use gabion_protocol::messages::master::Program;
+
+/// A release of Gabion. Later ones compare as greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Release {
+    pub(super) level: u32,
+    /// Major, minor and patch number.
+    pub(super) version: [u64; 3],
+}
+
+impl Release {
+    /// Stands for the releases that cannot report their version.
+    pub(super) const UNREPORTED: Self = Self {
+        level: LEVEL_PROGRAMS - 1,
+        version: [0, 1, 0],
+    };
+
+    /// Returns the release of `program`; `None` if it has not reported its version yet.
+    pub(super) fn of(program: &Program) -> Option<Self> {
+        let mut numbers = program.version.as_ref()?.split(['.', '-', '+']);
+        Some(Self {
+            level: program.level,
+            version: [(); 3].map(|()| numbers.next().and_then(|number| number.parse().ok()).unwrap_or(0)),
+        })
+    }
+}
+
+/// A master or chunkserver.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Server {
+    pub(super) name: String,
+    pub(super) host: String,
+    /// `None` if it is not known.
+    pub(super) release: Option<Release>,
+    pub(super) state: State,
+}
+
+/// Whether the cluster can rely on a server while another one restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Ready,
+    Down,
+    /// A master answers, and has not applied the leader's log yet.
+    CatchingUp,
+    /// A chunkserver serves without one of its disks. The masters may not know yet which replicas that costs.
+    DiskFailed,
+}
+
+/// What the decision is based on.
+#[derive(Debug, Clone)]
+pub(super) struct Cluster {
+    /// The cluster's feature level.
+    pub(super) level: u32,
+    pub(super) leader: Server,
+    pub(super) followers: Vec<Server>,
+    pub(super) chunkservers: Vec<Server>,
+    /// The number of chunks that lack a replica or have a damaged one; `None` until the leader has counted them.
+    pub(super) degraded_chunks: Option<u64>,
+}
+
+/// What the operator does next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step<'a> {
+    RestartMaster(&'a Server),
+    RestartChunkserver(&'a Server),
+    /// Raise the feature level.
+    Finish,
+    /// Nothing: the upgrade is complete.
+    Done,
+    Wait(Obstacle<'a>),
+}
+
+/// Why no step is safe now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obstacle<'a> {
+    /// The server is not ready, or its release is not known.
+    Server(&'a Server),
+    /// The leader has not counted the replicas yet.
+    Counting,
+    /// This many chunks need repair.
+    Repair(u64),
+}
+
+/// Returns the next step towards the release `own`, or towards a later one if a server runs that already.
+pub(super) fn next(cluster: &Cluster, own: Release) -> Step<'_> {
+    let masters = || cluster.followers.iter().chain([&cluster.leader]);
+    let chunkservers = || cluster.chunkservers.iter();
+    let releases = masters().chain(chunkservers()).filter_map(|server| server.release);
+    let target = releases.fold(own, Release::max);
+    let is_old = |server: &&Server| server.release < Some(target);
+    let wait_for = |server| Step::Wait(Obstacle::Server(server));
+
+    if let Some(master) = masters().find(|master| master.state != State::Ready || master.release.is_none()) {
+        return wait_for(master);
+    }
+    if let Some(master) = masters().find(is_old) {
+        return Step::RestartMaster(master);
+    }
+    if let Some(server) = chunkservers().find(|server| server.state == State::Down || server.release.is_none()) {
+        return wait_for(server);
+    }
+    let Some(old) = chunkservers().find(is_old) else {
+        return if cluster.level < target.level {
+            Step::Finish
+        } else {
+            Step::Done
+        };
+    };
+    if let Some(server) = chunkservers().find(|server| server.state != State::Ready) {
+        return wait_for(server);
+    }
+    match cluster.degraded_chunks {
+        None => Step::Wait(Obstacle::Counting),
+        Some(0) => Step::RestartChunkserver(old),
+        Some(chunks) => Step::Wait(Obstacle::Repair(chunks)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,67 @@
+//! The upgrade procedure of `docs/operating.md` works as written, from each release.
+
+use gabion_protocol::hello::LEVEL_MAX;
+use gabion_tests::command::Tool;
+use gabion_tests::released::{self, Release};
+use gabion_tests::{Cluster, DEADLINE, until};
+
+use crate::setup::commands;
+
+#[test]
+fn from_fba1805() {
+    follow_the_manual(released::FBA1805);
+}
+
+#[test]
+fn from_e3b02ca() {
+    follow_the_manual(released::E3B02CA);
+}
+
+fn tool(cluster: &Cluster, command: &str) -> Tool {
+    let words = command.strip_prefix("gabion ").unwrap().split(' ');
+    cluster.operator().args(words)
+}
+
+fn follow_the_manual(release: Release) {
+    let Some(old_programs) = release.programs() else { return };
+    // A stopped chunkserver must be noticed, which the harness's timeouts prevent.
+    let plan = Cluster::plan().programs(&old_programs);
+    let mut cluster = plan.master_tables("[timing]\nsuspect = \"3s\"").start();
+    let _ = tool(&cluster, "gabion upload - /before").run_with(b"before").ok();
+    cluster.use_programs(None);
+    let [next, finish, check] = &commands("operating.md", "Upgrade")[..] else {
+        panic!("the procedure has other commands");
+    };
+
+    let mut restarted = Vec::new();
+    loop {
+        let step = tool(&cluster, next).args(["-o", "json"]).run().ok().json();
+        let Some(name) = step["server"].as_str() else {
+            assert_eq!(step["command"], finish.as_str());
+            break;
+        };
+        assert!(
+            !restarted.contains(&name.to_owned()),
+            "{name} again, after {restarted:?}"
+        );
+        let program = if restarted.len() < 3 { "master" } else { "chunkserver" };
+        assert_eq!(step["command"], format!("systemctl restart gabion-{program}"));
+        restarted.push(name.to_owned());
+
+        cluster.stop(name);
+        until(&format!("the upgrade waits for {name}"), DEADLINE, || {
+            let outcome = tool(&cluster, "gabion admin upgrade next -o json").run();
+            // A chunkserver that has just stopped may be named again, but no other server is.
+            assert!(outcome.code() == 5 || outcome.json()["server"] == name, "{outcome}");
+            outcome.unlike(5, &[name, "does not answer"]).is_none().then_some(())
+        });
+        cluster.start(name);
+    }
+    assert_eq!(restarted.len(), 6, "{restarted:?}");
+
+    let _ = tool(&cluster, finish).run().ok();
+    let done = tool(&cluster, check).run().ok().text();
+    assert!(done.starts_with("nothing to upgrade"), "{done}");
+    assert_eq!(cluster.status().level, LEVEL_MAX);
+    assert_eq!(tool(&cluster, "gabion cat /before").run().ok().text(), "before");
+}
