@@ -150,6 +150,9 @@ pub use gabion_protocol::messages::master::{
     AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition, SourceRange,
 };
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
+pub use gabion_protocol::messages::master::{
+    SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource,
+};
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{

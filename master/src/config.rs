@@ -6,6 +6,7 @@
 mod check;
 mod tables;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size};
@@ -64,7 +65,7 @@ pub struct Config {
     /// Whether this is a new master that waits to be added to a running cluster.
     #[serde(default)]
     pub join: bool,
-    /// What the cluster is bootstrapped with; without effect afterwards.
+    /// What the cluster is created with. Afterwards, only an operator's command changes these values.
     #[serde(default)]
     pub cluster: ClusterSettings,
     /// Periods.
@@ -88,9 +89,12 @@ pub struct Config {
     /// Memory of RocksDB.
     #[serde(default)]
     pub memory: MemorySettings,
-    /// The masters a new cluster begins with.
+    /// The masters a new cluster begins with. Afterwards, the list only says where to look for the other masters.
     #[serde(default)]
     pub members: Vec<Member>,
+    /// The keys in tables that the file, the environment or a flag gives a value, even if that is the default.
+    #[serde(skip)]
+    pub given: BTreeSet<String>,
 }
 
 /// A master of the static list.
@@ -129,8 +133,14 @@ impl Config {
         let variables = std::env::vars().filter(|(name, _)| name != FILE_VARIABLE);
         let mut overrides = config::from_environment(ENVIRONMENT_PREFIX, variables);
         overrides.extend_from_slice(flags);
-        let config: Self = config::load(file, &overrides)?;
+        let mut config: Self = config::load(file, &overrides)?;
         config.check()?;
+        // A pipe cannot be read twice.
+        let given: toml::Table = config::load(file.filter(|file| file.is_file()), &overrides)?;
+        for (name, table) in &given {
+            let keys = table.as_table().into_iter().flat_map(toml::Table::keys);
+            config.given.extend(keys.map(|key| format!("{name}.{key}")));
+        }
         Ok(config)
     }
 

@@ -2,6 +2,7 @@
 //! sessions. `ARCHITECTURE.md` describes the modules.
 
 mod blocking;
+mod check_directory;
 mod cluster_command;
 pub mod config;
 pub mod fleet;
@@ -13,6 +14,7 @@ pub mod raft;
 pub mod recovery;
 mod replica_digests;
 pub mod server;
+mod settings;
 pub mod space;
 pub mod state;
 pub mod store;

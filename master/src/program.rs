@@ -16,7 +16,7 @@ use crate::keys_command::{self, KeysCommand, KeysError};
 use crate::raft::{REPLACED_HELP, says_replaced};
 use crate::recovery::command::RestoreArguments;
 use crate::state::rows::says_newer;
-use crate::{recovery, server};
+use crate::{check_directory, recovery, server};
 
 /// Keeps the names of a Gabion cluster, together with the other masters.
 #[derive(Debug, Parser)]
@@ -50,7 +50,7 @@ struct RunArguments {
     /// Change a setting: KEY=VALUE, dots between tables, for example timing.lost=30s.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
     set: Vec<Override>,
-    /// Check the configuration and the key, and end.
+    /// Check the configuration and the key, warn of settings that have no effect on the existing cluster, and end.
     #[arg(long)]
     check_config: bool,
     /// Print the effective configuration, and end.
@@ -144,6 +144,9 @@ fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
             .root_key()
             .map_err(server::StartError::from)
             .map_err(|error| error.to_wire())?;
+        for warning in check_directory::warnings(&config) {
+            output::note(format_args!("warning: {warning}"));
+        }
         let server = format!("master {}", config.id);
         output::note(describe_checked(&server, key.cluster, arguments.config.as_deref()));
         return Ok(ExitCode::SUCCESS);

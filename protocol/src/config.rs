@@ -1,7 +1,7 @@
 //! Configuration: a TOML file, then the environment, then flags; later ones take precedence.
 //!
 //! Unknown keys and wrong types are errors that name the key and where it was set: a misspelt setting that is silently
-//! ignored is found on the worst of days. Settings change by restart.
+//! ignored is found on the worst of days. A process reads its configuration when it starts.
 
 use std::fmt;
 use std::path::Path;

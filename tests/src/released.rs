@@ -1,8 +1,8 @@
 //! The releases, their programs, and the clusters that they left behind. Such a cluster is packed with its keys and all
 //! its data.
 //!
-//! Masters know each other by the addresses in their log, so such a cluster starts on its own address only. Whoever holds
-//! that keeps others away from it: another test, and another run of the tests.
+//! Masters look for each other at the addresses in their log, even after a move. So a test must hold that address while such a
+//! cluster runs, which keeps other tests and other runs away from it.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;

@@ -6,6 +6,7 @@
 //! limits, working directory): the next one would inherit it.
 
 mod access;
+mod addresses;
 mod append;
 mod bad_input;
 mod balance;
@@ -61,6 +62,7 @@ mod s3_clients;
 mod salvage;
 mod scrub;
 mod serial;
+mod settings;
 mod setup;
 mod sizes;
 mod snapshot;

@@ -10,6 +10,7 @@ pub(crate) mod balance;
 mod change;
 mod chunk;
 mod common;
+pub(crate) mod config;
 mod copy;
 mod disk;
 mod find;

@@ -8,6 +8,7 @@ mod masters;
 mod recovery;
 mod salvage;
 mod scrub;
+mod settings;
 mod upgrade;
 
 use std::sync::Arc;

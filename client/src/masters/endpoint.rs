@@ -1,6 +1,5 @@
 //! One master as a client reaches it.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{Request, Response};
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{ErrorCode, WireError};
+use parking_lot::Mutex;
 
 use super::in_doubt::InDoubt;
 use super::request::is_too_new;
@@ -19,7 +19,8 @@ use crate::connection::CachedConnection;
 #[derive(Debug, Default)]
 pub(super) struct Endpoint {
     address: String,
-    id: OnceLock<MasterId>,
+    /// The master that was last known to be there. An address can pass from one master to another.
+    id: Mutex<Option<MasterId>>,
     link: CachedConnection,
     connected: AtomicBool,
     /// The highest feature level that it supports; 0 if it was never reached.
@@ -39,11 +40,11 @@ impl Endpoint {
     }
 
     pub(super) fn id(&self) -> Option<MasterId> {
-        self.id.get().copied()
+        *self.id.lock()
     }
 
     pub(super) fn learn_id(&self, id: MasterId) {
-        let _ = self.id.set(id);
+        *self.id.lock() = Some(id);
     }
 
     /// Returns a name for messages: `m1 127.0.0.1:7001`.

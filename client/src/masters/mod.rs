@@ -265,8 +265,9 @@ impl Masters {
     pub(crate) async fn ask_one(&self, master: MasterId, request: Request) -> Result<Response, WireError> {
         let endpoint = {
             let fleet = self.fleet.lock();
-            let known = fleet.endpoints.iter().find(|endpoint| endpoint.id() == Some(master));
-            known.cloned()
+            // A master that has moved is known at several addresses. Of those that are equally promising, the newest is taken.
+            let known = fleet.endpoints.iter().filter(|endpoint| endpoint.id() == Some(master));
+            known.max_by_key(|endpoint| endpoint.is_connected()).cloned()
         };
         let endpoint = endpoint.ok_or_else(|| {
             WireError::new(ErrorCode::NotFound, format!("there is no master m{master}"))

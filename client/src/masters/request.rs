@@ -1,7 +1,7 @@
 //! Kinds of requests: which masters can answer them, whether they may be sent twice, and whether others see their
 //! effect.
 
-use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME};
+use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS};
 use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op, Request, TreeCopy};
 
 /// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
@@ -12,6 +12,7 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::Admin(Admin::LookUpChunks { .. } | Admin::LookUpInode { .. }) => level < LEVEL_SALVAGE,
         Request::Admin(Admin::Backup(_) | Admin::Restore(_)) => level < LEVEL_RECOVERY,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
+        Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
         _ => false,
     }
 }
@@ -76,6 +77,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::Overview
             | Admin::Programs
             | Admin::Events { .. }
+            | Admin::Settings { .. }
             // If it was done already, the answer is the same.
             | Admin::Restore(_)
             | Admin::FinishUpgrade { .. },

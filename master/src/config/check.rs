@@ -184,7 +184,8 @@ impl Config {
         Ok(())
     }
 
-    fn check_ranges(&self) -> Result<(), CheckError> {
+    /// Checks the settings in the tables: first the range of each, then their relations.
+    pub(crate) fn check_ranges(&self) -> Result<(), CheckError> {
         let (replicas, size) = (self.cluster.replicas, self.cluster.chunk_size);
         within("cluster.replicas", replicas, 1, limits::REPLICAS_MAX)?;
         let (min, max) = (Size(limits::CHUNK_BYTES_MIN), Size(limits::CHUNK_BYTES_MAX));
@@ -214,10 +215,6 @@ impl Config {
                 return out_of_range(key, &span, &format!("at least {}", Span::from_millis(least)));
             }
         }
-        if timing.lost < timing.suspect {
-            let range = format!("at least timing.suspect, {}", timing.suspect);
-            return out_of_range("timing.lost", &timing.lost, &range);
-        }
         if timing.tick.0 > Duration::from_secs(10) {
             return out_of_range("timing.tick", &timing.tick, "at most 10s");
         }
@@ -238,6 +235,10 @@ impl Config {
         within("health.free_percent", self.health.free_percent, 0, 100)?;
         if self.raft.snapshot_every == 0 {
             return out_of_range("raft.snapshot_every", &self.raft.snapshot_every, "at least 1");
+        }
+        if timing.lost < timing.suspect {
+            let range = format!("at least timing.suspect, {}", timing.suspect);
+            return out_of_range("timing.lost", &timing.lost, &range);
         }
         Ok(())
     }

@@ -39,6 +39,12 @@ impl FleetMonitor {
         }
     }
 
+    /// Changes the timeouts after which a silent server is suspect and lost.
+    pub fn set_timeouts(&self, periods: LivenessTimeouts) {
+        self.view.lock().set_timeouts(periods);
+        self.announce();
+    }
+
     /// Records a heartbeat of `server`, with its load, received at `now`.
     pub fn record_heartbeat(&self, server: ServerId, incarnation: Incarnation, load: Load, now: Duration) {
         if self.view.lock().record_heartbeat(server, incarnation, load, now) {

@@ -35,6 +35,8 @@ pub struct ServerHeartbeats {
     pub steady_since: Duration,
     /// When the server last came back from such gaps, the latest last.
     returns: [Option<Duration>; FLAPS],
+    /// The timeout for suspicion when the last heartbeat came.
+    suspect_after: Duration,
 }
 
 /// Number of returns within [`FLAP_WINDOW`] that make a server a flapping one.
@@ -80,6 +82,17 @@ impl FleetView {
             proof: None,
             listened: None,
         }
+    }
+
+    /// Changes the timeouts. They also apply to a silence that has already begun, except for a longer timeout for suspicion.
+    pub fn set_timeouts(&mut self, periods: LivenessTimeouts) {
+        self.periods = periods;
+    }
+
+    /// Returns the silence after which a server is suspect. A raised timeout applies from the server's next heartbeat. Otherwise
+    /// a dead server would count as alive again, and the replicas that have replaced its own would be dropped as surplus.
+    fn suspect_after(&self, seen: &ServerHeartbeats) -> Duration {
+        self.periods.suspect.min(seen.suspect_after)
     }
 
     /// Records that this master runs at `now`; called several times a second. Returns how long the process was paused,
@@ -141,7 +154,7 @@ impl FleetView {
             if load.disks_ok < old.load.disks_ok {
                 steady_since = now;
             }
-            if now.saturating_sub(heard) >= self.periods.suspect {
+            if now.saturating_sub(heard) >= self.suspect_after(old) {
                 steady_since = now;
                 returns.rotate_left(1);
                 returns[FLAPS - 1] = Some(now);
@@ -154,6 +167,7 @@ impl FleetView {
             placed: 0,
             steady_since,
             returns,
+            suspect_after: self.periods.suspect,
         };
         self.servers.insert(server, seen);
         self.registered.remove(&server);
@@ -205,9 +219,10 @@ impl FleetView {
             // A follower that never received a heartbeat of this server: silence proves nothing.
             return Health::Suspect;
         };
+        let seen = self.seen(server, incarnation);
         if silent >= self.periods.lost {
             Health::Lost
-        } else if silent >= self.periods.suspect {
+        } else if silent >= seen.map_or(self.periods.suspect, |seen| self.suspect_after(seen)) {
             Health::Suspect
         } else {
             Health::Alive
@@ -258,7 +273,7 @@ impl FleetView {
     /// heartbeats of all living servers, too.
     #[must_use]
     pub fn is_usable(&self, seen: &ServerHeartbeats, now: Duration) -> bool {
-        now.saturating_sub(seen.last) < self.periods.suspect
+        now.saturating_sub(seen.last) < self.suspect_after(seen)
     }
 }
 
@@ -297,6 +312,25 @@ mod tests {
             "waiters are woken"
         );
         assert_eq!(health(&view, 20_001), Health::Alive);
+    }
+
+    #[test]
+    fn longer_timeouts_do_not_revive_a_dead_server() {
+        let mut view = FleetView::new(PERIODS);
+        view.lead(at(0));
+        view.record_heartbeat(SERVER, LIFE, Load::default(), at(0));
+        assert_eq!(health(&view, 20_000), Health::Lost);
+        view.set_timeouts(LivenessTimeouts {
+            suspect: at(60_000),
+            lost: at(90_000),
+        });
+        assert_eq!(health(&view, 20_000), Health::Suspect);
+        assert!(!view.is_reachable(SERVER, LIFE, at(20_000)));
+        view.record_heartbeat(SERVER, LIFE, Load::default(), at(21_000));
+        assert_eq!(view.seen(SERVER, LIFE).unwrap().steady_since, at(21_000));
+        assert_eq!(health(&view, 80_999), Health::Alive);
+        view.set_timeouts(PERIODS);
+        assert_eq!(health(&view, 23_000), Health::Suspect);
     }
 
     #[test]

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt as _};
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::Overview;
-use gabion_protocol::hello::{LEVEL_PROGRAMS, Target};
+use gabion_protocol::hello::{LEVEL_PROGRAMS, PeerInfo, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role};
 use gabion_protocol::messages::master::Program;
@@ -24,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::acked_states::AckedStates;
+use super::addresses::book::AddressBook;
 use super::peers::Peers;
 use super::types::MasterNode;
 use super::wire::{Request, Response};
@@ -63,13 +65,18 @@ impl Local {
         }
     }
 
-    fn dialer(&self, target: u64) -> Dialer {
+    /// Returns how this master introduces itself to master `target` in `role`. It can take any role, since it has the root key.
+    pub(super) fn dialer_as(&self, role: Role, target: u64) -> Dialer {
+        let identity = Identity {
+            role,
+            ..self.identity()
+        };
         Dialer {
             cluster: self.cluster,
-            identity: self.identity(),
             boot: self.boot,
             incarnation: self.incarnation,
-            key: self.root_key.identity_key(self.cluster, &self.identity()),
+            key: self.root_key.identity_key(self.cluster, &identity),
+            identity,
             ticket: None,
             target: Target {
                 role: Role::Master,
@@ -95,6 +102,7 @@ struct Slot {
 pub(crate) struct PeerConnections {
     pub(crate) local: Local,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) book: AddressBook,
     /// What the peers have acknowledged to have on their disks.
     pub(crate) acked_states: AckedStates,
     slots: Mutex<HashMap<(u64, Purpose), Slot>>,
@@ -113,10 +121,11 @@ pub(crate) struct PeerConnections {
 }
 
 impl PeerConnections {
-    pub(crate) fn new(local: Local, peers: Arc<Peers>) -> Self {
+    pub(crate) fn new(local: Local, peers: Arc<Peers>, book: AddressBook) -> Self {
         Self {
             local,
             peers,
+            book,
             acked_states: AckedStates::default(),
             slots: Mutex::new(HashMap::new()),
             refused: Mutex::new(None),
@@ -170,14 +179,35 @@ impl PeerConnections {
         async move { task.await.map_err(ended)? }.boxed().shared()
     }
 
-    /// Opens a connection, and remembers the peer's start durably. A peer with a stale directory is refused.
+    /// Opens a connection to master `target`, at `address` or at any other address that it might have moved to. All are tried
+    /// concurrently, because an old address often does not answer at all. If none works, the error is that of `address`.
     async fn dial(&self, target: u64, address: &str) -> Result<Connection, WireError> {
-        let dialed = net::dial(address, &self.local.dialer(target), DIAL_TIMEOUT).await;
-        let report = match &dialed {
-            Ok(_) => "connected".to_owned(),
-            Err(error) => error.message.clone(),
+        let (dialer, candidates) = (
+            &self.local.dialer_as(Role::Master, target),
+            self.book.candidates(target, address),
+        );
+        let attempt = |(position, address): (usize, String)| async move {
+            (position, net::dial(&address, dialer, DIAL_TIMEOUT).await)
         };
-        self.reports.lock().insert(target, report);
+        let mut attempts: FuturesUnordered<_> = candidates.into_iter().enumerate().map(attempt).collect();
+        let mut errors = BTreeMap::new();
+        while let Some((position, dialed)) = attempts.next().await {
+            match self.admit(target, dialed).await {
+                Ok(connection) => {
+                    self.reports.lock().insert(target, "connected".to_owned());
+                    return Ok(connection);
+                }
+                Err(error) => errors.insert(position, error),
+            };
+        }
+        let messages: Vec<_> = errors.values().map(|error| error.message.as_str()).collect();
+        self.reports.lock().insert(target, messages.join("; "));
+        let first = errors.into_values().next();
+        Err(first.unwrap_or_else(|| WireError::new(ErrorCode::Internal, "no address was tried")))
+    }
+
+    /// Remembers durably the start of a peer that was dialed. A peer with a stale directory is refused.
+    async fn admit(&self, target: u64, dialed: Result<Connection, WireError>) -> Result<Connection, WireError> {
         let connection = dialed.inspect_err(|error| {
             if error.code == ErrorCode::StaleDirectory {
                 tracing::error!(target, %error, "a peer refuses this master");
@@ -196,6 +226,17 @@ impl PeerConnections {
             return Err(error);
         }
         Ok(connection)
+    }
+
+    /// Closes the connections to processes of master `id` that ran before `peer`. If that master has moved, nothing at its old
+    /// address would close them.
+    pub(crate) fn close_outdated(&self, id: u64, peer: &PeerInfo) {
+        let is_outdated = |open: &mut Connection| open.peer().introduction.boot < peer.boot;
+        let mut slots = self.slots.lock();
+        let slots = slots.iter_mut().filter(|((target, _), _)| *target == id);
+        for open in slots.filter_map(|(_, slot)| slot.open.take_if(is_outdated)) {
+            open.close();
+        }
     }
 
     /// Closes a connection that does not answer; the next request opens a new one.

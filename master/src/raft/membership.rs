@@ -173,7 +173,8 @@ impl RaftHandle {
         self.watched().membership_config.membership().voter_ids().collect()
     }
 
-    fn nodes(&self) -> BTreeMap<u64, MasterNode> {
+    /// Returns all members, voters and learners, with their recorded addresses.
+    pub(crate) fn nodes(&self) -> BTreeMap<u64, MasterNode> {
         let watched = self.watched();
         let nodes = watched.membership_config.membership().nodes();
         nodes.map(|(id, node)| (*id, node.clone())).collect()

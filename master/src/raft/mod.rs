@@ -20,13 +20,17 @@
 //! | [`node`] | the start, which puts all of the above together |
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
 //! | `overviews` | carries the leader's overview of the cluster to followers |
+//! | `addresses` | finds masters that have moved, and records their new addresses |
+//! | `inspect` | reads the directory of a master that may be running |
 
 mod acked_states;
+mod addresses;
 pub(crate) mod codec;
 mod connections;
 pub mod directory;
 mod exports;
 pub mod handle;
+pub(crate) mod inspect;
 mod installation;
 mod levels;
 pub(crate) mod log_chain;
@@ -63,6 +67,8 @@ pub mod timings;
 pub mod types;
 mod wire;
 
+pub use addresses::book::{OwnAddress, Profile};
+pub use addresses::record::AddressReport;
 pub use codec::CodecError;
 pub use handle::{Leadership, RaftHandle};
 pub use levels::PeerLevel;

@@ -23,6 +23,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::addresses::book::{AddressBook, Profile};
+use super::addresses::exchange;
 use super::connections::{Local, PeerConnections, Purpose};
 use super::directory::{Directory, DirectoryError};
 use super::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age};
@@ -144,6 +146,10 @@ pub struct RaftOptions {
     pub listener: TcpListener,
     /// The first members, this one included; the same on all of them. Ignored once the cluster exists.
     pub members: BTreeMap<u64, MasterNode>,
+    /// More Raft addresses at which to look for other masters, by their ids.
+    pub listed: BTreeMap<u64, String>,
+    /// What this master reports about its configuration.
+    pub profile: Profile,
     /// The state machine that applies commands.
     pub machine: Arc<dyn Machine>,
     /// What this master knows of the chunkservers' heartbeats; a new leader asks for it.
@@ -298,7 +304,8 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         boot: directory.boot(),
         incarnation: directory.incarnation(options.incarnation),
     };
-    let links = Arc::new(PeerConnections::new(local, Arc::clone(&peers)));
+    let book = AddressBook::new(options.profile, options.listed);
+    let links = Arc::new(PeerConnections::new(local, Arc::clone(&peers), book));
     // A directory that is used for the first time cannot have lost anything.
     if !log.is_pristine() || directory.boot() > 1 {
         // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
@@ -342,6 +349,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         receiver: Arc::new(Mutex::new(SnapshotReceiver::new(directory.join(INCOMING_DIR)))),
     };
     tokio::spawn(Arc::new(service).run(listener));
+    tokio::spawn(exchange::run(raft.clone(), Arc::clone(&links)));
     let (told, watched) = watch::channel(Leadership::default());
     let (ends, ended) = watch::channel(None);
     let watching = watch_leadership(raft.clone(), log.clone(), peers, lease, told);

@@ -119,6 +119,8 @@ fn options(id: u64, dir: PathBuf, listener: TcpListener, members: BTreeMap<u64, 
         dir,
         listener,
         members,
+        listed: BTreeMap::new(),
+        profile: Profile::default(),
         machine: Arc::new(KeyValue),
         fleet: Arc::new(FleetMonitor::new(LivenessTimeouts {
             suspect: Duration::from_secs(2),

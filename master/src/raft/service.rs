@@ -100,6 +100,11 @@ impl Service {
     /// Handles the requests of one connection until it ends.
     async fn serve(self: Arc<Self>, connection: Connection, mut incoming: Incoming) {
         let from = connection.peer().introduction.clone();
+        if from.identity == self.links.local.identity() {
+            // A leader probes its own new address. The handshake was all that it needs, and it closes the connection.
+            let _ = incoming.recv().await;
+            return connection.close();
+        }
         let peers = Arc::clone(&self.links.peers);
         // Durable before the first request of the peer is handled.
         let remembered = blocking(move || peers.remember(&from)).await;
@@ -230,6 +235,12 @@ impl Service {
             Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.heartbeat_view(monotonic()))),
             Request::Overview => self.overview().await,
             Request::Program => Ok(Response::Program(self.links.own_program())),
+            Request::Profile(profile) => {
+                let peer = &connection.peer().introduction;
+                self.links.book.insert(master_id(peer)?, peer.incarnation, profile);
+                self.links.close_outdated(master_id(peer)?, peer);
+                Ok(Response::Profile(self.links.book.own.clone()))
+            }
             Request::Vote(ask) => {
                 self.note_vote(connection, &ask.vote());
                 Ok(self.raft.vote(ask.into()).await.map_err(stopped)?.into())

@@ -11,6 +11,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use serde::{Deserialize, Serialize};
 
 use super::acked_states::AckedState;
+use super::addresses::book::Profile;
 use super::codec::{self, CodecError};
 use super::snapshots::SnapshotFile;
 use super::types::{CommittedLeader, Entry, LogId, TypeConfig, Vote, log_id};
@@ -122,6 +123,9 @@ pub(crate) enum Request {
     Overview,
     /// Asks which program the master runs. Known from [`gabion_protocol::hello::LEVEL_PROGRAMS`] on.
     Program,
+    /// Reports the sender's addresses and settings, and asks for those of the receiver. Known from
+    /// [`gabion_protocol::hello::LEVEL_SETTINGS`] on.
+    Profile(Profile),
 }
 
 /// The response to a request.
@@ -165,6 +169,8 @@ pub(crate) enum Response {
     Overview(Box<Overview>),
     /// To `Program`.
     Program(Program),
+    /// To `Profile`.
+    Profile(Profile),
 }
 
 impl From<AckedState> for Response {
@@ -414,6 +420,14 @@ mod tests {
             bytes: 3,
             crc: 1,
         };
+        let profile = Profile {
+            raft: Some(crate::raft::OwnAddress {
+                address: "r".into(),
+                is_advertised: true,
+            }),
+            client: None,
+            settings: [("k".into(), "v".into())].into(),
+        };
         let requests = [
             (Request::Status, vec![0]),
             (Request::Vote(ask.clone()), vec![1, 5, 2, 0, 1, 4, 3, 9, 1]),
@@ -447,6 +461,10 @@ mod tests {
             (Request::HeartbeatView, vec![10]),
             (Request::Overview, vec![11]),
             (Request::Program, vec![12]),
+            (
+                Request::Profile(profile.clone()),
+                vec![13, 1, 1, b'r', 1, 0, 1, 1, b'k', 1, b'v'],
+            ),
         ];
         for (request, golden) in requests {
             assert_eq!(encode(&request), golden);
@@ -502,6 +520,10 @@ mod tests {
                 vec![9, 200, 1, 1, 3, 4],
             ),
             (Response::Program(Program::from_level(3)), vec![11, 3, 0, 0]),
+            (
+                Response::Profile(profile),
+                vec![12, 1, 1, b'r', 1, 0, 1, 1, b'k', 1, b'v'],
+            ),
         ];
         for (response, golden) in responses {
             assert_eq!(encode(&response), golden);

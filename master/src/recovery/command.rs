@@ -10,6 +10,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::ids::{ClusterId, Timeline};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::output;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
 
@@ -101,14 +102,14 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let after = after.max(target.as_ref().map_or(Timeline::FIRST, Locked::timeline));
     let timeline = after.next_at(wall_ms());
     if timeline == after.next_at(0) {
-        eprintln!(
+        output::note(format_args!(
             "Warning: this machine's clock is behind timeline {after}. Correct it if it is wrong. Otherwise, pass --after-timeline {timeline} to any later restore on another machine."
-        );
+        ));
     }
     let aside = format!("before-restore-{timeline}");
-    eprintln!("{}", plan(config, &source, &aside));
+    output::note(plan(config, &source, &aside));
     let Some(target) = target.filter(|_| arguments.apply) else {
-        eprintln!("Nothing has been changed. Run the same command with --apply to restore.");
+        output::note("Nothing has been changed. Run the same command with --apply to restore.");
         return Ok(());
     };
 
@@ -126,11 +127,11 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     while after.next_at(wall_ms()) == timeline && after.next_at(wall_ms() + 1000) != timeline {
         std::thread::sleep(Duration::from_millis(50));
     }
-    eprintln!(
+    output::note(format_args!(
         "Restored {} with {} in timeline {timeline}.\nNext, start this master and all chunkservers, and run: gabion admin restore status --until-compared",
         count(total.files, "file"),
         size(total.bytes),
-    );
+    ));
     Ok(())
 }
 

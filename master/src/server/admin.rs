@@ -80,6 +80,10 @@ impl Master {
                 drain,
                 force,
             } => self.drain_disk(server, disk, drain, force).await,
+            Admin::Settings { key } => self.list_settings(key.as_deref()).await,
+            Admin::ChangeSetting { key, value, apply } => {
+                self.change_setting(operator, &key, value.as_deref(), apply).await
+            }
             Admin::UpgradeStatus => Ok(Response::UpgradeStatus(self.upgrade_status().await?)),
             Admin::FinishUpgrade { level } => {
                 self.raise_level(level).await?;

@@ -169,6 +169,8 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::TransferLeader { .. }
         | Admin::FinishUpgrade { .. }
         | Admin::Mute { .. }
+        | Admin::Settings { .. }
+        | Admin::ChangeSetting { .. }
         | Admin::ScrubStatus
         | Admin::InventoryStatus
         | Admin::DiskStatus

@@ -106,7 +106,7 @@ impl Master {
             heartbeats: self.fleet_now(),
             servers: servers.into_iter().collect(),
             avoid: self.memory.repairs.avoided(),
-            policy: policy(&self.config.balance),
+            policy: policy(&self.settings().balance),
         })
     }
 

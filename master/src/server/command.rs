@@ -149,7 +149,7 @@ impl Master {
             let content = upload.await?.map(|upload| upload.content);
             content.map(|content| (content.replicas, content.chunk_bytes))
         } else {
-            // The cluster's defaults never change.
+            // If an operator raises the default before the command is logged, repair adds the missing replicas.
             let settings = read::cluster(&*self.grant_rows().await?)?.map(|cluster| cluster.settings);
             let (replicas, chunk_bytes) = asked;
             settings.map(|settings| {
@@ -199,7 +199,7 @@ impl Master {
         if self.is_answered_without_placement(bare.clone()).await? {
             return Ok(bare);
         }
-        let wait = self.config.timing.placement_wait.0;
+        let wait = self.settings().timing.placement_wait.0;
         let chains = self.place_or_wait(wanted, &bare.cannot(), wait).await?;
         Ok(Command::Client(logged(op.into_logged(asker, of_all(chains)))))
     }

@@ -15,11 +15,16 @@ use crate::state::{Command, Refusal, read};
 
 /// Returns the command that logs a note about this moment, which `operator` has caused if there is one.
 pub(super) fn note_command(code: &str, text: &str, operator: Option<&Identity>, change: HealthChange) -> Command {
-    let event = Event {
+    let event = note_event(code, text, operator);
+    Command::RecordEvent { event, change }
+}
+
+/// Returns a note about this moment, which `operator` has caused if there is one.
+pub(super) fn note_event(code: &str, text: &str, operator: Option<&Identity>) -> Event {
+    Event {
         operator: operator.map(|operator| cut(&operator.id, HEALTH_TEXT_BYTES_MAX).to_owned()),
         ..note(code, text, wall_ms())
-    };
-    Command::RecordEvent { event, change }
+    }
 }
 
 impl Master {

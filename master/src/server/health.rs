@@ -76,7 +76,7 @@ impl Master {
             return Ok(());
         }
         planner.take_if(|(led, _)| *led != term);
-        let informed_at = monotonic() + self.config.timing.lost.0 + REPORTS;
+        let informed_at = monotonic() + self.settings().timing.lost.0 + REPORTS;
         let (_, planner) = planner.get_or_insert_with(|| (term, EventPlanner::new(informed_at)));
         for (event, change) in planner.plan(&overview, &log, monotonic()) {
             match event.severity {

@@ -64,7 +64,7 @@ impl Master {
             let (epoch, list) = (Some(epoch), None);
             return Ok(Response::InventoryAnswer { epoch, list });
         };
-        let (quiet, now) = (self.config.inventory.quiet.0, monotonic());
+        let (quiet, now) = (self.settings().inventory.quiet.0, monotonic());
         let (judged, more_proved) = inventories.with(server, epoch.term, |tracker| {
             tracker.start_session(stay.since);
             tracker.take(&report, ours, now);
@@ -168,7 +168,7 @@ impl Master {
             proven,
             replicas,
             (complete, is_restored),
-            self.config.inventory.keep_unknown.0,
+            self.settings().inventory.keep_unknown.0,
         ) {
             self.propose_in_term(term, &command).await?;
         }

@@ -15,7 +15,7 @@ use gabion_protocol::ids::Timeline;
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use super::shared::Master;
-use super::{balance, compaction, levels, peer_heartbeats, reclaim, repair};
+use super::{addresses, balance, compaction, levels, peer_heartbeats, reclaim, repair};
 use crate::state::reply::Outcome;
 use crate::state::{Bootstrap, Command, LEVEL_FIRST, read};
 use crate::timer::every;
@@ -31,6 +31,10 @@ pub(super) async fn follow(master: Arc<Master>) {
         let Ok(now) = leadership.wait_for(|now| now.established).await.map(|now| now.clone()) else {
             return;
         };
+        // The previous leader may have changed a setting a moment ago.
+        if let Err(error) = master.refresh_settings(master.raft.stale_view().await).await {
+            tracing::debug!(%error, "the cluster's settings were not read");
+        }
         master.fleet.lead(monotonic());
         tracing::info!(term = now.term, "this master leads");
         let mut watched = master.raft.leader_watch();
@@ -44,6 +48,7 @@ pub(super) async fn follow(master: Arc<Master>) {
             () = compaction::run_while_leading(&master, now.term) => {}
             () = reclaim::lead(&master, now.term) => {}
             () = levels::lead(&master) => {}
+            () = addresses::lead(&master) => {}
             ended = deposed => if ended.is_err() {
                 return;
             },

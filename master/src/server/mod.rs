@@ -32,6 +32,8 @@
 //! | `events` | logs and reads events |
 //! | `conditions` | admin states of chunkservers; a change is checked against their replicas before it is logged |
 //! | `leader` | what only the leader does: the first commands of a cluster, state time |
+//! | `addresses` | records the new addresses of masters that have moved |
+//! | `settings` | the settings in effect, warnings about the configuration, and operators' changes |
 //! | `levels` | the cluster's feature level: what is refused below it, and how it rises |
 //! | `peer_heartbeats` | collects from the other masters how long chunkservers have been silent |
 //! | `repair` | the leader's search for unhealthy chunks, and its orders to replicate them |
@@ -51,6 +53,7 @@
 //! barrier; every queue and every number of requests under way is bounded, and requests beyond a limit are refused with `Busy`.
 
 mod access;
+mod addresses;
 mod admin;
 mod audit;
 mod balance;
@@ -87,6 +90,7 @@ mod rounds;
 mod run;
 mod salvage;
 mod scrub;
+mod settings;
 mod shared;
 mod space;
 mod suspect_replicas;

@@ -231,7 +231,7 @@ impl Master {
                 .map_or(0, |open| overview.now.0.saturating_sub(open.since.0));
             now.saturating_sub(began).max(Duration::from_millis(logged))
         };
-        let mut findings = health::findings(overview, &self.config.health.thresholds(), &mut age);
+        let mut findings = health::findings(overview, &self.settings().health.thresholds(), &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
         for finding in recovery.findings() {

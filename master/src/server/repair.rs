@@ -126,9 +126,10 @@ impl Master {
             };
             both.map(server).collect()
         });
-        let repair = &self.config.repair;
+        let settings = self.settings();
+        let repair = &settings.repair;
         let policy = Policy {
-            suspect: self.config.timing.suspect.0,
+            suspect: settings.timing.suspect.0,
             urgent: repair.urgent.0,
             budget: Budget {
                 source: repair.source.0,

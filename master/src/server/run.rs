@@ -10,19 +10,22 @@ use gabion_protocol::ids::Incarnation;
 use gabion_protocol::keys::KeyFileError;
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
 use gabion_status::HttpPort;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::access::Keys;
 use super::http::{MasterSource, count_leader_changes};
 use super::memory::Memory;
-use super::shared::Master;
-use super::{health, leader, listen, overview, peer_heartbeats, space};
+use super::shared::{Master, liveness_timeouts};
+use super::{health, leader, listen, overview, peer_heartbeats, settings, space};
 use crate::config::Config;
-use crate::fleet::{FleetMonitor, LivenessTimeouts};
+use crate::fleet::FleetMonitor;
 use crate::grant_rows::GrantRowsCache;
 use crate::raft::directory::DirectoryError;
-use crate::raft::{self, Machine, MasterNode, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning};
+use crate::raft::{
+    self, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning,
+};
 use crate::replica_digests::ReplicaDigests;
 use crate::space::is_full;
 use crate::state::rows::{Batch, Rows, RowsError, says_newer};
@@ -153,10 +156,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     };
     let replica_digests = Arc::<ReplicaDigests>::default();
     let grant_rows = Arc::<GrantRowsCache>::default();
-    let fleet = Arc::new(FleetMonitor::new(LivenessTimeouts {
-        suspect: config.timing.suspect.0,
-        lost: config.timing.lost.0,
-    }));
+    let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let raft = raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
@@ -165,6 +165,12 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         dir: config.dir.clone(),
         listener: raft_listener,
         members: members(config),
+        listed: config
+            .members
+            .iter()
+            .map(|member| (member.id, member.raft.clone()))
+            .collect(),
+        profile: profile(config),
         machine: Arc::new(Applier {
             replica_digests: Arc::clone(&replica_digests),
             grant_rows: Arc::clone(&grant_rows),
@@ -180,6 +186,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         boot: raft.boot(),
         incarnation,
         config: config.clone(),
+        in_effect: Mutex::new((0, Arc::new(config.clone()))),
         raft,
         fleet,
         memory: Memory::default(),
@@ -191,7 +198,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     });
     let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
-    let watching: [BoxFuture<'static, ()>; 8] = [
+    let watching: [BoxFuture<'static, ()>; _] = [
         Box::pin(leader::follow(Arc::clone(&master))),
         Box::pin(health::watch(Arc::clone(&master))),
         Box::pin(overview::serve_followers(Arc::clone(&master))),
@@ -200,6 +207,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(peer_heartbeats::watch_for_pauses(Arc::clone(&master))),
         Box::pin(super::recovery::backup::remove_idle_exports(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
+        Box::pin(settings::watch(Arc::clone(&master))),
     ];
     for task in watching {
         tasks.spawn(leading.clone().run_until_cancelled_owned(task));
@@ -241,6 +249,19 @@ fn members(config: &Config) -> BTreeMap<u64, MasterNode> {
         client_address: member.client.clone(),
     };
     config.members.iter().map(|member| (member.id, node(member))).collect()
+}
+
+/// Returns what this master reports to the others about its configuration.
+fn profile(config: &Config) -> Profile {
+    let own = |address: &str, is_advertised| {
+        let address = address.to_owned();
+        Some(OwnAddress { address, is_advertised })
+    };
+    Profile {
+        raft: own(config.raft_address(), config.raft_advertise.is_some()),
+        client: own(config.client_address(), config.client_advertise.is_some()),
+        settings: crate::settings::stated(config),
+    }
 }
 
 /// Returns the settings of Raft and the store.

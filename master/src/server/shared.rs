@@ -11,6 +11,7 @@ use gabion_protocol::ids::{Epoch, Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::Defaults;
 use gabion_protocol::process::monotonic;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -18,7 +19,7 @@ use super::access::{FleetAtTime, Keys};
 use super::memory::Memory;
 use crate::blocking::blocking;
 use crate::config::Config;
-use crate::fleet::FleetMonitor;
+use crate::fleet::{FleetMonitor, LivenessTimeouts};
 use crate::grant_rows::{GrantRows, GrantRowsCache};
 use crate::raft::{MasterNode, ProposeError, RaftHandle};
 use crate::replica_digests::ReplicaDigests;
@@ -39,7 +40,10 @@ pub(super) struct Master {
     pub(super) boot: u64,
     /// Identifies this run of the process.
     pub(super) incarnation: Incarnation,
+    /// The configuration that this master was started with. Read settings that operators can change from [`Self::settings`].
     pub(super) config: Config,
+    /// The settings in effect, and the number of operators' changes that they include.
+    pub(super) in_effect: Mutex<(u64, Arc<Config>)>,
     pub(super) raft: RaftHandle,
     pub(super) fleet: Arc<FleetMonitor>,
     pub(super) memory: Memory,
@@ -55,6 +59,11 @@ pub(super) struct Master {
 }
 
 impl Master {
+    /// Returns this master's configuration with the changes that operators have made to the cluster's settings.
+    pub(super) fn settings(&self) -> Arc<Config> {
+        Arc::clone(&self.in_effect.lock().1)
+    }
+
     /// Returns the identity by which this master introduces itself.
     pub(super) fn identity(&self) -> Identity {
         Identity {
@@ -228,7 +237,7 @@ impl Master {
         } else {
             WireError::new(ErrorCode::NoLeader, format!("m{} knows no leader", self.id))
                 .why("an election is running, or too few masters are up")
-                .help("wait a few seconds, or start the masters that are down")
+                .help("wait a few seconds, or start the masters that are down; if they have new addresses, correct `members` in their files")
         };
         let own = format!("{}, term {}, applied {}", metrics.role, metrics.term, metrics.applied);
         error = match &metrics.refused {
@@ -269,6 +278,15 @@ impl Master {
                     .help("see its log")
             }
         }
+    }
+}
+
+/// Returns the timeouts for silent chunkservers. A server is never lost before it is suspect, even if a configuration that was
+/// edited later contradicts a value that an operator has set.
+pub(super) fn liveness_timeouts(config: &Config) -> LivenessTimeouts {
+    LivenessTimeouts {
+        suspect: config.timing.suspect.0,
+        lost: config.timing.lost.max(config.timing.suspect).0,
     }
 }
 

@@ -16,7 +16,7 @@ use super::key::ChunkKey;
 use super::reply::{Outcome, Refusal};
 use super::tx::{ApplyError, Tx, at_most};
 use super::uploads::{self, Owner};
-use super::{chunks, targets};
+use super::{chunks, settings, targets};
 
 /// Opens a chunk pool with one chunk for each chain of `placements`.
 pub(super) fn open(
@@ -63,7 +63,11 @@ pub(super) fn put_file(
     let mut content = uploads::empty(tx.world.cluster.settings, options)?;
     let (granted, asked) = (stock.content.replicas, content.replicas);
     if granted != asked {
-        return Err(Refusal::PoolReplicas { granted, asked }.into());
+        // A client opens pools with the default that its session began with, which an operator may have changed since.
+        if options.replicas.is_some() || settings::stored(tx.rows())?.initial.is_none() {
+            return Err(Refusal::PoolReplicas { granted, asked }.into());
+        }
+        content.replicas = granted;
     }
     if !stock.open.contains(&seal.chunk) {
         return Err(Refusal::ChunkNotOpen { chunk: seal.chunk }.into());

@@ -19,6 +19,7 @@ use super::events::HealthChange;
 use super::key::Settings;
 use super::recovery::RecoveryStep;
 use super::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
+use super::settings::SettingUpdate;
 
 /// The version byte of an encoded command.
 pub const COMMAND_VERSION: u8 = 1;
@@ -168,6 +169,13 @@ pub enum Command {
     },
     /// A step of a backup or a restore. Answer: `Done`.
     Recovery(RecoveryStep),
+    /// Changes a setting for the whole cluster. Answer: `Done`, even if another change came first and nothing was changed.
+    ChangeSetting {
+        /// The change.
+        update: SettingUpdate,
+        /// The event that reports the change. It is stored together with it.
+        event: Event,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -240,6 +248,7 @@ impl Command {
             }
             Self::ExtendUnlinked { file } => format!("cannot keep file {file} for its readers"),
             Self::ReclaimEarly { .. } => "cannot free space early".to_owned(),
+            Self::ChangeSetting { update, .. } => format!("cannot change {}", update.key),
         }
     }
 }

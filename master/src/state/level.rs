@@ -21,7 +21,7 @@ use super::refusal::Refusal;
 use super::reply::Outcome;
 use super::rows::{Rows, RowsError};
 use super::tx::{ApplyError, Tx};
-use super::{deadlines, events, lookup};
+use super::{deadlines, events, lookup, settings};
 /// The highest feature level this program knows, and the one a cluster begins with. The latter is the same in every
 /// release, as it is part of the first command's outcome.
 pub use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX as LEVEL_KNOWN};
@@ -61,6 +61,7 @@ impl Command {
             Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
             Self::RecordEvent { .. } => events::LEVEL,
             Self::Recovery(_) => gabion_protocol::hello::LEVEL_RECOVERY,
+            Self::ChangeSetting { .. } => settings::LEVEL,
         }
     }
 }

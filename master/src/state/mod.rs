@@ -34,6 +34,7 @@
 //! | `reclaim` | deleting in steps what unlinked inodes held |
 //! | [`inventory`] | replicas that chunkservers hold and no row names |
 //! | [`recovery`] | the rows of a restore and of the last backup; files that lack chunks |
+//! | [`settings`] | settings that operators have changed |
 //! | [`events`] | the history of the cluster for operators; open findings and their mutes |
 //! | `clock`, `deadlines` | state time, and the work that is due |
 //! | `plans` | what the leader plans in the background |
@@ -99,6 +100,7 @@ pub mod rows;
 pub mod salvage;
 mod servers;
 mod sessions;
+pub mod settings;
 mod snapshots;
 mod symlinks;
 mod targets;
@@ -183,6 +185,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         }
         Command::RecordEvent { event, change } => run(batch, world, |tx| events::record(tx, event, change)),
         Command::Recovery(step) => run(batch, world, |tx| recovery::run(tx, step)),
+        Command::ChangeSetting { update, event } => run(batch, world, |tx| settings::change(tx, update, event)),
         Command::MarkHash => Ok(Reply(Ok(Outcome::Marked { index: at.index }))),
         Command::SetLevel { level } => run(batch, world, |tx| level::set(tx, *level)),
         Command::BeginTrash { keep_ms } => run(batch, world, |tx| Ok(trash::begin(tx, *keep_ms)?)),

@@ -36,6 +36,7 @@ mod recovery;
 pub(crate) mod repair;
 mod resumable;
 mod salvage;
+mod settings;
 mod snapshots;
 mod stocks;
 mod trash;

@@ -6,7 +6,7 @@ use gabion_cli::tree::print;
 use gabion_client::terminal::{Columns, Failure, Format, or_dash, text};
 use gabion_master::recovery::verify;
 use gabion_protocol::backup::BackupDirectory;
-use gabion_protocol::{ErrorCode, WireError, process};
+use gabion_protocol::{ErrorCode, WireError, output, process};
 use serde::Serialize;
 
 use super::{Severity, cell};
@@ -74,7 +74,10 @@ pub fn run(arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Fai
             0 => "all good".to_owned(),
             failed => format!("{failed} cannot be restored"),
         };
-        eprintln!("verified {}: {verdict}", text::count(backups.len() as u64, "backup"));
+        output::note(format_args!(
+            "verified {}: {verdict}",
+            text::count(backups.len() as u64, "backup")
+        ));
     }
     super::end(backups.iter().filter_map(|backup| backup.severity))
 }

@@ -31,6 +31,7 @@ mod resume;
 mod salvage;
 mod samples;
 mod sessions;
+mod settings;
 mod sharing;
 mod upgrades;
 
@@ -153,6 +154,7 @@ fn golden_messages() {
     all.extend(sessions::timed());
     all.extend(salvage::salvage());
     all.extend(recovery::recovery());
+    all.extend(settings::settings());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -4,6 +4,7 @@
 //!
 //! Each cluster has a loopback address of its own, so several run side by side.
 
+mod addresses;
 mod arrange;
 mod chunks;
 mod health;
@@ -368,14 +369,21 @@ impl Cluster {
     }
 
     fn write_configs(&self) {
-        for node in self.nodes.values() {
-            let text = if node.is_master() {
-                self.master_config(node, &self.members(self.plan.masters), "")
-            } else {
-                self.chunkserver_config(node)
-            };
-            std::fs::write(&node.config, text).expect("a configuration file can be written");
-        }
+        self.nodes.keys().for_each(|name| self.write_config(name));
+    }
+
+    /// Writes the configuration file of one server, with the current addresses of all servers.
+    ///
+    /// # Panics
+    /// If the file cannot be written.
+    pub fn write_config(&self, name: &str) {
+        let node = self.node(name);
+        let text = if node.is_master() {
+            self.master_config(node, &self.members(self.plan.masters), "")
+        } else {
+            self.chunkserver_config(node)
+        };
+        std::fs::write(&node.config, text).expect("a configuration file can be written");
     }
 
     /// The static list of the first `count` masters.

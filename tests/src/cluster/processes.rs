@@ -21,7 +21,7 @@ impl Cluster {
         self.nodes.get(name).unwrap_or_else(|| panic!("there is no {name}"))
     }
 
-    fn node_mut(&mut self, name: &str) -> &mut Node {
+    pub(super) fn node_mut(&mut self, name: &str) -> &mut Node {
         self.nodes.get_mut(name).unwrap_or_else(|| panic!("there is no {name}"))
     }
 

@@ -4,6 +4,7 @@
 mod backup;
 mod balance;
 mod chunk;
+mod config;
 mod disk;
 mod events;
 pub(crate) mod health;
@@ -11,8 +12,8 @@ mod inventory;
 mod lookup;
 mod monitoring;
 mod raft;
-mod restore;
 mod report;
+mod restore;
 mod salvage;
 mod scrub;
 mod server;
@@ -72,6 +73,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Backup(Backup::Create(create)) => Box::pin(backup::create(context, create)),
         Admin::Restore(Restore::Status(status)) => Box::pin(restore::status(context, status)),
         Admin::Restore(Restore::Finish(finish)) => Box::pin(restore::finish(context, finish)),
+        Admin::Config(command) => Box::pin(config::run(context, command)),
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {

@@ -5,7 +5,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
 use super::common::{Printing, PrintingSizes, remote_path};
-use super::{Chunk, Disk, Server, balance, health, inventory, monitoring, recovery, salvage, upgrade};
+use super::{Chunk, Disk, Server, balance, config, health, inventory, monitoring, recovery, salvage, upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
@@ -57,6 +57,9 @@ machines, disk directories and operators. Exit code 8 means that some sections c
 Example:
   gabion admin report > report.json")]
     Report,
+    /// Show the masters' settings, and change them while the cluster runs
+    #[command(subcommand)]
+    Config(config::Config),
 }
 
 impl Admin {

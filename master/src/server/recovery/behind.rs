@@ -53,7 +53,7 @@ impl Master {
             Ok((restored::is_open(view)?, age.map(Duration::from_millis)))
         });
         let (is_restore_open, backup_age) = stored.await?;
-        let limit = self.config.health.backup_age.0;
+        let limit = self.settings().health.backup_age.0;
         Ok(RecoveryFacts {
             overruled: self.overruled(),
             is_restore_open,

@@ -107,6 +107,7 @@ impl Cluster {
                 inventory: Default::default(),
                 memory: Default::default(),
                 members: members.clone(),
+                given: Default::default(),
             };
             config.timing.suspect = Span(SECOND * 3600);
             config.timing.lost = Span(SECOND * 3600);

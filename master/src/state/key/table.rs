@@ -150,6 +150,7 @@ table! {
         LastBackupKey = 24 => LastBackup,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
+        OperatorSettingsKey = 60 => OperatorSettings,
     }
 
     /// Files, directories, symlinks and uploads.

@@ -26,6 +26,7 @@ mod merges;
 mod quotas;
 mod recovery;
 mod salvage;
+mod settings;
 mod unlinked;
 mod upload_targets;
 
@@ -963,6 +964,7 @@ fn bytes_are_frozen() {
         counted_holes,
         salvage::all,
         recovery::all,
+        settings::all,
     ] {
         part(&mut golden);
     }

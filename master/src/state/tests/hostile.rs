@@ -142,6 +142,7 @@ fn internal() -> impl Strategy<Value = Command> {
         (0u64..4000).prop_map(|advance_ms| Command::Tick { advance_ms }),
         Just(Command::SetLevel { level: LEVEL_KNOWN }),
         events::any_event(),
+        settings::any_change(),
         (0u64..8).prop_map(|file| Command::ExtendUnlinked { file: Ino(file) }),
         (0u64..99, any::<bool>()).prop_map(|(bytes, with_readers)| Command::ReclaimEarly { bytes, with_readers }),
         (server(), copies()).prop_map(|(server, done)| Command::ReplicasDropped { server, done }),

@@ -211,3 +211,20 @@ fn a_stock_nobody_renews_is_given_back() {
     assert!(matches!(phase(2), Phase::Garbage { .. }));
     machine.check();
 }
+
+#[test]
+fn a_pool_outlives_a_change_of_the_default_replicas() {
+    let mut machine = Machine::new();
+    machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+    let mut client = Client::new(&machine, 1);
+    let stock = stock(&mut machine, &mut client, 2);
+    machine.apply(&settings::set_replicas(0, 2)).0.unwrap();
+    assert_eq!(entry(client.run(&mut machine, stock.put("/a", 0))).replicas, 3);
+    let mut explicit = stock.put("/b", 1);
+    if let ClientCommand::PutFile { options, .. } = &mut explicit {
+        options.replicas = Some(2);
+    }
+    let refused = client.run(&mut machine, explicit);
+    assert_eq!(refused, Err(Refusal::PoolReplicas { granted: 3, asked: 2 }));
+    machine.check();
+}

@@ -125,6 +125,21 @@ pub enum Admin {
     Backup(BackupRequest),
     /// A request about the last restore. Each says what it is answered with.
     Restore(RestoreRequest),
+    /// Reads settings. Masters know it from [`crate::hello::LEVEL_SETTINGS`] on. Answer: `Response::Settings`.
+    Settings {
+        /// The setting to read; all of them if `None`.
+        key: Option<String>,
+    },
+    /// Changes a setting for the whole cluster. It needs [`crate::hello::LEVEL_SETTINGS`]. Answer:
+    /// `Response::SettingChange`.
+    ChangeSetting {
+        /// The setting.
+        key: String,
+        /// The new value, written as in a configuration file; `None` removes the value that an operator has set.
+        value: Option<String>,
+        /// Whether to make the change. Otherwise it is only validated and described.
+        apply: bool,
+    },
 }
 
 impl Admin {
@@ -143,7 +158,9 @@ impl Admin {
             | Self::Overview
             | Self::Programs
             | Self::Events { .. }
+            | Self::Settings { .. }
             | Self::UpgradeStatus => true,
+            Self::ChangeSetting { apply, .. } => !apply,
             Self::MarkHash
             | Self::AddMaster { .. }
             | Self::RemoveMaster { .. }

@@ -30,6 +30,7 @@ mod record;
 mod recovery;
 mod salvage;
 mod scrub;
+mod settings;
 mod snapshots;
 mod trash;
 mod tree;
@@ -85,6 +86,7 @@ pub use salvage::{
     UNFINISHED_DIRECTORY,
 };
 pub use scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
+pub use settings::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
 pub use snapshots::{SnapshotAfter, SnapshotInfo, SnapshotPage};
 pub use trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use tree::{TreeCopy, TreeProgress};
@@ -527,4 +529,8 @@ pub enum Response {
     KnownInode(Option<KnownInode>),
     /// The answer to a request about a backup or a restore.
     Recovery(RecoveryAnswer),
+    /// Settings with their values.
+    Settings(SettingList),
+    /// A change of a setting that was planned or made.
+    SettingChange(Box<SettingChange>),
 }

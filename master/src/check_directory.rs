@@ -1,0 +1,56 @@
+//! The part of `--check-config` that compares a configuration with the cluster in the master's directory.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::ids::MasterId;
+
+use crate::config::Config;
+use crate::raft::inspect::inspect;
+use crate::settings::{ClusterState, Survey, member_warnings};
+use crate::state::rows::Batch;
+use crate::state::{self, Command, LogAt};
+
+/// How often the directory is read. A running master may replace one of its files during an attempt.
+const ATTEMPTS: usize = 3;
+
+/// Returns a warning for everything in `config` that has no effect on the existing cluster. It does not change the directory.
+pub(crate) fn warnings(config: &Config) -> Vec<String> {
+    let compared = (1..ATTEMPTS).fold(compare(config), |last, _| last.or_else(|_| compare(config)));
+    compared.unwrap_or_else(|error| {
+        let dir = config.dir.display();
+        vec![format!(
+            "the configuration was not compared with the cluster, because {dir} cannot be read: {error:#}"
+        )]
+    })
+}
+
+fn compare(config: &Config) -> anyhow::Result<Vec<String>> {
+    let mut has_clients = false;
+    let Some(directory) = inspect(&config.dir, |command| match Command::decode(command) {
+        Ok(Command::Bootstrap(_) | Command::SetLevel { .. } | Command::BeginTrash { .. }) => true,
+        Ok(Command::ChangeSetting { .. }) => true,
+        other => {
+            has_clients |= matches!(other, Ok(Command::Client(_)));
+            false
+        }
+    })?
+    else {
+        return Ok(Vec::new());
+    };
+    // Settings depend neither on other commands nor on their position in the log.
+    let at = LogAt {
+        index: 0,
+        term: 0,
+        leader: MasterId(config.id),
+    };
+    let mut rows = Batch::new(&directory.rows);
+    for command in &directory.commands {
+        state::apply_bytes(&mut rows, at, command)?;
+    }
+    let mut warnings = member_warnings(config, &directory.members);
+    if let Some(mut cluster) = ClusterState::read(&rows)? {
+        cluster.is_used |= has_clients;
+        warnings.extend(Survey::new(config, BTreeMap::new(), cluster).list(None).warnings);
+    }
+    Ok(warnings)
+}

@@ -1,0 +1,53 @@
+//! Combines a master's configuration with the settings that the cluster has stored.
+
+use gabion_protocol::config::{Size, Span};
+
+use super::values::with_values;
+use crate::config::Config;
+use crate::state::key::{FileDefaults, OperatorSettings};
+use crate::state::rows::{Rows, RowsError};
+use crate::state::{Settings, read, settings};
+
+/// What the rows of a cluster say about its settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ClusterState {
+    /// The periods that the cluster was created with.
+    pub(super) periods: Settings,
+    /// The defaults for files that the cluster was created with.
+    pub(super) created: FileDefaults,
+    /// What operators have set since.
+    pub(crate) set: OperatorSettings,
+    pub(super) level: u32,
+    /// Whether anything was ever stored. Until then, `cluster.level` can still raise the level.
+    pub(crate) is_used: bool,
+}
+
+impl ClusterState {
+    /// Reads the state from `rows`. Returns `None` if the creation of the cluster is not complete there.
+    pub(crate) fn read(rows: &dyn Rows) -> Result<Option<Self>, RowsError> {
+        let (Some(cluster), Some(_)) = (read::cluster(rows)?, read::trash_terms(rows)?) else {
+            return Ok(None);
+        };
+        let set = settings::stored(rows)?;
+        Ok(Some(Self {
+            periods: cluster.settings,
+            created: set.initial.unwrap_or(settings::file_defaults(rows)?),
+            set,
+            level: read::level(rows)?,
+            is_used: !read::is_unused(rows)?,
+        }))
+    }
+}
+
+/// Returns the settings in effect on a master that was started with `file`.
+pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
+    let mut config = file.clone();
+    config.cluster.replicas = cluster.created.replicas;
+    config.cluster.chunk_size = Size(cluster.created.chunk_bytes);
+    config.cluster.trash = Span::from_millis(cluster.created.trash_ms);
+    config.cluster.level = Some(cluster.level);
+    config.timing.session = Span::from_millis(cluster.periods.session_ms);
+    config.timing.token = Span::from_millis(cluster.periods.token_ms);
+    config.timing.upload_lease = Span::from_millis(cluster.periods.upload_lease_ms);
+    with_values(&config, &cluster.set.values)
+}

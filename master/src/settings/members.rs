@@ -1,0 +1,65 @@
+//! Compares the addresses in a master's configuration with the membership of its cluster.
+
+use std::collections::BTreeMap;
+
+use crate::config::Config;
+use crate::raft::MasterNode;
+
+/// Returns a warning for everything in `config` that differs from `recorded`, the cluster's membership.
+pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNode>) -> Vec<String> {
+    // This master does not belong to a cluster yet, or not any more.
+    let Some(own) = recorded.get(&config.id) else {
+        return Vec::new();
+    };
+    let mut warnings = Vec::new();
+    for (kind, configured, advertised, recorded) in [
+        ("raft", config.raft_address(), &config.raft_advertise, &own.raft_address),
+        (
+            "client",
+            config.client_address(),
+            &config.client_advertise,
+            &own.client_address,
+        ),
+    ] {
+        if configured == recorded {
+            continue;
+        }
+        let condition = match advertised {
+            Some(_) => String::new(),
+            None => {
+                format!(" and no longer at {recorded}; set {kind}_advertise to replace an address that still works")
+            }
+        };
+        warnings.push(format!(
+            "this master's {kind} address is {configured} in its configuration, but the cluster has recorded {recorded}. \
+             The leader records {configured} once it reaches this master there{condition}"
+        ));
+    }
+    for member in config.members.iter().filter(|member| member.id != config.id) {
+        let id = member.id;
+        let listed = MasterNode {
+            raft_address: member.raft.clone(),
+            client_address: member.client.clone(),
+        };
+        match recorded.get(&id) {
+            None => warnings.push(format!(
+                "members lists m{id}, which is not a member of the cluster, so the entry is ignored. Remove the entry, or \
+                 add the master with: gabion admin raft add"
+            )),
+            Some(node) if *node != listed => warnings.push(format!(
+                "members lists m{id} at ({listed}), but the cluster has recorded ({node}). The entry is only used to look \
+                 for m{id}; the record follows m{id}'s own configuration. If m{id} is not about to move, correct the entry"
+            )),
+            Some(_) => {}
+        }
+    }
+    let is_listed = |id: u64| id == config.id || config.members.iter().any(|member| member.id == id);
+    // A master that has joined needs no list.
+    let unlisted = recorded
+        .iter()
+        .filter(|(id, _)| !config.members.is_empty() && !is_listed(**id));
+    warnings.extend(unlisted.map(|(id, node)| {
+        format!("members does not list m{id} ({node}), which is a member of the cluster anyway. Add it to the list")
+    }));
+    warnings
+}
