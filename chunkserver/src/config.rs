@@ -11,6 +11,8 @@ use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 use gabion_status::HttpSettings;
 use serde::{Deserialize, Serialize};
 
+use crate::storage;
+
 /// The prefix of environment variables that change settings.
 pub const ENVIRONMENT_PREFIX: &str = "GABION_CHUNKSERVER";
 
@@ -22,6 +24,9 @@ pub struct Config {
     pub name: String,
     /// Its directories, one per disk.
     pub dirs: Vec<PathBuf>,
+    /// Whether several of its directories may be on one file system without a warning.
+    #[serde(default)]
+    pub allow_shared_disks: bool,
     /// Its key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
@@ -164,6 +169,11 @@ impl Config {
         if (1..self.dirs.len()).any(|i| self.dirs[..i].contains(&self.dirs[i])) {
             return wrong("dirs", "names a directory twice");
         }
+        if let Some((inner, outer)) = storage::nested_in_own_files(&self.dirs) {
+            let (inner, outer) = (inner.display(), outer.display());
+            let why = format!("names {inner}, where the disk {outer} keeps its own files: choose another directory");
+            return wrong("dirs", why);
+        }
         match (&self.key_file, self.insecure) {
             (None, false) => {
                 let why = "is missing: issue one with `gabion-master keys issue`, or set insecure = true on loopback";
@@ -189,6 +199,20 @@ impl Config {
         Ok(())
     }
 
+    /// Returns a warning if the advertised address is a loopback address although a master seems to be on another machine.
+    /// No name is resolved.
+    #[must_use]
+    pub fn loopback_warning(&self) -> Option<String> {
+        let remote = self.masters.iter().find(|master| !names_loopback(master))?;
+        names_loopback(self.address()).then(|| {
+            format!(
+                "this server advertises the loopback address {}, but the master {remote} has none; clients on other \
+                 machines cannot reach it unless you set advertise to this machine's name",
+                self.address()
+            )
+        })
+    }
+
     fn check_addresses(&self) -> Result<(), SettingsError> {
         if port_of(&self.listen).is_none() {
             return wrong("listen", format!("{:?} is not host:port", self.listen));
@@ -197,9 +221,10 @@ impl Config {
             let why = format!("{:?} is not host:port with a port from 1 to 65535", self.address());
             return wrong("advertise", why);
         }
-        let host = self.address().rsplit_once(':').map_or("", |(host, _)| host);
-        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        if ip.is_ok_and(|ip| ip.is_unspecified()) {
+        if host_of(self.address())
+            .parse()
+            .is_ok_and(|ip: IpAddr| ip.is_unspecified())
+        {
             let address = self.address();
             let why = format!("{address:?} is no address others can reach: set this machine's name");
             return wrong("advertise", why);
@@ -229,6 +254,17 @@ fn port_of(address: &str) -> Option<u16> {
     if host.is_empty() { None } else { port.parse().ok() }
 }
 
+fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
+
+/// Returns whether `address` is `localhost` or a loopback IP address.
+fn names_loopback(address: &str) -> bool {
+    let host = host_of(address);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
 fn is_loopback(address: &str) -> bool {
     address
         .to_socket_addrs()
@@ -243,6 +279,7 @@ mod tests {
         Config {
             name: "c1".into(),
             dirs: vec!["/d".into()],
+            allow_shared_disks: false,
             key_file: None,
             insecure: true,
             listen: "127.0.0.1:7201".into(),
@@ -267,6 +304,17 @@ mod tests {
     }
 
     #[test]
+    fn a_loopback_address_is_questioned_only_beside_a_remote_master() {
+        let mut config = config();
+        config.masters.push("LOCALHOST:7002".into());
+        assert_eq!(config.loopback_warning(), None);
+        config.masters.push("m3.example.net:7001".into());
+        assert!(config.loopback_warning().unwrap().contains("m3.example.net"));
+        config.advertise = Some("c1.example.net:7201".into());
+        assert_eq!(config.loopback_warning(), None);
+    }
+
+    #[test]
     fn what_cannot_be_is_named() {
         let wrong = |change: fn(&mut Config)| {
             let mut config = config();
@@ -279,6 +327,9 @@ mod tests {
         assert_eq!(wrong(|c| c.name = "a/b".into()), "name");
         assert_eq!(wrong(|c| c.dirs.clear()), "dirs");
         assert_eq!(wrong(|c| c.dirs.push("/d".into())), "dirs");
+        assert_eq!(wrong(|c| c.dirs.push("/d/".into())), "dirs");
+        assert_eq!(wrong(|c| c.dirs.push("/d/data".into())), "dirs");
+        assert_eq!(wrong(|c| c.dirs.insert(0, "/d/log/x".into())), "dirs");
         assert_eq!(wrong(|c| c.insecure = false), "key_file");
         assert_eq!(wrong(|c| c.key_file = Some("/k".into())), "insecure");
         assert_eq!(wrong(|c| c.listen = "0.0.0.0:1".into()), "listen");

@@ -35,6 +35,8 @@ impl Source for ChunkserverSource {
             "it is stopping"
         } else if !self.pipeline.store.disks().iter().any(|disk| disk.serves()) {
             "it has no disk in service"
+        } else if let Some(obstacle) = self.pipeline.masters.obstacle() {
+            return Err(obstacle);
         } else if self.pipeline.masters.standing().is_err() {
             "it has not registered with a leading master yet"
         } else {

@@ -65,8 +65,14 @@ pub fn main() -> ExitCode {
         if let Err(error) = config.http_settings().check() {
             return failed(&error);
         }
+        let warnings = match storage::inspect(&config.dirs, config.allow_shared_disks) {
+            Ok(warnings) => warnings.into_iter().chain(config.loopback_warning()),
+            Err(error) => return failed(&error.to_wire()),
+        };
+        let mut lines: Vec<_> = warnings.map(|warning| format!("warning: {warning}")).collect();
         let server = format!("chunkserver {}", config.name);
-        return end(&describe_checked(&server, key.cluster, arguments.config.as_deref()), 0);
+        lines.push(describe_checked(&server, key.cluster, arguments.config.as_deref()));
+        return end(&lines.join("\n"), 0);
     }
     process::init_logging();
     process::abort_on_panic();
@@ -77,6 +83,9 @@ pub fn main() -> ExitCode {
         };
     }
     process::warn_of_slow_checksums();
+    if let Some(warning) = config.loopback_warning() {
+        tracing::warn!("{warning}");
+    }
     let files = process::raise_file_limit();
     if let Ok(text) = toml::to_string(&config) {
         tracing::info!(files, config = %text.replace('\n', " "), "starting");

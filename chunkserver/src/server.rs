@@ -64,6 +64,7 @@ impl Server {
             cluster: key.cluster,
             reserve: config.reserve.map(|size| size.0),
             direct_io: config.direct_io,
+            allow_shared_disks: config.allow_shared_disks,
             pool: Pool::new(POOL_BYTES),
             patience: DISK_TIMEOUT,
         };

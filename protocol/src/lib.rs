@@ -23,6 +23,7 @@
 //! | [`health`] | the checks that find what is wrong with a cluster, and what each finding means |
 //! | [`text`] | sizes, spans and names as people read them |
 //! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
+//! | [`mounts`] | detects a data directory whose disk is not mounted |
 //! | [`http_port`] | where servers answer HTTP by default |
 //! | [`process`] | what every server process does at start: logging, limits, panic, signals |
 //! | [`service`] | readiness and watchdog, for a service manager |
@@ -48,6 +49,7 @@ pub mod inventory;
 pub mod keys;
 pub mod limits;
 pub mod messages;
+pub mod mounts;
 pub mod net;
 pub mod output;
 pub mod path;

@@ -41,6 +41,7 @@ mod links;
 mod local;
 mod manual;
 mod merge;
+mod mistakes;
 mod monitoring;
 mod mount;
 mod names;

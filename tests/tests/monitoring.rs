@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod alerts;
-mod http;
+pub(crate) mod http;
 
 use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};

@@ -65,8 +65,14 @@ pub(super) struct Inner {
     pub(super) epoch: Mutex<Epoch>,
     /// Held while an epoch is made durable.
     pub(super) accepting: tokio::sync::Mutex<()>,
-    /// When it was last logged that heartbeats are refused, by the reason.
-    pub(super) refusals: Mutex<HashMap<ErrorCode, Instant>>,
+    /// When it was last logged that this server is refused, by the reason.
+    pub(super) refusals: Mutex<HashMap<String, Instant>>,
+    /// Why the masters refuse this server's registration or heartbeats, until a leader accepts a heartbeat.
+    pub(super) refusal: Mutex<Option<String>>,
+    /// Why the leader cannot connect to this server, if it cannot.
+    pub(super) unreachable: Mutex<Option<String>>,
+    /// Signalled when a copy of this server has registered in its place.
+    pub(super) displaced: Notify,
     /// Number of replies that were ignored because a deposed leader sent them.
     pub(super) refused: AtomicU64,
     /// Drops executed that no leader has acknowledged yet; no more than the masters send in one batch.
@@ -102,6 +108,9 @@ impl Masters {
             epoch: Mutex::new(epoch),
             accepting: tokio::sync::Mutex::default(),
             refusals: Mutex::default(),
+            refusal: Mutex::default(),
+            unreachable: Mutex::default(),
+            displaced: Notify::new(),
             refused: AtomicU64::new(0),
             dropped: PendingReplicas::new(BATCH_ROWS_MAX),
             repairs: RepairOrders::default(),

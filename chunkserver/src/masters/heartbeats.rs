@@ -33,7 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(300);
 const AGAIN_FIRST: Duration = Duration::from_millis(30);
 /// Most replicas dropped at one time: they share syncs, and a client's request waits for no more than these.
 const DROPS_AT_A_TIME: usize = 64;
-/// Time between two log lines about heartbeats that are refused for the same reason.
+/// Time between two log lines about refusals for the same reason.
 const REFUSED_AGAIN: Duration = Duration::from_secs(600);
 /// Timeout for connecting to a master.
 const DIAL: Duration = Duration::from_secs(2);
@@ -52,9 +52,20 @@ impl Masters {
             let mut tasks = JoinSet::new();
             tasks.spawn(run_drop_orders(self.clone(), dropping, waiting));
             tasks.spawn(self.clone().run_rechecks());
-            let server = self.register().await?;
-            self.heartbeat_all_masters(server, &orders, &mut tasks).await;
-            Ok(())
+            loop {
+                let server = self.register().await?;
+                let mut heartbeats = JoinSet::new();
+                tokio::select! {
+                    biased;
+                    () = self.0.displaced.notified() => {}
+                    () = self.heartbeat_all_masters(server, &orders, &mut heartbeats) => {}
+                }
+                // The masters judge by open connections which of two copies still runs as this server.
+                heartbeats.shutdown().await;
+                let connections = std::mem::take(&mut *self.0.connections.lock());
+                connections.values().for_each(Connection::close);
+                sleep(RETRY_DELAY).await;
+            }
         };
         stop.run_until_cancelled(talk).await.unwrap_or(Ok(()))
     }
@@ -104,6 +115,8 @@ impl Masters {
     /// The refusal of a master, if it is final.
     async fn register(&self) -> Result<ServerId, WireError> {
         let mut addresses = self.0.options.addresses.clone();
+        // A server that registers again may have outlived all masters of its configuration.
+        addresses.extend(self.0.discovered_masters.borrow().iter().cloned());
         let configured = addresses.len();
         let mut next = 0;
         let mut pause = AGAIN_FIRST;
@@ -119,7 +132,11 @@ impl Masters {
                 }
                 Err(error) if error.action == Action::GiveUp => return Err(error),
                 Err(error) => {
-                    tracing::debug!(%address, %error, "not registered yet");
+                    if error.code == ErrorCode::Conflict {
+                        self.record_refusal(&address, &error);
+                    } else {
+                        tracing::debug!(%address, %error, "not registered yet");
+                    }
                     addresses.truncate(configured);
                     next = (next + 1) % configured;
                     if let Some(leader) = error.leader {
@@ -200,6 +217,7 @@ impl Masters {
             return Ok(false);
         };
         self.check_timeline(epoch, &connection.peer().address).await?;
+        inner.refusal.lock().take();
         // The reply of a deposed leader does not set the clock back.
         if epoch >= *inner.epoch.lock() {
             inner.clock.update(now, true);
@@ -240,19 +258,18 @@ impl Masters {
         }
     }
 
-    /// Logs that the master at `address` refuses this server's heartbeats: once for all masters, and again after
-    /// [`REFUSED_AGAIN`]. They are refused for as long as no operator does what the error says.
-    fn log_refusal(&self, address: &str, error: &WireError) {
+    /// Records that the master at `address` refuses this server's registration or heartbeats. Each reason is logged once for
+    /// all masters, and again after [`REFUSED_AGAIN`].
+    fn record_refusal(&self, address: &str, error: &WireError) {
+        *self.0.refusal.lock() = Some(error.message.clone());
         let mut refusals = self.0.refusals.lock();
-        if refusals
-            .get(&error.code)
-            .is_some_and(|logged| logged.elapsed() < REFUSED_AGAIN)
-        {
+        refusals.retain(|_, logged| logged.elapsed() < REFUSED_AGAIN);
+        if refusals.contains_key(&error.message) {
             return;
         }
-        refusals.insert(error.code, Instant::now());
+        refusals.insert(error.message.clone(), Instant::now());
         let help = error.help.as_deref().unwrap_or("see the masters' log");
-        tracing::warn!(%address, %error, help, "the masters refuse this server's heartbeats");
+        tracing::warn!(%address, %error, help, "the masters refuse this server");
     }
 
     /// Returns whether orders of `epoch` are to be followed, which means that no higher one is known. A new highest epoch is
@@ -300,8 +317,9 @@ async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, ord
                     ErrorCode::NotFound => masters.register_at(&address).await.err().unwrap_or(error),
                     _ => error,
                 };
+                masters.check_displaced(&error);
                 if error.action == Action::GiveUp {
-                    masters.log_refusal(&address, &error);
+                    masters.record_refusal(&address, &error);
                 } else {
                     tracing::debug!(%address, %error, "a master does not answer");
                 }

@@ -10,6 +10,7 @@
 //! it. If all disks are full, a restart may forget the epoch. Then a deposed leader may be followed once more, until the next one
 //! sends orders: it can only repeat drops that are in the log for good.
 
+mod addresses;
 mod chunks;
 mod clock;
 mod disks;

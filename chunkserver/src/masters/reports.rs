@@ -1,5 +1,5 @@
 //! Sends all reports other than heartbeats. Every master gets that of the program. The leader also gets those of the
-//! inventory, the disks, the scrub and the traffic.
+//! inventory, the disks, the scrub, the traffic and the addresses.
 //!
 //! They go beside the heartbeats on the same connection: a leader that is slow to take one, or a failing disk that is
 //! slow to list its replicas, must not make this server look dead.
@@ -24,7 +24,7 @@ impl Masters {
     /// Sends the reports that are due each time that `led` signals a heartbeat answered by the leader on this
     /// connection. It never returns.
     async fn report_to_leader(&self, server: ServerId, connection: &Connection, led: &Notify) {
-        let mut traffic = None;
+        let (mut traffic, mut addresses) = (None, None);
         let (mut round, mut disks, mut last_scrub) = (Round::default(), DiskReports::default(), None);
         loop {
             led.notified().await;
@@ -33,8 +33,12 @@ impl Masters {
                 self.report_disks(connection, server, &mut disks),
                 self.report_traffic(connection, server, &mut traffic),
                 self.report_scrub(connection, server, &mut last_scrub),
+                self.report_addresses(connection, server, &mut addresses),
             );
-            for error in [sent.0, sent.1, sent.2, sent.3].into_iter().filter_map(Result::err) {
+            for error in [sent.0, sent.1, sent.2, sent.3, sent.4]
+                .into_iter()
+                .filter_map(Result::err)
+            {
                 // If the connection is broken, the heartbeats notice it.
                 tracing::debug!(%error, "a report was not accepted");
             }

@@ -19,6 +19,7 @@ use super::error::DiskError;
 use super::file::ChunkFile;
 use super::identity::{DiskIdentity, FILE_NAME};
 use super::index::Index;
+use super::layout;
 use super::lock::DirLock;
 use super::open_files::OpenFiles;
 use super::options::StoreOptions;
@@ -58,8 +59,9 @@ impl Claimed {
     ///
     /// # Errors
     /// [`DiskError::Locked`] if another process uses it; [`DiskError::Identity`] if its identity is damaged, or is missing
-    /// although the directory holds chunks.
+    /// although the directory holds chunks; [`DiskError::MissingMount`] if it is empty and its disk is not mounted.
     pub(crate) fn claim(dir: &Path) -> Result<Self, DiskError> {
+        layout::require_mounted(dir)?;
         std::fs::create_dir_all(dir).map_err(|e| DiskError::io("make", dir, e))?;
         let lock = DirLock::acquire(dir)?;
         let identity = DiskIdentity::load(dir)?;
@@ -141,6 +143,7 @@ impl Claimed {
             reserve,
             kept,
             direct_io: options.direct_io,
+            device: layout::device(&dir),
             kernel_reads_ahead: kernel_reads_ahead(&dir),
             dir,
             _lock: self.lock,
@@ -174,6 +177,8 @@ pub(crate) struct Disk {
     pub(crate) reads: ThreadPool,
     /// Threads of their own for the scrub, so that foreground jobs never queue behind its reads.
     pub(crate) scrubs: ThreadPool,
+    /// The device number of its file system, by which disks that share one are recognised.
+    pub(super) device: Option<u64>,
     /// The free space of its file system.
     pub(super) space: Gauge,
     /// Work in progress for which the scrub waits.

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use gabion_protocol::mounts::{MISSING_MOUNT_HELP, MissingMount};
 use gabion_protocol::{ChunkId, ClusterId, ErrorCode, WireError};
 use rustix::io::Errno;
 
@@ -42,6 +43,17 @@ pub enum DiskError {
         dir: PathBuf,
         /// Which disks are missing.
         why: String,
+    },
+    /// The directory is empty, and the file system that `/etc/fstab` lists for it is not mounted.
+    #[error(transparent)]
+    MissingMount(MissingMount),
+    /// Two configured directories are the same one, for example through a symlink.
+    #[error("cannot use {dir}: it is the same directory as {first}")]
+    SameDirectory {
+        /// The directory.
+        dir: PathBuf,
+        /// The earlier entry of `dirs` that leads to it.
+        first: PathBuf,
     },
     /// The directory cannot be adopted as a new disk, as the operator asked.
     #[error("cannot make {dir} a disk of this server: {why}")]
@@ -206,6 +218,8 @@ impl DiskError {
                 "mount the disk and start the server again; if that disk is gone for good, stop the server and run \
                  gabion-chunkserver with its configuration and --adopt-disk DIRECTORY, then start it",
             ),
+            Self::MissingMount(_) => (ErrorCode::DiskFailed, MISSING_MOUNT_HELP),
+            Self::SameDirectory { .. } => (ErrorCode::InvalidArgument, "remove one of them from dirs"),
             Self::Adopt { .. } => (
                 ErrorCode::InvalidArgument,
                 "give an empty directory as it stands in dirs; the server's other disks must be mounted",

@@ -17,6 +17,8 @@ pub struct StoreOptions {
     pub reserve: Option<u64>,
     /// Whether data is written past the page cache (`O_DIRECT`) where the file system allows it.
     pub direct_io: bool,
+    /// Whether several directories may be on one file system without a warning.
+    pub allow_shared_disks: bool,
     /// The pool of aligned buffers that direct writes need.
     pub pool: Pool,
     /// Timeout for one piece of work on a disk, after which the disk counts as hanging: [`super::DISK_TIMEOUT`].

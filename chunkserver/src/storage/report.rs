@@ -26,7 +26,11 @@ impl Store {
             bytes_free: 0,
             copies: None,
         });
-        let opened = self.disks().iter().map(|disk| disk.info());
+        let shared = self.shared_disks();
+        let opened = self.disks().iter().map(|disk| {
+            let sharing = shared.iter().find(|(dir, _)| *dir == disk.dir);
+            disk.info(sharing.map_or("", |(_, why)| why))
+        });
         opened.chain(absent).take(DISKS_MAX).collect()
     }
 
@@ -65,7 +69,8 @@ impl Store {
 }
 
 impl Disk {
-    fn info(&self) -> DiskInfo {
+    /// Describes the disk. `warning` is reported as the reason if the disk is serving.
+    fn info(&self, warning: &str) -> DiskInfo {
         let space = self.space.last();
         let spare = space.free.saturating_sub(self.left_free());
         let failed = self.index().err().map(|error| error.to_string());
@@ -77,7 +82,7 @@ impl Disk {
                 let why = format!("{} bytes are free, its reserve is {}", space.free, self.left_free());
                 (DiskState::Full, why)
             }
-            None => (DiskState::Serving, String::new()),
+            None => (DiskState::Serving, warning.to_owned()),
         };
         DiskInfo {
             disk: Some(self.id().0),

@@ -14,8 +14,8 @@ use super::disk::Claimed;
 use super::disk_set::{self, DirectoryInfo, DirectoryRole, DiskSet};
 use super::error::DiskError;
 use super::identity::DiskIdentity;
-use super::parallel;
 use super::threads::DISK_TIMEOUT;
+use super::{layout, parallel};
 
 /// The result of examining the configured directories.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ pub fn adopt(dirs: &[PathBuf], cluster: ClusterId, dir: &Path) -> Result<DiskId,
 /// Locks every directory and reads its identity. Those that fail are added to `absent`.
 ///
 /// # Errors
-/// [`DiskError::Locked`] and [`DiskError::Identity`], which no start may ignore.
+/// [`DiskError::Locked`], [`DiskError::SameDirectory`] and [`DiskError::Identity`], which no start may ignore.
 fn claim(
     dirs: &[PathBuf],
     patience: Duration,
@@ -112,7 +112,9 @@ fn claim(
     for (dir, disk) in parallel::for_each_disk(asked, patience, |dir, (), _| Claimed::claim(&dir)) {
         match disk {
             Ok(disk) => claimed.push(disk),
-            Err(e @ (DiskError::Locked { .. } | DiskError::Identity { .. })) => return Err(e),
+            // This process may hold the lock itself, through another entry of `dirs`.
+            Err(e @ DiskError::Locked { .. }) => return layout::require_distinct(dirs).and(Err(e)),
+            Err(e @ DiskError::Identity { .. }) => return Err(e),
             Err(e) => leave_out(absent, &dir, e),
         }
     }

@@ -4,8 +4,8 @@
 //! started on a disk thread has ended, also when the caller went away; a disk that is out of service makes its chunks
 //! *unavailable*, never *absent*; a caller waits for a disk that hangs for [`StoreOptions::patience`] at most.
 
-use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use super::error::DiskError;
 use super::handle_cache::HandleCache;
 use super::identity::DiskIdentity;
 use super::index::Index;
+use super::layout;
 use super::lookup::{Found, LookupResult};
 use super::options::StoreOptions;
 use super::parallel;
@@ -51,6 +52,8 @@ pub(super) struct Inner {
     disks: Vec<Arc<Disk>>,
     /// Directories that could not be opened, each with its error.
     absent: Vec<(PathBuf, DiskError)>,
+    /// Whether disks may share a file system without a warning.
+    allow_shared_disks: bool,
     /// The locked chunks: for each the replica that is changed, and the token that tells the holder to stop.
     pub(super) claims: Mutex<HashMap<ChunkId, (ReplicaNumber, CancellationToken)>>,
     /// Replicas that a drop order removed and whose write tokens may still be valid: writes to them are refused.
@@ -117,6 +120,7 @@ impl Store {
         let store = Self(Arc::new(Inner {
             disks,
             absent,
+            allow_shared_disks: options.allow_shared_disks,
             claims: Mutex::default(),
             dropped: Mutex::default(),
             warm: HandleCache::default(),
@@ -126,7 +130,21 @@ impl Store {
             patience: options.patience,
         }));
         store.record_recovery(&recovered);
+        for (dir, why) in store.shared_disks() {
+            let help = "check that every disk is mounted; if the sharing is intended, set allow_shared_disks = true";
+            tracing::warn!(dir = %dir.display(), why, help, "two data directories share a disk");
+        }
         Ok((store, recovered))
+    }
+
+    /// Returns the directories that call for a warning because they share a file system, each with the reason. A directory
+    /// that is being drained is about to leave, and does not count.
+    pub(super) fn shared_disks(&self) -> Vec<(&Path, String)> {
+        if self.0.allow_shared_disks {
+            return Vec::new();
+        }
+        let staying = self.0.disks.iter().filter(|disk| !disk.is_draining());
+        layout::shared(staying.filter_map(|disk| Some((disk.dir.as_path(), disk.device?))))
     }
 
     /// Logs and reports the damaged chunks that recovery has found.
@@ -207,14 +225,15 @@ impl Store {
             .await
     }
 
-    /// Returns the space, disk and chunk counts for the heartbeat; the space is as it was measured last. `streams` is 0: the
-    /// store does not know it.
+    /// Returns the space, disk and chunk counts for the heartbeat; the space is as it was measured last, and each file
+    /// system counts once. `streams` is 0: the store does not know it.
     #[must_use]
     pub fn load(&self) -> Load {
         let mut load = Load {
             disks_failed: self.0.absent.len() as u16,
             ..Load::default()
         };
+        let mut counted = BTreeSet::new();
         for disk in &self.0.disks {
             load.chunks += disk.chunk_count();
             // A disk on which a write failed serves what it has, but an operator must check it.
@@ -225,6 +244,9 @@ impl Store {
             load.disks_ok += 1;
             // Its chunks are being replicated to other servers: its space does not count for this one.
             if disk.is_draining() {
+                continue;
+            }
+            if disk.device.is_some_and(|device| !counted.insert(device)) {
                 continue;
             }
             let space = disk.space.last();

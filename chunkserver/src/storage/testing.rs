@@ -58,6 +58,7 @@ pub(crate) fn open_with_timeout(dirs: &[&Path], timeout: Duration) -> Store {
         cluster: ClusterId([7; 16]),
         reserve: Some(0),
         direct_io: true,
+        allow_shared_disks: true,
         pool: Pool::new(4 << 20),
         patience: timeout,
     };

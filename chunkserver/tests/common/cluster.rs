@@ -257,6 +257,7 @@ impl FakeMaster {
             master::Request::Disks(_) | master::Request::Traffic(_) | master::Request::Program(_) => {
                 master::Response::Done
             }
+            master::Request::Addresses(_) => master::Response::Reachability { failure: None },
             master::Request::Append(records) => {
                 let place = |order: &master::SignedAppend| {
                     let offset = script.length;
@@ -328,6 +329,7 @@ impl Node {
             rack: String::new(),
             reserve: Some(Size(0)),
             direct_io: true,
+            allow_shared_disks: false,
             write_memory: Size(32 << 20),
             scrub_period: Span::from_millis(3600 * 1000),
             scrub_rate: Size(64 << 20),

@@ -62,6 +62,7 @@ pub(crate) fn options(dir: &Path) -> StoreOptions {
         cluster: CLUSTER,
         reserve: Some(0),
         direct_io: true,
+        allow_shared_disks: true,
         pool: Pool::new(16 << 20),
         patience: DISK_TIMEOUT,
     }

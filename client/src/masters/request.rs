@@ -46,6 +46,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Disks(_)
         | Request::Traffic(_)
         | Request::Program(_)
+        | Request::Addresses(_)
         | Request::Append(_)
         | Request::Admin(_) => true,
     }
@@ -90,6 +91,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Disks(_)
         | Request::Traffic(_)
         | Request::Program(_)
+        | Request::Addresses(_)
         | Request::Append(_) => false,
     }
 }

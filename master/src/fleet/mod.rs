@@ -12,6 +12,7 @@
 pub mod merged_heartbeats;
 pub mod view;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, ServerId};
@@ -60,6 +61,16 @@ impl FleetMonitor {
     /// Records that `server` has registered for the first time.
     pub fn joined(&self, server: ServerId, now: Duration) {
         self.view.lock().joined(server, now);
+    }
+
+    /// Records which servers are registered at `now`.
+    pub fn set_registered(&self, servers: &[ServerId], now: Duration) {
+        self.view.lock().set_registered(servers, now);
+    }
+
+    /// Replaces the set of servers whose advertised addresses cannot be connected to.
+    pub fn set_unreachable(&self, servers: BTreeSet<ServerId>) {
+        self.view.lock().set_unreachable(servers);
     }
 
     /// Wakes tasks that wait for servers, for a reason that heartbeats do not show, such as a registration.

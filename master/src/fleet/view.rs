@@ -1,7 +1,7 @@
 //! The pure core of the fleet: turns heartbeats into the health of servers. All times are arguments: monotonic, since
 //! any fixed moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, ServerId};
@@ -62,6 +62,10 @@ pub struct FleetView {
     servers: BTreeMap<ServerId, ServerHeartbeats>,
     /// When the servers registered that have not sent a heartbeat yet.
     registered: BTreeMap<ServerId, Duration>,
+    /// The highest number that this master has seen registered. Numbers only grow, so a higher one has just joined.
+    newest: Option<ServerId>,
+    /// The servers whose advertised addresses this leader cannot connect to.
+    unreachable: BTreeSet<ServerId>,
     /// Since when this master leads: silence counts from here at the earliest, unless more is proved.
     leads_since: Option<Duration>,
     /// What a majority of masters has proved since then.
@@ -78,6 +82,8 @@ impl FleetView {
             periods,
             servers: BTreeMap::new(),
             registered: BTreeMap::new(),
+            newest: None,
+            unreachable: BTreeSet::new(),
             leads_since: None,
             proof: None,
             listened: None,
@@ -187,6 +193,32 @@ impl FleetView {
         self.registered.entry(server).or_insert(now);
     }
 
+    /// Records that `servers` are registered at `now`. Those that are new since the last call have joined.
+    pub fn set_registered(&mut self, servers: &[ServerId], now: Duration) {
+        for server in servers {
+            if self.is_new(*server) && !self.servers.contains_key(server) {
+                self.joined(*server, now);
+            }
+        }
+        self.newest = self.newest.max(Some(servers.iter().max().copied().unwrap_or_default()));
+    }
+
+    /// Returns whether `server` has registered after this view was last told which servers there are.
+    fn is_new(&self, server: ServerId) -> bool {
+        self.newest.is_some_and(|newest| server > newest)
+    }
+
+    /// Replaces the set of servers whose advertised addresses cannot be connected to.
+    pub fn set_unreachable(&mut self, servers: BTreeSet<ServerId>) {
+        self.unreachable = servers;
+    }
+
+    /// Returns whether this leader cannot connect to the advertised address of `server`.
+    #[must_use]
+    pub fn is_address_unreachable(&self, server: ServerId) -> bool {
+        self.unreachable.contains(&server)
+    }
+
     /// Records that this master leads from `now` on. Every server gets one full timeout before it becomes suspect or
     /// lost, unless its silence is proved, and earlier gaps between its heartbeats do not count as flapping.
     pub fn lead(&mut self, now: Duration) {
@@ -235,6 +267,8 @@ impl FleetView {
     pub fn silence(&self, server: ServerId, incarnation: Incarnation, now: Duration) -> Option<Duration> {
         let last = self.seen(server, incarnation).map(|seen| seen.last);
         let last = last.or_else(|| self.registered.get(&server).copied());
+        // Rows may be newer than this view.
+        let last = last.or_else(|| self.is_new(server).then_some(now));
         let credited = self.proof.as_ref().map(|proof| proof.silent_since(server));
         let since = last.max(credited.or(self.leads_since));
         since.map(|since| now.saturating_sub(since))
@@ -245,6 +279,7 @@ impl FleetView {
     #[must_use]
     pub fn is_reachable(&self, server: ServerId, incarnation: Incarnation, now: Duration) -> bool {
         match self.seen(server, incarnation) {
+            _ if self.is_address_unreachable(server) => false,
             Some(seen) => self.is_usable(seen, now),
             None => self.health(server, incarnation, now) == Health::Alive,
         }
@@ -358,6 +393,23 @@ mod tests {
         assert_eq!(health(&view, 61_999), Health::Alive);
         view.joined(SERVER, at(74_000));
         assert_eq!(health(&view, 75_000), Health::Lost, "it has never sent a heartbeat");
+    }
+
+    #[test]
+    fn a_server_whose_row_is_newer_than_the_view_is_not_lost() {
+        let mut view = FleetView::new(PERIODS);
+        view.lead(at(0));
+        view.set_registered(&[SERVER], at(0));
+        let second = |view: &FleetView, millis| view.health(ServerId(2), LIFE, at(millis));
+        assert_eq!(
+            (health(&view, 60_000), second(&view, 60_000)),
+            (Health::Lost, Health::Alive)
+        );
+        view.set_registered(&[SERVER, ServerId(2)], at(60_000));
+        assert_eq!(
+            (second(&view, 61_000), second(&view, 75_000)),
+            (Health::Alive, Health::Lost)
+        );
     }
 
     /// Leaders change faster than a server is lost: its silence keeps counting.

@@ -307,6 +307,7 @@ impl<'a> Balancer<'a> {
             !holders.contains(&server)
                 && !self.avoid.contains(&(view.id, server))
                 && to.candidate.bytes_free >= length
+                && to.candidate.may_hold(view.chunk.wanted)
                 && self.levels.is_better(source, to, length, self.aim)
                 && self.racks_stay(&holders, from, server)
         });

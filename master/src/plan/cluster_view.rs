@@ -133,7 +133,10 @@ impl ClusterView {
     pub(crate) fn is_steady(&self, server: ServerId) -> bool {
         // A server that is not in service may be switched off at any time: no other replica is dropped because of it.
         let steady = |server: &Server| {
-            server.steady >= self.policy.urgent && server.candidate.condition == AdminState::InService
+            let candidate = &server.candidate;
+            server.steady >= self.policy.urgent
+                && candidate.condition == AdminState::InService
+                && !candidate.is_unreachable
         };
         self.answers(server) && self.servers.get(&server).is_some_and(steady)
     }
@@ -147,7 +150,9 @@ impl ClusterView {
     ) -> impl Iterator<Item = ServerId> + 'a {
         let holds = move |replica: &&Replica| {
             let server = self.servers.get(&replica.server);
-            server.is_some_and(|server| server.verified_replicas.holds(view.id, replica.number))
+            server.is_some_and(|server| {
+                server.verified_replicas.holds(view.id, replica.number) && server.candidate.may_hold(view.chunk.wanted)
+            })
         };
         let proved = view.chunk.replicas.iter().filter(holds).map(|replica| replica.server);
         proved.filter(move |server| seen.present.contains(server) && !view.reported.contains(server))

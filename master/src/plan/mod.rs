@@ -9,6 +9,7 @@
 //! | [`inventory`] | what differs between the replicas that a chunkserver lists and the rows |
 //! | [`compaction`] | for which small extents of a file one large chunk is made |
 //! | [`events`] | which events the findings of an overview call for |
+//! | [`replacements`] | whether a chunkserver with empty directories may take over a known name |
 //! | [`room`] | how much space has to be freed so that new chunks fit |
 //! | [`search`] | finds the chunks that need repair, in bounded steps |
 //! | [`verified_replicas`] | for which replicas of a chunkserver others may be dropped |
@@ -20,6 +21,7 @@ pub mod events;
 pub mod inventory;
 pub mod placement;
 pub mod repair;
+pub mod replacements;
 pub mod room;
 pub mod search;
 pub mod verified_replicas;

@@ -1,10 +1,10 @@
 //! Placement: which chunkservers get the replicas of new chunks.
 //!
 //! Rules, strongest first: never two replicas on one server; no server that is suspect, lost, retired, drained, in
-//! maintenance or full; at least min(2, wanted) replicas, else nothing is placed; servers that the writer found slow
-//! come last; replicas in more than one rack where there is more than one. Among equals, two are drawn at random, and
-//! the one with fewer streams, or else more free space, is taken: load spreads, and no server is every client's first
-//! choice at once.
+//! maintenance or full; a chunk's only replica never on an unconfirmed server; at least min(2, wanted) replicas, else
+//! nothing is placed; servers that the writer found slow or that the leader cannot reach come last; replicas in more than
+//! one rack where there is more than one. Among equals, two are drawn at random, and the one with fewer streams, or else
+//! more free space, is taken: load spreads, and no server is every client's first choice at once.
 //!
 //! Pure: the random seed comes with the request.
 
@@ -13,6 +13,9 @@ use std::collections::BTreeSet;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminState, Health};
+
+/// Why an unconfirmed server gets no chunk with a single replica.
+const UNCONFIRMED: &str = "started with empty directories: it gets single replicas once its former number is removed";
 
 /// A chunkserver as the planner sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +36,10 @@ pub struct Candidate {
     pub disks_ok: u16,
     /// Whether an empty directory has taken its name over, so that it does not serve any more.
     pub retired: bool,
+    /// Whether its directories may be the mount points of disks that are not mounted; see [`super::replacements`].
+    pub is_unconfirmed: bool,
+    /// Whether the leader cannot connect to its advertised address. Clients may still be able to.
+    pub is_unreachable: bool,
     /// Its admin state.
     pub condition: AdminState,
 }
@@ -42,6 +49,12 @@ impl Candidate {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         !self.retired && self.condition == AdminState::InService && self.health == Health::Alive
+    }
+
+    /// Returns whether the server may be relied on for a chunk that wants `replicas` replicas in all.
+    #[must_use]
+    pub fn may_hold(&self, replicas: u8) -> bool {
+        replicas > 1 || !self.is_unconfirmed
     }
 }
 
@@ -101,11 +114,15 @@ impl PlacementFailure {
 /// [`PlacementFailure`] names every server that was passed over, and why.
 pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<ServerId>>, PlacementFailure> {
     let mut usable = usable(request, candidates);
+    usable.retain(|choice| choice.candidate.may_hold(request.wanted));
     let needed = usize::from(request.wanted).min(2);
     if usable.len() < needed {
         let is_full = |of: &&Candidate| of.is_serving() && of.disks_ok > 0 && of.bytes_free < request.chunk_bytes;
-        let passed_over =
-            |of: &Candidate| Some((format!("{} (number {})", of.name, of.server), obstacle(request, of)?));
+        let passed_over = |of: &Candidate| {
+            let unconfirmed = || (!of.may_hold(request.wanted)).then(|| UNCONFIRMED.to_owned());
+            let why = obstacle(request, of).or_else(unconfirmed)?;
+            Some((format!("{} (number {})", of.name, of.server), why))
+        };
         return Err(PlacementFailure {
             usable: usable.len(),
             needed,
@@ -160,7 +177,7 @@ fn usable<'a>(request: &Placement, candidates: &'a [Candidate]) -> Vec<Choice<'a
         if usable.iter().all(|choice| choice.candidate.server != candidate.server) {
             usable.push(Choice {
                 candidate,
-                avoided: request.avoid.contains(&candidate.server),
+                avoided: candidate.is_unreachable || request.avoid.contains(&candidate.server),
                 bytes_free: candidate.bytes_free,
                 streams: candidate.streams,
             });
@@ -276,6 +293,8 @@ mod tests {
             health: Health::Alive,
             disks_ok: 1,
             retired: false,
+            is_unconfirmed: false,
+            is_unreachable: false,
             condition: AdminState::InService,
         }
     }
@@ -389,5 +408,24 @@ mod tests {
             place(&request(1, 1), &[candidate(3)]).is_ok(),
             "one replica needs one server"
         );
+    }
+
+    #[test]
+    fn an_unreachable_server_is_the_last_resort() {
+        let mut candidates: Vec<_> = (1..=4).map(candidate).collect();
+        candidates[0].is_unreachable = true;
+        let chains = place(&request(3, 5), &candidates).unwrap();
+        assert!(!chains.concat().contains(&ServerId(1)), "{chains:?}");
+        assert_eq!(place(&request(4, 1), &candidates).unwrap()[0][3], ServerId(1));
+    }
+
+    #[test]
+    fn an_unconfirmed_server_gets_no_single_replica() {
+        let mut candidates = [candidate(1), candidate(2)];
+        candidates[0].is_unconfirmed = true;
+        assert_eq!(place(&request(1, 5), &candidates).unwrap().concat(), [ServerId(2); 5]);
+        assert_eq!(place(&request(2, 1), &candidates).unwrap()[0].len(), 2);
+        let failure = place(&request(1, 1), &candidates[..1]).unwrap_err();
+        assert_eq!(failure.passed_over[0].1, UNCONFIRMED);
     }
 }

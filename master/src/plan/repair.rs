@@ -191,6 +191,7 @@ impl Planner<'_> {
                 chunk.length,
                 self.fleet.policy.budget.target,
             ) && self.fleet.standing(candidate.server) == ServerAvailability::Present
+                && candidate.may_hold(chunk.wanted)
         });
         let able: Vec<_> = able
             .chain(self.candidates.iter().filter(|of| good.contains(&of.server)))

@@ -62,6 +62,8 @@ mod tests {
                 health: Health::Alive,
                 disks_ok: 1,
                 retired: false,
+                is_unconfirmed: false,
+                is_unreachable: false,
                 condition: AdminState::InService,
             },
             bytes_total: total,

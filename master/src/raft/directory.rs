@@ -196,6 +196,11 @@ pub(super) fn initialise(path: &Path, cluster: ClusterId, id: u64, boot: u64) ->
     Ok(life)
 }
 
+/// Returns whether a master has used the directory `path` before.
+pub(crate) fn has_identity(path: &Path) -> bool {
+    path.join("identity").exists()
+}
+
 fn one_line(text: &str) -> String {
     text.trim_end().replace('\n', ", ")
 }

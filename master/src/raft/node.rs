@@ -473,6 +473,7 @@ async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, membe
     let id = links.local.id;
     let forms = members.first_key_value().is_some_and(|(lowest, _)| *lowest == id);
     let mut pause = BOOTSTRAP_PAUSE_FIRST;
+    let mut logged = None;
     while log.is_pristine() {
         match ask_whether_new(&links, &members).await {
             Everyone::New if !forms => return,
@@ -483,6 +484,11 @@ async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, membe
             },
             Everyone::Exists(other) => {
                 return tracing::info!(other, "the cluster exists; waiting for its leader");
+            }
+            // Masters that are started together need a moment, which is not worth a warning.
+            Everyone::Silent(why) if pause == BOOTSTRAP_PAUSE && logged.as_ref() != Some(&why) => {
+                tracing::warn!(%why, "the cluster begins when all listed masters answer");
+                logged = Some(why);
             }
             Everyone::Silent(why) => {
                 tracing::debug!(%why, "waiting for all listed masters to form the cluster")
@@ -516,7 +522,7 @@ async fn ask_whether_new(links: &Arc<PeerConnections>, members: &BTreeMap<u64, M
             Ok(Response::Status { pristine: true, .. }) => {}
             Ok(Response::Status { pristine: false, .. }) => return Everyone::Exists(*other),
             Ok(unexpected) => silent = Some(format!("master {other} answered {unexpected:?}")),
-            Err(error) => silent = Some(error.to_string()),
+            Err(error) => silent = Some(format!("master {other}: {error}")),
         }
     }
     silent.map_or(Everyone::New, Everyone::Silent)

@@ -24,7 +24,8 @@ const FIRST_LINE: &str = "gabion peers 2";
 /// Why a directory may be older than the one that the peers know.
 pub(crate) const STALE_WHY: &str = "the directory was emptied, restored from a copy, or is used by two processes";
 /// What an operator should do about it.
-pub(crate) const STALE_HELP: &str = "remove this master and add it again under a new id with an empty directory";
+pub(crate) const STALE_HELP: &str = "if its disk is not mounted, mount it and restart this master; otherwise \
+    remove this master and add it again under a new id with an empty directory";
 
 type Seen = BTreeMap<u64, (u64, Incarnation)>;
 

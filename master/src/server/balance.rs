@@ -207,6 +207,7 @@ impl BalanceInput {
         }
         match self.fleet.standing(candidate.server) {
             ServerAvailability::Present if self.fleet.is_steady(candidate.server) => None,
+            ServerAvailability::Present if candidate.is_unreachable => Some("the leader cannot reach its address"),
             ServerAvailability::Present => Some("it has been there for a moment only"),
             ServerAvailability::Silent
             | ServerAvailability::Overdue

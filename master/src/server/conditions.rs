@@ -46,11 +46,18 @@ impl Master {
     /// As [`Self::server_plan`]; `None` if there is no such chunkserver.
     pub(super) async fn plan_of(&self, view: View, server: ServerId) -> Result<Option<ServerPlan>, WireError> {
         let (fleet, heartbeats) = (self.repair_fleet().await?, self.fleet_now());
+        let has_successor = self.memory.processes.lock().has_successor(server, heartbeats.now);
         read_many(view, move |view| {
             let Some(row) = read::server(view, server)? else {
                 return Ok(None);
             };
-            Ok(Some(walk(view, &fleet, state(view, &heartbeats, server, row)?)?))
+            let mut plan = walk(view, &fleet, state(view, &heartbeats, server, row)?)?;
+            // Its successor cannot take the missing replicas before this server is removed, so the removal must not wait for
+            // them. The log keeps their rows until they are repaired.
+            if has_successor {
+                (plan.needed, plan.needed_ids) = (plan.last, plan.last_ids.clone());
+            }
+            Ok(Some(plan))
         })
         .await
     }

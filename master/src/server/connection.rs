@@ -30,6 +30,10 @@ const REQUEST_MAX: Duration = Duration::from_secs(25);
 pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incoming: Incoming) {
     let own = Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX));
     let role = connection.peer().introduction.identity.role;
+    let chunkserver = (role == Role::Chunkserver).then_some(connection.peer().introduction.incarnation);
+    if let Some(run) = chunkserver {
+        master.memory.processes.lock().connected(run);
+    }
     loop {
         let frame = tokio::select! {
             frame = incoming.recv() => frame,
@@ -56,6 +60,9 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
         if role == Role::Chunkserver || (&mut request).now_or_never().is_none() {
             tokio::spawn(request);
         }
+    }
+    if let Some(run) = chunkserver {
+        master.memory.processes.lock().disconnected(run);
     }
 }
 
@@ -160,6 +167,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Request::Disks(report) => Box::pin(master.disk_report(identity, *report)),
         Request::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
         Request::Program(report) => Box::pin(master.program_report(peer, report)),
+        Request::Addresses(report) => Box::pin(master.address_report(peer, *report)),
         Request::Append(records) => Box::pin(master.append(identity, *records)),
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.

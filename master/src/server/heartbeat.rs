@@ -13,10 +13,11 @@ use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
 use gabion_protocol::ids::{Epoch, Incarnation, ServerId, StateTime};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{Damage, Health, Heartbeat, Order, Registration, Response};
+use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
 
 use super::access::OrderAccess;
+use super::admission::subject;
 use super::compaction::compact_orders;
 use super::memory::suspect_replicas::ORDERS_MAX;
 use super::repair::replicate_orders;
@@ -32,13 +33,17 @@ impl Master {
     /// Registers a chunkserver under the name it has proven, and returns its id.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] if a living chunkserver uses the name; the refusal if its directory is an older copy, not the
-    /// registered one, or that of a server that an operator has removed; as [`check_program`]; or a redirect to the leader.
-    pub(super) async fn register(&self, peer: &PeerInfo, registration: Registration) -> Result<Response, WireError> {
+    /// As [`Self::admit_server`]; the refusal if its directory is an older copy, not the registered one, or that of a server that an
+    /// operator has removed; or as [`check_program`].
+    pub(super) async fn register(
+        &self,
+        peer: &PeerInfo,
+        mut registration: Registration,
+    ) -> Result<Response, WireError> {
         let identity = &peer.identity;
         let level_stays = self.memory.levels.rising.read().await;
         check_program(peer, self.cluster_level().await?)?;
-        self.check_name(identity, &registration).await?;
+        let admitted = self.admit_server(peer, &mut registration).await?;
         let (address, incarnation) = (registration.address.clone(), registration.incarnation);
         let (known, boot) = (registration.server, registration.boot);
         let before = self.read_stale(move |view| known.map_or(Ok(None), |id| read::server(view, id)));
@@ -53,7 +58,10 @@ impl Master {
         };
         tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
         self.memory.programs.lock().heard(server, peer);
-        drop(level_stays);
+        drop((level_stays, admitted));
+        let subject = subject(&identity.id, &address);
+        self.memory.processes.lock().registered(peer.incarnation, &subject);
+        self.memory.probes.lock().servers.remove(&server);
         if boot_before.is_none() {
             self.fleet.joined(server, monotonic());
         }
@@ -67,38 +75,12 @@ impl Master {
         Ok(Response::Registered { server })
     }
 
-    /// Refuses another directory under the name of a chunkserver that is alive: a second process that was started by mistake
-    /// would take the name from it. The error asks to retry, which succeeds once the first server is silent.
-    async fn check_name(&self, identity: &Identity, asked: &Registration) -> Result<(), WireError> {
-        let name = identity.id.clone();
-        let holder = read_view(self.view().await?, move |view| {
-            let mut servers = read::servers(view)?.into_iter();
-            Ok(servers.find(|(_, row)| row.name == name && !row.retired))
-        });
-        let Some((holder, row)) = holder.await? else {
-            return Ok(());
-        };
-        let is_same = asked.server == Some(holder) || asked.incarnation == row.incarnation;
-        let health = self
-            .fleet
-            .read(|fleet| fleet.health(holder, row.incarnation, monotonic()));
-        if is_same || health != Health::Alive {
-            return Ok(());
-        }
-        let (name, address) = (&identity.id, &row.address);
-        let message = format!("cannot register {identity}: c{holder} at {address} serves under this name");
-        tracing::warn!(name, %holder, address, "a second chunkserver asks for this name");
-        Err(WireError::new(ErrorCode::Conflict, message)
-            .action(Action::Retry { after_ms: 1000 })
-            .help("stop one of them, or give it a name and a key of its own"))
-    }
-
     /// Records a heartbeat, logs the results that it reports, and returns orders if this master leads.
     ///
     /// # Errors
     /// [`ErrorCode::NotFound`] if the server must register (again); [`ErrorCode::WrongRole`] if `peer` has another name than
     /// the server; [`ErrorCode::StaleDirectory`] if its directory is not the one that is registered; the refusal if an operator
-    /// has removed the server; as [`check_program`].
+    /// has removed the server; as [`check_program`] and [`Self::check_process`].
     pub(super) async fn heartbeat(&self, peer: &PeerInfo, heartbeat: Heartbeat) -> Result<Response, WireError> {
         let (identity, server) = (&peer.identity, heartbeat.server);
         let known = self.read_stale(move |view| {
@@ -122,12 +104,17 @@ impl Master {
             // A follower may lag behind the registration: it neither records the heartbeat nor refuses it.
             None => return Ok(self.heartbeat_reply(None, now, Vec::new())),
         }
+        self.check_process(peer, server)?;
         self.memory.programs.lock().heard(server, peer);
         check_program(peer, level)?;
         if let Some(own) = epoch {
             let obeyed = &self.memory.obeyed_terms;
             obeyed.record(server, heartbeat.epoch.term, own.term, monotonic());
         }
+        self.memory
+            .processes
+            .lock()
+            .heard(peer.incarnation, server, monotonic());
         self.fleet
             .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
         if epoch.is_none() {

@@ -29,7 +29,9 @@ impl Source for MasterSource {
         }
         let lack = match master.recent_leader() {
             _ if master.stopping.is_cancelled() => "it is stopping",
-            Some((id, _)) if id != master.id.0 || master.raft.is_established_leader() => return Ok(()),
+            Some((id, _)) if id != master.id.0 || master.raft.is_established_leader() => {
+                return master.own_address_failure().map_or(Ok(()), Err);
+            }
             Some(_) => "it has no majority of the masters behind it",
             None if raft.voters.is_empty() => "it does not belong to a cluster yet",
             None => "it knows no leader",

@@ -18,6 +18,8 @@
 //! | `open_files` | where the bytes of files are; open ones are found whatever their names are |
 //! | `chunk` | reports on one chunk, and has it checked and repaired first |
 //! | `heartbeat` | chunkservers' registrations, heartbeats and orders |
+//! | `probes` | connects to advertised addresses as a client would, and finds masters that are not members |
+//! | `admission` | refuses copies of running chunkservers, and empty directories that may hide unmounted disks |
 //! | `order_results` | logs what chunkservers report of their orders |
 //! | `suspect_replicas` | orders to re-read the replicas that readers reported as damaged |
 //! | `scrub` | the progress of chunkservers' scrubs, and requests to begin one |
@@ -55,6 +57,7 @@
 mod access;
 mod addresses;
 mod admin;
+mod admission;
 mod audit;
 mod balance;
 mod chunk;
@@ -79,6 +82,7 @@ mod order_results;
 mod overview;
 mod peer_heartbeats;
 mod placement;
+mod probes;
 mod programs;
 mod query;
 mod reclaim;

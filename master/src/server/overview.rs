@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::health::{self, BackgroundWork, FleetSummary, MasterDisk, Overview, RecoveryFacts, checks};
+use gabion_protocol::health::{
+    self, BackgroundWork, FleetSummary, MasterDisk, Observations, Overview, RecoveryFacts, checks,
+};
 use gabion_protocol::ids::{MasterId, ServerId};
 use gabion_protocol::messages::master::{AdminState, Defaults};
 use gabion_protocol::process::{monotonic, wall_ms};
@@ -63,6 +65,13 @@ impl Stored {
             work,
             log: events::health_log(rows)?,
         })
+    }
+
+    /// Returns the names and numbers of the retired chunkservers that no operator has removed.
+    fn retired(&self) -> Vec<(String, ServerId)> {
+        let is_removed = |id| matches!(self.conditions.get(id), Some(Condition::Removing { .. }));
+        let retired = self.servers.iter().filter(|(id, row)| row.retired && !is_removed(*id));
+        retired.map(|(id, row)| (row.name.clone(), *id)).collect()
     }
 }
 
@@ -138,7 +147,7 @@ impl Master {
         self.add_masters(&mut overview, &peers);
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
-        self.add_findings(&mut overview, &stored.log, self.recovery_facts().await?);
+        self.add_findings(&mut overview, &stored, self.recovery_facts().await?);
         Ok((overview, stored.log))
     }
 
@@ -219,7 +228,12 @@ impl Master {
     }
 
     /// Adds the findings, each as old as this master has seen it or as an earlier leader has logged it.
-    fn add_findings(&self, overview: &mut Overview, log: &HealthLog, recovery: RecoveryFacts) {
+    fn add_findings(&self, overview: &mut Overview, stored: &Stored, recovery: RecoveryFacts) {
+        let observations = Observations {
+            retired: stored.retired(),
+            ..self.observations(overview)
+        };
+        let (log, thresholds) = (&stored.log, self.settings().health.thresholds());
         let (mut since, now) = (self.memory.health.since.lock(), monotonic());
         let before = std::mem::take(&mut *since);
         let mut age = |code: &str| {
@@ -231,7 +245,7 @@ impl Master {
                 .map_or(0, |open| overview.now.0.saturating_sub(open.since.0));
             now.saturating_sub(began).max(Duration::from_millis(logged))
         };
-        let mut findings = health::findings(overview, &self.settings().health.thresholds(), &mut age);
+        let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
         for finding in recovery.findings() {

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::reclaim;
 use super::shared::Master;
 use crate::plan::placement::{Candidate, Placement, PlacementFailure, place};
+use crate::plan::replacements::Replacements;
 use crate::state::key::{Condition, Server};
 use crate::state::{conditions, read};
 
@@ -156,6 +157,7 @@ impl Master {
         conditions: &Conditions,
         now: Duration,
     ) -> Vec<Candidate> {
+        let unconfirmed = Replacements::new(servers, conditions).unconfirmed();
         self.fleet.read(|fleet| {
             let candidate = |(id, server): &(ServerId, Server)| {
                 let seen = fleet.seen(*id, server.incarnation);
@@ -174,6 +176,8 @@ impl Master {
                     health,
                     disks_ok: load.disks_ok,
                     retired: server.retired,
+                    is_unconfirmed: unconfirmed.contains(id),
+                    is_unreachable: fleet.is_address_unreachable(*id),
                     condition: conditions.get(id).copied().map(Into::into).unwrap_or_default(),
                 }
             };

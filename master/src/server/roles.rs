@@ -64,6 +64,7 @@ fn kind(request: &Request) -> Kind {
         | Request::Disks(_)
         | Request::Traffic(_)
         | Request::Program(_)
+        | Request::Addresses(_)
         | Request::Append(_) => Kind::Server,
         Request::Admin(_) => Kind::Admin,
     }

@@ -8,7 +8,9 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::keys::KeyFileError;
+use gabion_protocol::mounts::{self, MISSING_MOUNT_HELP, MissingMount};
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
+use gabion_protocol::process::monotonic;
 use gabion_status::HttpPort;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -17,8 +19,9 @@ use tokio_util::task::TaskTracker;
 use super::access::Keys;
 use super::http::{MasterSource, count_leader_changes};
 use super::memory::Memory;
+use super::memory::probes::Probes;
 use super::shared::{Master, liveness_timeouts};
-use super::{health, leader, listen, overview, peer_heartbeats, settings, space};
+use super::{health, leader, listen, overview, peer_heartbeats, probes, settings, space};
 use crate::config::Config;
 use crate::fleet::FleetMonitor;
 use crate::grant_rows::GrantRowsCache;
@@ -50,6 +53,9 @@ pub enum StartError {
         /// The error of the operating system.
         source: std::io::Error,
     },
+    /// The master's directory is new, and the disk that it belongs on is not mounted.
+    #[error(transparent)]
+    Mount(#[from] MissingMount),
     /// The HTTP port cannot be opened.
     #[error(transparent)]
     Http(WireError),
@@ -70,6 +76,7 @@ impl StartError {
                 .why("another process listens there")
                 .help("stop it, or give this master another port"),
             Self::Listen { .. } => error(ErrorCode::Unreachable).help("give an address of this machine"),
+            Self::Mount(_) => error(ErrorCode::DiskFailed).help(MISSING_MOUNT_HELP),
             Self::Http(error) => error.clone(),
             Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
                 .why("the disk is full, and its reserve is used up")
@@ -142,6 +149,9 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, StartError>> {
 /// As [`start`], with the connection limits `seats`.
 pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Result<Running, StartError> {
     let key = config.root_key()?;
+    if !raft::directory::has_identity(&config.dir) {
+        mounts::require_mounted(&config.dir)?;
+    }
     // Ports first: a second process on the same settings fails before it touches the directory.
     let raft_listener = bind("raft_listen", &config.raft_listen)?;
     let client_listener = bind("client_listen", &config.client_listen)?;
@@ -189,7 +199,10 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         in_effect: Mutex::new((0, Arc::new(config.clone()))),
         raft,
         fleet,
-        memory: Memory::default(),
+        memory: Memory {
+            probes: Probes::new(monotonic()).into(),
+            ..Memory::default()
+        },
         replica_digests,
         grant_rows,
         stopping: CancellationToken::new(),
@@ -208,6 +221,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(super::recovery::backup::remove_idle_exports(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
         Box::pin(settings::watch(Arc::clone(&master))),
+        Box::pin(probes::watch(Arc::clone(&master))),
     ];
     for task in watching {
         tasks.spawn(leading.clone().run_until_cancelled_owned(task));

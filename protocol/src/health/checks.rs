@@ -66,6 +66,10 @@ checks! {
         "Chunkservers hold chunks that these masters never gave out.",
         "The masters run on old copies of their directories, and lack the files written since. Those chunks are kept.",
         "Stop the masters, and start them on their newest directories. If those are lost, continue from the old copy: `gabion-master restore`.";
+    MASTERS_SPLIT: Error, exit 7, grace 0,
+        "A master named in a server's configuration belongs to a separate cluster that has the same key.",
+        "There are two namespaces, and each client sees the one whose master it reaches first.",
+        "Stop the masters of the unwanted cluster. Add them to this one with empty directories: `gabion admin raft add`.";
     MASTERS_FULL: Error, exit 9, grace 0,
         "No majority of the masters has enough free disk space.",
         "New files and directories are refused; reading and removing go on.",
@@ -75,13 +79,25 @@ checks! {
         "Uploads fail; reading and removing go on.",
         "Remove files and snapshots and empty the trash, or add disks or chunkservers.";
     TOO_FEW_SERVERS: Error, exit 5, grace 5,
-        "Fewer chunkservers are in service than a write needs: two, or one if files have one replica.",
+        "Fewer chunkservers are alive and in service than a write needs: two, or one if files have one replica.",
         "Uploads fail.",
         "Start or add chunkservers, or end a drain or maintenance.";
     MASTER_REFUSED: Error, exit 5, grace 0,
         "The other masters refuse a master's directory.",
         "The directory was emptied, copied back or is used twice. That master has no vote.",
-        "Replace it by a master with a new id: `gabion admin raft add` with `--replaces`.";
+        "If its disk is not mounted, mount it and restart the master. Otherwise replace it: `gabion admin raft add` with `--replaces`.";
+    ADDRESS_UNREACHABLE: Error, exit 5, grace 0,
+        "A chunkserver or master is running, but the leader cannot connect to the address that it advertises to clients.",
+        "Clients cannot use that server. An unreachable chunkserver gets new chunks only as a last resort.",
+        "Open the port in the firewall, or correct the advertised address.";
+    SERVER_REFUSED: Warning, exit EXIT_WARNING, grace 0,
+        "A chunkserver may not register: it is a copy of a running one, its name is in use, or its disks may not be mounted.",
+        "That process serves no data.",
+        "Stop the copy, or mount the disks and restart the chunkserver. `gabion admin health --detail` gives the reason.";
+    MASTER_UNUSED: Warning, exit EXIT_WARNING, grace 30,
+        "A master named in a server's configuration is running, but is not a member of the cluster.",
+        "It holds no metadata and has no vote, so the cluster survives fewer failures than you may expect.",
+        "Add it with `gabion admin raft add`, or stop it.";
     MASTER_DOWN: Warning, exit EXIT_WARNING, grace 30,
         "A master does not answer.",
         "The cluster works only while more than half of its masters do: of three, no other may fail.",
@@ -94,6 +110,10 @@ checks! {
         "A chunkserver's disk is failing or out of service.",
         "It gets no new chunks, and its replicas are made anew elsewhere.",
         "Mount the disk again or replace it, then restart its chunkserver.";
+    DISK_SHARED: Warning, exit EXIT_WARNING, grace 0,
+        "Several directories of a chunkserver are on one file system.",
+        "Its space counts once. A disk may not be mounted where you expect it.",
+        "Mount the missing disk, or drain one of the directories. If the sharing is intended, set `allow_shared_disks`.";
     CHUNKS_LAST_REPLICA: Warning, exit EXIT_WARNING, grace 60,
         "A chunk that wants several replicas has one.",
         "One more failure can lose data. These chunks are repaired first.",
@@ -144,7 +164,7 @@ checks! {
         "It gets no new chunks. Its replicas still count.",
         "Nothing, if it is being restarted.";
     SWITCHED_OFF: Note, exit 0, grace 0,
-        "Balance is stopped, a chunkserver is in maintenance, or a chunkserver or disk is drained.",
+        "Balance is stopped, a chunkserver is in maintenance, a chunkserver or disk is drained, or a replaced chunkserver is not removed yet.",
         "An operator has begun something and means to come back to it.",
         "Finish or undo it.";
 }

@@ -5,17 +5,20 @@
 //! | [`checks`] | the table: when each check finds something, what that means, and what to do |
 //! | `rules` | [`findings`], the function |
 //! | `recovery` | the checks about backups and restores |
+//! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
 pub mod checks;
+mod observations;
 mod recovery;
 mod report;
 mod rules;
 
 pub use checks::{CHECKS, Check};
+pub use observations::{Observations, Subjects};
 pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};
-pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, has_repair_work, sort};
+pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, findings_with, has_repair_work, sort};
 
 pub use crate::messages::master::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary,

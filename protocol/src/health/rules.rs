@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::checks::*;
+use super::observations::{Observations, Subjects};
 use crate::config::Span;
 use crate::limits::{FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use crate::messages::master::{
@@ -44,8 +45,20 @@ impl Default for Thresholds {
 /// Returns what is wrong with the cluster that `overview` describes, the worst first. `age` is called with the code of
 /// each finding, and returns for how long it has stood.
 #[must_use]
-pub fn findings(overview: &Overview, thresholds: &Thresholds, mut age: impl FnMut(&str) -> Duration) -> Vec<Finding> {
+pub fn findings(overview: &Overview, thresholds: &Thresholds, age: impl FnMut(&str) -> Duration) -> Vec<Finding> {
+    findings_with(overview, &Observations::default(), thresholds, age)
+}
+
+/// As [`findings`], including those that follow from the leader's `observations`.
+#[must_use]
+pub fn findings_with(
+    overview: &Overview,
+    observations: &Observations,
+    thresholds: &Thresholds,
+    mut age: impl FnMut(&str) -> Duration,
+) -> Vec<Finding> {
     let mut found = Vec::new();
+    found.extend(of_configuration(overview, observations));
     found.extend(of_masters(overview));
     found.extend(of_servers(overview, thresholds));
     // A master without a leader may be the one that is cut off: it must not call data missing that others can read.
@@ -56,7 +69,7 @@ pub fn findings(overview: &Overview, thresholds: &Thresholds, mut age: impl FnMu
             space(overview, thresholds),
             upgrade(overview),
         ]);
-        found.push(switched_off(overview));
+        found.push(switched_off(overview, observations));
     }
     let mut found: Vec<Finding> = found.into_iter().flatten().collect();
     for finding in &mut found {
@@ -129,9 +142,6 @@ pub(super) fn finding(
     })
 }
 
-/// Names of masters, servers or disks, each with what is to be said about it.
-type Subjects = Vec<(String, String)>;
-
 /// Returns a finding such as `2 chunkservers lost: c2, c3`; `None` without subjects.
 fn about(check: &Check, (noun, state): (&str, &str), mut subjects: Subjects, command: &str) -> Option<Finding> {
     subjects.sort();
@@ -185,6 +195,41 @@ fn servers(overview: &Overview, describe: impl Fn(&ServerOverview) -> Option<Str
         .filter(|server| server.admin_state != AdminState::Removing);
     let named = |server: &ServerOverview| describe(server).map(|what| (server.info.name.clone(), what));
     members.filter_map(named).collect()
+}
+
+/// Returns the findings about mistakes in configuration files, at boot, or in copying a machine.
+fn of_configuration(overview: &Overview, observed: &Observations) -> [Option<Finding>; 5] {
+    let of = |check, words, subjects: &Subjects| about(check, words, subjects.clone(), "admin health --detail");
+    let shared = overview.servers.iter().flat_map(shared_disks).collect();
+    [
+        of(&ADDRESS_UNREACHABLE, ("server", "unreachable"), &observed.unreachable),
+        of(&SERVER_REFUSED, ("chunkserver", "refused"), &observed.refused),
+        of(
+            &MASTERS_SPLIT,
+            ("master", "in a separate cluster"),
+            &observed.split_masters,
+        ),
+        of(
+            &MASTER_UNUSED,
+            ("master", "outside the cluster"),
+            &observed.unused_masters,
+        ),
+        about(
+            &DISK_SHARED,
+            ("disk", "on a shared file system"),
+            shared,
+            "admin disk list",
+        ),
+    ]
+}
+
+/// Returns the disks of `server` that share a file system. Only these give a reason although they are serving.
+fn shared_disks(server: &ServerOverview) -> Subjects {
+    let disks = server.disks.iter().filter(|_| server.info.health != Health::Lost);
+    disks
+        .filter(|disk| disk.state == DiskState::Serving && !disk.why.is_empty())
+        .map(|disk| (format!("{} {}", server.info.name, disk.directory), disk.why.clone()))
+        .collect()
 }
 
 fn of_masters(overview: &Overview) -> [Option<Finding>; 4] {
@@ -348,15 +393,20 @@ fn of_chunks(overview: &Overview, thresholds: &Thresholds) -> [Option<Finding>; 
     ]
 }
 
-/// Returns how many chunkservers are in service, and how many of those have space for a chunk. One that has not sent a
-/// heartbeat to this master yet counts as both, until it is lost.
+/// Returns how many chunkservers are in service and not lost, and how many of those have space for a chunk.
 fn takers(overview: &Overview) -> (u64, u64) {
+    takers_among(overview, &[Health::Alive, Health::Suspect])
+}
+
+/// Returns how many chunkservers with one of the `accepted` states of health are in service, and how many of those have
+/// space for a chunk. One that has not sent a heartbeat to this master yet counts as both.
+fn takers_among(overview: &Overview, accepted: &[Health]) -> (u64, u64) {
     let chunk_bytes = overview.defaults.map_or(1, |defaults| defaults.chunk_bytes);
     let (mut serving, mut with_space) = (0, 0);
     for ServerOverview { info, admin_state, .. } in &overview.servers {
         let is_unknown = info.beat_age_ms.is_none();
         if *admin_state == AdminState::InService
-            && info.health != Health::Lost
+            && accepted.contains(&info.health)
             && (is_unknown || info.load.disks_ok > 0)
         {
             serving += 1;
@@ -393,7 +443,8 @@ fn needed_for_writes(overview: &Overview) -> Option<u64> {
 }
 
 fn too_few_servers(overview: &Overview) -> Option<Finding> {
-    let (needed, (serving, _)) = (needed_for_writes(overview)?, takers(overview));
+    // A suspect chunkserver gets no new chunks.
+    let (needed, (serving, _)) = (needed_for_writes(overview)?, takers_among(overview, &[Health::Alive]));
     let summary = format!("{} in service, uploads need {needed}", count(serving, "chunkserver"));
     finding(
         &TOO_FEW_SERVERS,
@@ -459,7 +510,7 @@ fn upgrade(overview: &Overview) -> Option<Finding> {
     finding(&UPGRADE_OPEN, behind, summary, lines(&levels), "admin upgrade status")
 }
 
-fn switched_off(overview: &Overview) -> Option<Finding> {
+fn switched_off(overview: &Overview, observations: &Observations) -> Option<Finding> {
     let mut all = Vec::new();
     for server in &overview.servers {
         let state = match server.admin_state {
@@ -478,6 +529,10 @@ fn switched_off(overview: &Overview) -> Option<Finding> {
         all.extend(state.map(|state| (format!("{name} is {state}"), "admin server list")));
         let drained = server.disks.iter().filter(|disk| disk.state == DiskState::Draining);
         all.extend(drained.map(|disk| (format!("{name} drains its disk {}", disk.directory), "admin disk list")));
+    }
+    for (name, number) in &observations.retired {
+        let what = format!("the former {name} (number {number}) is not removed yet");
+        all.push((what, "admin server list"));
     }
     if overview.work.is_balance_stopped {
         all.push(("balance is stopped".to_owned(), "admin balance plan"));

@@ -147,7 +147,15 @@ fn each_fault_has_its_finding_and_no_other() {
         (&["DISK_FAILED"], 8, |o| {
             o.servers[0].disks = vec![disk(DiskState::Failing)]
         }),
+        (&["DISK_SHARED"], 8, |o| {
+            o.servers[0].disks = vec![disk(DiskState::Serving); 2];
+            o.servers[0].disks[1].why = "x".into();
+        }),
         (&["TOO_FEW_SERVERS"], 5, |o| o.servers.truncate(1)),
+        (&["TOO_FEW_SERVERS", "SERVER_SUSPECT"], 5, |o| {
+            o.servers[0].info.health = Health::Suspect;
+            o.servers[1].info.health = Health::Suspect;
+        }),
         (&[], 0, |o| o.fleet.bytes_free = 45 << 30),
         (&["SPACE_LOW"], 8, |o| o.fleet.bytes_free = 44 << 30),
         (&["SPACE_LOW"], 8, |o| o.fleet.days_left = Some(6)),
@@ -179,7 +187,46 @@ fn each_fault_has_its_finding_and_no_other() {
             .iter()
             .map(|finding| &finding.check().unwrap().code),
     );
+    covered.extend(OBSERVED.iter().map(|case| &case.0));
     assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
+}
+
+/// Selects one list of the observations.
+type Observed = fn(&mut Observations) -> &mut Subjects;
+
+/// The findings that follow from observations, with their exit codes.
+const OBSERVED: &[(&str, u8, Observed)] = &[
+    ("ADDRESS_UNREACHABLE", 5, |o| &mut o.unreachable),
+    ("SERVER_REFUSED", 8, |o| &mut o.refused),
+    ("MASTERS_SPLIT", 7, |o| &mut o.split_masters),
+    ("MASTER_UNUSED", 8, |o| &mut o.unused_masters),
+];
+
+#[test]
+fn each_observation_has_a_finding_that_names_its_subject() {
+    let observing = |observations: &Observations| {
+        let mut overview = healthy(3);
+        overview.findings = findings_with(&overview, observations, &Thresholds::default(), |_| {
+            Duration::from_secs(60)
+        });
+        overview
+    };
+    for (code, exit_code, list) in OBSERVED {
+        let mut observations = Observations::default();
+        list(&mut observations).push(("x at h:1".into(), "why".into()));
+        let overview = observing(&observations);
+        assert_eq!((codes(&overview), overview.exit_code()), (vec![*code], *exit_code));
+        assert!(overview.findings[0].summary.ends_with("x at h:1"));
+    }
+    let replaced = observing(&Observations {
+        retired: vec![("c1".into(), ServerId(1))],
+        ..Observations::default()
+    });
+    assert_eq!(codes(&replaced), ["SWITCHED_OFF"]);
+    assert!(
+        replaced.is_settled(),
+        "a script that replaces disks and waits continues"
+    );
 }
 
 #[test]

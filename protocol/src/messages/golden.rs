@@ -9,6 +9,7 @@ use crate::path::FsPath;
 use crate::token::{Grant, Mode, Token};
 use proptest::prelude::*;
 
+mod addresses;
 mod balance;
 mod batches;
 mod changes;
@@ -155,6 +156,7 @@ fn golden_messages() {
     all.extend(salvage::salvage());
     all.extend(recovery::recovery());
     all.extend(settings::settings());
+    all.extend(addresses::addresses());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

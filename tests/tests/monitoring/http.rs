@@ -8,7 +8,7 @@ use gabion_protocol::http_port;
 use gabion_tests::{Cluster, DEADLINE, until};
 
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     pub(super) status: u16,
     pub(super) head: String,
     pub(super) body: String,
@@ -40,7 +40,7 @@ pub(super) fn send(address: &str, request: &str, headers: &[&str]) -> Option<Ans
 
 /// Waits until the server `name` answers `path` with `status` and all of `words`.
 #[track_caller]
-pub(super) fn shows(cluster: &Cluster, name: &str, path: &str, status: u16, words: &[&str]) -> Answer {
+pub(crate) fn shows(cluster: &Cluster, name: &str, path: &str, status: u16, words: &[&str]) -> Answer {
     until(
         &format!("{name} answers {path} with {status} and {words:?}"),
         DEADLINE,

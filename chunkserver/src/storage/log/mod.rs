@@ -21,6 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub(crate) use entry::{BlobLocation, Entry, Position};
+pub(crate) use segments::DIR_NAME;
 pub(crate) use segments::{Log, SegmentUsage};
 
 use super::error::DiskError;

@@ -20,7 +20,7 @@ use crate::storage::page_cache::drop_cache;
 use crate::storage::space::Space;
 
 /// The log's directory in its disk's directory.
-const DIR_NAME: &str = "log";
+pub(crate) const DIR_NAME: &str = "log";
 
 /// Size of a segment on a disk that is large enough: it keeps the number of files small, and moves little when one is freed.
 const SEGMENT_BYTES: u64 = 64 << 20;

@@ -82,6 +82,7 @@ impl DiskRecord {
                 "{directory} of {name} is being drained: its replicas are made anew on other servers"
             )),
             "out_of_service" => Some(format!("{directory} of {name} is out of service: {why}")),
+            "serving" if !why.is_empty() => Some(format!("{directory} of {name}: {why}")),
             _ => None,
         }
     }
@@ -220,7 +221,10 @@ mod tests {
             disk: (state != DiskState::OutOfService).then_some([4; 16]),
             directory: "/disk".to_owned(),
             state,
-            why: "no such device".to_owned(),
+            why: match state {
+                DiskState::Serving => String::new(),
+                _ => "no such device".to_owned(),
+            },
             bytes_total: 10 << 30,
             bytes_free: 4 << 30,
             copies: (state != DiskState::OutOfService).then_some(7),

@@ -39,6 +39,8 @@ fn server(number: u32) -> Server {
             health: Health::Alive,
             disks_ok: 1,
             retired: false,
+            is_unconfirmed: false,
+            is_unreachable: false,
             condition: AdminState::InService,
         },
         health: Health::Alive,

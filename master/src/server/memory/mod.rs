@@ -13,6 +13,8 @@ pub(crate) mod highest_ids;
 pub(crate) mod inventories;
 pub(crate) mod levels;
 pub(crate) mod obeyed_terms;
+pub(crate) mod probes;
+pub(crate) mod processes;
 pub(crate) mod programs;
 pub(crate) mod reclaims;
 pub(crate) mod repairs;
@@ -53,6 +55,10 @@ pub(crate) struct Memory {
     pub(crate) compactions: compactions::Compactions,
     pub(crate) levels: levels::Levels,
     pub(crate) programs: Mutex<programs::ServerPrograms>,
+    pub(crate) processes: Mutex<processes::Processes>,
+    pub(crate) probes: Mutex<probes::Probes>,
+    /// Held while a chunkserver takes over a name with other directories, so that the next one sees the result.
+    pub(crate) replacing: tokio::sync::Mutex<()>,
     pub(crate) reclaims: reclaims::Reclaims,
     pub(crate) exports: exports::Exports,
     pub(crate) obeyed_terms: obeyed_terms::ObeyedTerms,

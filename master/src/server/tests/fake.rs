@@ -3,16 +3,17 @@
 #[path = "../../../../tests/src/loopback.rs"]
 mod loopback;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
-use gabion_protocol::hello::Target;
+use gabion_protocol::hello::{Hello, Target};
 use gabion_protocol::ids::*;
 use gabion_protocol::inventory::{Bucket, Digests};
-use gabion_protocol::keys::{Identity, KeyFile, Role};
+use gabion_protocol::keys::{Identity, KeyFile, Role, connection_key};
 use gabion_protocol::messages::master::{
     Heartbeat, InventoryReport, Load, Op, PlacementRequest, Registration, Request, Response, UploadOptions,
 };
@@ -313,17 +314,39 @@ pub(super) fn mkdir(text: &str) -> Op {
 pub(super) struct FakeServer {
     pub(super) peer: Peer,
     pub(super) beat: Heartbeat,
+    /// Where it answers the leader's probes.
+    pub(super) address: String,
+}
+
+/// Listens as the chunkserver that `dialer` describes until the runtime ends, and returns the address. It only shakes hands.
+async fn answer_probes(host: &str, dialer: &Dialer) -> String {
+    let listener = tokio::net::TcpListener::bind((host, 0)).await.unwrap();
+    let (address, key) = (listener.local_addr().unwrap().to_string(), dialer.key.clone());
+    let acceptor = net::Acceptor {
+        cluster: dialer.cluster,
+        identity: dialer.identity.clone(),
+        boot: dialer.boot,
+        incarnation: dialer.incarnation,
+        admit: Arc::new(move |hello: &Hello| Ok(connection_key(&key, hello.ticket.as_ref().unwrap()))),
+    };
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let _ = net::accept(socket, &acceptor).await;
+        }
+    });
+    address
 }
 
 impl FakeServer {
     pub(super) async fn register(cluster: &Cluster, name: &str) -> Self {
         let mut peer = cluster.peer(Role::Chunkserver, name);
         let incarnation = Incarnation::random();
+        let address = answer_probes(&cluster.host, &peer.dialer).await;
         let registration = Registration {
             server: None,
             incarnation,
             boot: 1,
-            address: format!("{name}.example:1"),
+            address: address.clone(),
             rack: String::new(),
         };
         let registered = peer.ask(&Request::Register(registration)).await.unwrap();
@@ -344,7 +367,7 @@ impl FakeServer {
             done: Vec::new(),
             damaged: Vec::new(),
         };
-        Self { peer, beat }
+        Self { peer, beat, address }
     }
 
     /// Heartbeats, and says nothing of what it held before: the masters believe that it has what they give it from now on.

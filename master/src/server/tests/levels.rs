@@ -387,7 +387,7 @@ fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_risen()
             server: Some(old.beat.server),
             incarnation: old.beat.incarnation,
             boot: 2,
-            address: "old.example:1".to_owned(),
+            address: old.address.clone(),
             rack: String::new(),
         };
         let old_process = process_of(&old, LEVEL_KNOWN - 1);

@@ -251,12 +251,15 @@ fn a_name_goes_to_another_directory_only_while_its_server_is_silent() {
         let mut cluster = Cluster::of(1);
         let masters = cluster.start().await;
         let mut one = FakeServer::register(&cluster, "one").await;
+        // The only chunkserver of a cluster is never replaced without an operator.
+        FakeServer::register(&cluster, "two").await;
+        let address = one.address.clone();
         let register = |server, incarnation| {
             Request::Register(Registration {
                 server,
                 incarnation,
                 boot: 2,
-                address: "one.example:2".to_owned(),
+                address: address.clone(),
                 rack: String::new(),
             })
         };

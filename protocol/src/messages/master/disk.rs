@@ -28,7 +28,8 @@ pub struct DiskInfo {
     pub directory: String,
     /// What it can be used for.
     pub state: DiskState,
-    /// Why it is not [`DiskState::Serving`], for people; at most [`crate::limits::ERROR_TEXT_BYTES_MAX`] bytes.
+    /// Why it is not [`DiskState::Serving`], for people; at most [`crate::limits::ERROR_TEXT_BYTES_MAX`] bytes. For a
+    /// serving disk it is empty, unless the disk shares its file system with another one.
     pub why: String,
     /// Size of its file system, bytes.
     pub bytes_total: u64,

@@ -5,6 +5,7 @@
 //!
 //! [`Request`] and [`Response`] are here; the modules hold the types that they consist of, by subject.
 
+mod addresses;
 mod attributes;
 mod balance;
 mod change;
@@ -42,6 +43,7 @@ use crate::error::WireError;
 use crate::ids::{Epoch, Ino, MasterId, RequestId, ServerId, StateTime, UploadGeneration};
 use crate::path::FsPath;
 
+pub use addresses::AddressReport;
 pub use attributes::{AttributeChange, Attributes};
 pub use balance::{BalancePlan, ServerFill, ServerMoves};
 pub use change::{Change, FileChange, SharedChunk, SpliceAt};
@@ -173,6 +175,9 @@ pub enum Request {
     /// Does what [`Self::OpenSession`] does. Answer: [`Response::TimedSession`]. Masters know it from
     /// [`crate::hello::LEVEL_SESSION_LIFETIME`] on.
     OpenTimedSession,
+    /// A chunkserver reports its configured addresses to the leader every few seconds. Answer:
+    /// [`Response::Reachability`]. Masters know it from [`crate::hello::LEVEL_ADDRESSES`] on.
+    Addresses(Box<AddressReport>),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -533,4 +538,10 @@ pub enum Response {
     Settings(SettingList),
     /// A change of a setting that was planned or made.
     SettingChange(Box<SettingChange>),
+    /// The answer to an address report.
+    Reachability {
+        /// Why the leader cannot connect to the chunkserver's advertised address; `None` if it can, or has not found out
+        /// yet.
+        failure: Option<String>,
+    },
 }

@@ -56,6 +56,8 @@ impl Sim {
                     health,
                     disks_ok: 1,
                     retired: false,
+                    is_unconfirmed: false,
+                    is_unreachable: false,
                     condition: AdminState::InService,
                 },
                 health,

@@ -1,0 +1,71 @@
+//! Reports this server's configured addresses to the leader, and learns whether the leader can connect to it.
+
+use std::time::Duration;
+
+use gabion_protocol::hello::LEVEL_ADDRESSES;
+use gabion_protocol::messages::master::{AddressReport, Request, Response};
+use gabion_protocol::net::Connection;
+use gabion_protocol::{Action, ErrorCode, ServerId, WireError};
+use tokio::time::Instant;
+
+use super::handle::{ANSWER, Masters, ask, unexpected};
+
+/// Time between two reports.
+const PERIOD: Duration = Duration::from_secs(2);
+
+impl Masters {
+    /// Sends a report, unless the `last` one is recent.
+    pub(super) async fn report_addresses(
+        &self,
+        connection: &Connection,
+        server: ServerId,
+        last: &mut Option<Instant>,
+    ) -> Result<(), WireError> {
+        if connection.peer().introduction.level < LEVEL_ADDRESSES {
+            self.record_reachability(None);
+            return Ok(());
+        }
+        if last.is_some_and(|last| last.elapsed() < PERIOD) {
+            return Ok(());
+        }
+        *last = Some(Instant::now());
+        let request = Request::Addresses(Box::new(AddressReport {
+            server,
+            incarnation: self.0.store.identity()?.incarnation,
+            address: self.0.options.advertise.clone(),
+            masters: self.0.options.addresses.clone(),
+        }));
+        let answer = ask(connection, &request, ANSWER).await;
+        let Response::Reachability { failure } = answer.inspect_err(|error| self.check_displaced(error))? else {
+            return Err(unexpected(connection));
+        };
+        self.record_reachability(failure);
+        Ok(())
+    }
+
+    fn record_reachability(&self, failure: Option<String>) {
+        let mut known = self.0.unreachable.lock();
+        if let (None, Some(error)) = (&*known, &failure) {
+            let help = "open the port in the firewall, or correct the setting advertise";
+            tracing::error!(error, help, "the leader cannot connect to this server");
+        }
+        *known = failure;
+    }
+
+    /// Makes this server register again if `error` says that a copy of it has registered in its place.
+    pub(super) fn check_displaced(&self, error: &WireError) {
+        if (error.code, error.action) == (ErrorCode::Conflict, Action::Refresh) {
+            tracing::warn!(%error, "registering again");
+            self.0.displaced.notify_waiters();
+        }
+    }
+
+    /// Returns why the masters send no clients to this server, or why clients cannot reach it; `None` if no reason is known.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        if let Some(refusal) = &*self.0.refusal.lock() {
+            return Some(format!("the masters refuse it: {refusal}"));
+        }
+        let (address, failure) = (&self.0.options.advertise, self.0.unreachable.lock().clone()?);
+        Some(format!("the leader cannot reach it at {address}: {failure}"))
+    }
+}

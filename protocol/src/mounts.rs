@@ -1,0 +1,129 @@
+//! Detects a directory whose file system is listed in `/etc/fstab` but is not mounted.
+//!
+//! A server must not start empty in such a directory: whatever it stores there disappears beneath the mount point when the
+//! disk is mounted.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::{Path, PathBuf};
+
+/// The environment variable that names another file than `/etc/fstab`, as it does for `mount`.
+pub const FSTAB_VARIABLE: &str = "LIBMOUNT_FSTAB";
+
+/// What an operator should do about a [`MissingMount`].
+pub const MISSING_MOUNT_HELP: &str = "mount the disk and start the server again; if the directory is meant to be on the \
+                                      parent file system, remove the entry from /etc/fstab";
+
+/// A directory that belongs on a file system which is not mounted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot use {dir}: /etc/fstab lists a file system for {mount_point}, but it is not mounted")]
+pub struct MissingMount {
+    /// The directory.
+    pub dir: PathBuf,
+    /// The mount point: the directory itself, or one above it.
+    pub mount_point: PathBuf,
+}
+
+/// Checks that every file system that `/etc/fstab` lists at or above `dir` is mounted. `dir` need not exist. The check
+/// passes on a machine without these tables, such as a container.
+///
+/// # Errors
+/// [`MissingMount`] names the first file system that is not mounted.
+pub fn require_mounted(dir: &Path) -> Result<(), MissingMount> {
+    let fstab = std::env::var_os(FSTAB_VARIABLE).unwrap_or_else(|| "/etc/fstab".into());
+    match (std::fs::read(fstab), std::fs::read("/proc/self/mountinfo")) {
+        (Ok(fstab), Ok(mountinfo)) => check(dir, &fstab, &mountinfo),
+        _ => Ok(()),
+    }
+}
+
+fn check(dir: &Path, fstab: &[u8], mountinfo: &[u8]) -> Result<(), MissingMount> {
+    let resolved = resolve(dir);
+    let mut listed = paths_in_column(fstab, 1)
+        // A chroot does not list its own root as mounted.
+        .filter(|listed| listed.is_absolute() && listed.parent().is_some())
+        // Other entries are never resolved, because they may be network mounts that hang.
+        .filter(|listed| dir.starts_with(listed) || resolved.starts_with(listed));
+    let is_mounted = |listed: &Path| {
+        let listed = resolve(listed);
+        paths_in_column(mountinfo, 4).any(|mounted| mounted == listed)
+    };
+    match listed.find(|listed| !is_mounted(listed)) {
+        None => Ok(()),
+        Some(mount_point) => Err(MissingMount {
+            dir: dir.to_owned(),
+            mount_point,
+        }),
+    }
+}
+
+/// Returns `path` as an absolute path, with the symlinks resolved in the part of it that exists.
+#[must_use]
+pub fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolved = path.ancestors().find_map(|existing| {
+        let rest = path.strip_prefix(existing).ok()?;
+        Some(existing.canonicalize().ok()?.join(rest).components().collect())
+    });
+    resolved.unwrap_or(path)
+}
+
+/// Returns the paths in one column of a mount table, and skips comments.
+fn paths_in_column(table: &[u8], column: usize) -> impl Iterator<Item = PathBuf> {
+    let lines = table.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines.filter(|line| !line.starts_with(b"#")).filter_map(move |line| {
+        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        fields.nth(column).map(unescape)
+    })
+}
+
+/// Decodes the octal escapes of a mount table, such as `\040` for a space.
+fn unescape(mut field: &[u8]) -> PathBuf {
+    let mut bytes = Vec::new();
+    loop {
+        let (byte, rest) = match field {
+            [
+                b'\\',
+                high @ b'0'..=b'3',
+                middle @ b'0'..=b'7',
+                low @ b'0'..=b'7',
+                rest @ ..,
+            ] => ((high - b'0') * 64 + (middle - b'0') * 8 + (low - b'0'), rest),
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return OsString::from_vec(bytes).into(),
+        };
+        bytes.push(byte);
+        field = rest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_listed_file_system_that_is_not_mounted_is_missing() {
+        let base = tempfile::tempdir().unwrap();
+        let base = base.path().canonicalize().unwrap();
+        std::fs::create_dir(base.join("disk 1")).unwrap();
+        std::os::unix::fs::symlink("disk 1", base.join("link")).unwrap();
+        let at = base.display();
+        let fstab = format!(
+            "/dev/a / ext4 defaults\r\n/dev/b none swap sw\n  # {at}/old ext4\n#/dev/c {at}/old ext4\n\n\
+             UUID=1\t{at}/disk\\0401/  xfs nofail 0 2\r\n/dev/e {at}/disk2 xfs defaults\n"
+        );
+        let mountinfo = format!("36 35 98:0 / {at}/disk2 rw - xfs /dev/e rw\n");
+        let missing = |dir: &str, mountinfo: &str| {
+            let checked = check(&base.join(dir), fstab.as_bytes(), mountinfo.as_bytes());
+            checked.err().map(|missing| missing.mount_point)
+        };
+        let all_mounted = format!("{mountinfo}37 35 98:1 / {at}/disk\\0401 rw - xfs /dev/d rw\n");
+        for dir in ["disk 1", "disk 1/new/gabion/", "link/gabion"] {
+            assert_eq!(missing(dir, &mountinfo), Some(base.join("disk 1")), "{dir}");
+            assert_eq!(missing(dir, &all_mounted), None, "{dir}");
+        }
+        for dir in ["disk2/gabion", "disk 10", "old/gabion", ""] {
+            assert_eq!(missing(dir, &mountinfo), None, "{dir}");
+        }
+    }
+}

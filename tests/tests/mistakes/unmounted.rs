@@ -1,0 +1,162 @@
+//! Servers start while their disks are not mounted, or with new disks in the place of dead ones.
+
+use std::path::PathBuf;
+
+use gabion_protocol::mounts::FSTAB_VARIABLE;
+use gabion_tests::{Cluster, DEADLINE, until};
+
+use super::{admin, assert_mentions, assert_readable, await_healthy, small_cluster, upload};
+use crate::monitoring::http::shows;
+
+const ALL: [&str; 3] = ["c1", "c2", "c3"];
+
+/// Kills the server `name`, hides its directory under the name `hidden`, and starts it on the one hidden as `shown`, or on an
+/// empty one.
+fn restart_on(cluster: &mut Cluster, name: &str, hidden: &str, shown: &str) {
+    cluster.kill(name);
+    let dir = cluster.node(name).dir.clone();
+    let shown: PathBuf = dir.with_extension(shown);
+    std::fs::rename(&dir, dir.with_extension(hidden)).unwrap();
+    std::fs::create_dir_all(&shown).unwrap();
+    std::fs::rename(shown, dir).unwrap();
+    cluster.start(name);
+}
+
+fn unmount(cluster: &mut Cluster, name: &str) {
+    restart_on(cluster, name, "disk", "beneath");
+}
+
+fn mount(cluster: &mut Cluster, name: &str) {
+    restart_on(cluster, name, "beneath", "disk");
+}
+
+/// Waits until `count` servers are refused, and returns the finding.
+fn await_refused(cluster: &Cluster, count: u64, exit_code: i32) -> serde_json::Value {
+    until("the servers are refused", DEADLINE, || {
+        Some(cluster.await_finding("SERVER_REFUSED", exit_code)).filter(|finding| finding["count"] == count)
+    })
+}
+
+/// The second power cut finds the directories that the first one has left beneath the mount points.
+#[test]
+fn no_write_is_acknowledged_while_no_disk_is_mounted() {
+    let mut cluster = small_cluster().start();
+    cluster.assert_stored(upload(&cluster, "/old", 3));
+    for _ in 0..2 {
+        for name in ALL {
+            unmount(&mut cluster, name);
+        }
+        let finding = await_refused(&cluster, 2, 7);
+        assert_mentions(&finding, "details", &["without its former disks", "mount its disks"]);
+        let waiting = &finding["subjects"][0].as_str().unwrap()[..2];
+        shows(&cluster, waiting, "/ready", 503, &["without its former disks"]);
+        for replicas in [1, 3] {
+            upload(&cluster, "/new", replicas).fails(5, &["/new"]);
+        }
+        let original = cluster
+            .status()
+            .servers
+            .into_iter()
+            .find(|server| server.name == waiting);
+        let removal = format!("server remove {} --apply", original.unwrap().server);
+        admin(&cluster, &removal).fails(4, &["no other replica"]);
+
+        for name in ALL {
+            mount(&mut cluster, name);
+        }
+        cluster.wait_ready();
+        await_healthy(&cluster);
+        assert_readable(&cluster, "/old");
+    }
+    assert_eq!(cluster.stat("/new"), None);
+}
+
+#[test]
+fn what_one_server_writes_beneath_its_mount_point_has_other_replicas() {
+    let mut cluster = small_cluster().start();
+    let original = cluster.number_of("c1");
+    unmount(&mut cluster, "c1");
+    cluster.wait_ready();
+    let hidden = cluster.number_of("c1");
+    assert!(hidden > original);
+    let mut paths = Vec::new();
+    for (number, replicas) in [1, 1, 1, 1, 1, 1, 1, 1, 2, 3].into_iter().enumerate() {
+        paths.push(format!("/f{number}"));
+        cluster.assert_stored(upload(&cluster, &paths[number], replicas));
+    }
+    cluster.begin_maintenance(&["c2", "c3"]);
+    upload(&cluster, "/single", 1).fails(5, &["/single"]);
+    cluster.end_maintenance(&["c2", "c3"]);
+
+    mount(&mut cluster, "c1");
+    cluster.wait_ready();
+    await_healthy(&cluster);
+    for path in &paths {
+        assert_readable(&cluster, path);
+    }
+    let note = format!("the former c1 (number {hidden}) is not removed yet");
+    assert!(admin(&cluster, "health").ok().text().contains(&note));
+    admin(&cluster, &format!("server remove {hidden} --apply")).ok();
+    cluster.await_no_finding("SWITCHED_OFF");
+    cluster.assert_clean();
+}
+
+/// The first replacement needs no command. The second one needs the command that its finding gives.
+#[test]
+fn dead_disks_are_replaced_one_after_the_other() {
+    let mut cluster = small_cluster().start();
+    cluster.assert_stored(upload(&cluster, "/f", 3));
+    unmount(&mut cluster, "c1");
+    cluster.wait_ready();
+    await_healthy(&cluster);
+
+    let second = cluster.number_of("c2");
+    unmount(&mut cluster, "c2");
+    let finding = await_refused(&cluster, 1, 8);
+    cluster.wait_lost("c2");
+    let command = finding["details"][0].as_str().unwrap().split('`').nth(1).unwrap();
+    admin(&cluster, command.strip_prefix("gabion admin ").unwrap()).ok();
+    cluster.wait_ready();
+    await_healthy(&cluster);
+    assert!(cluster.number_of("c2") > second);
+    assert_readable(&cluster, "/f");
+    until("the old number is gone", DEADLINE, || {
+        let servers = cluster.status().servers;
+        servers.iter().all(|server| server.server != second).then_some(())
+    });
+}
+
+/// Without the check, masters and chunkservers that all lack their disks would form a new, empty cluster.
+#[test]
+fn no_server_starts_empty_beneath_a_mount_point_of_fstab() {
+    let cluster = small_cluster().prepare();
+    let fstab = cluster.scratch("fstab");
+    let mount_point = cluster.path().display().to_string();
+    std::fs::write(&fstab, format!("UUID=1 {mount_point} ext4 nofail 0 2\n")).unwrap();
+    let server = |name| cluster.server_tool(name).env(FSTAB_VARIABLE, &fstab);
+    for name in ["m1", "c1"] {
+        let outcome = server(name).run();
+        let words = [mount_point.as_str(), "is not mounted", "mount the disk"];
+        assert_ne!(outcome.code(), 0, "{outcome}");
+        assert_eq!(outcome.unlike(outcome.code(), &words), None);
+        assert!(
+            !cluster.node(name).dir.exists(),
+            "{name} has written beneath the mount point"
+        );
+    }
+    let checked = server("c1").arg("--check-config").run().ok();
+    assert!(checked.stderr.contains("is not mounted"), "{checked}");
+}
+
+#[test]
+fn a_master_rejoins_when_its_disk_is_mounted_again() {
+    let mut cluster = Cluster::plan().start();
+    let master = cluster.follower();
+    unmount(&mut cluster, &master);
+    assert_mentions(&cluster.await_finding("MASTER_REFUSED", 5), "advice", &["mount it"]);
+    cluster.assert_stored(upload(&cluster, "/f", 3));
+    mount(&mut cluster, &master);
+    cluster.wait_ready();
+    await_healthy(&cluster);
+    cluster.verify().arg("masters").run().ok();
+}
