@@ -89,7 +89,7 @@ pub(super) fn identify_disks(seen: &[DirectoryInfo<'_>], unreadable: bool) -> Di
 /// new incarnation. The caller fills in the fields that differ by disk.
 ///
 /// # Errors
-/// [`DiskError::WrongCluster`] if a disk has served another cluster; [`DiskError::Identity`] if two directories are the same
+/// [`DiskError::WrongCluster`] if a disk belongs to another cluster; [`DiskError::Identity`] if two directories are the same
 /// disk, or if one belongs to another server or incarnation.
 pub(super) fn merge_identities(
     seen: &[DirectoryInfo<'_>],
@@ -98,17 +98,12 @@ pub(super) fn merge_identities(
 ) -> Result<DiskIdentity, DiskError> {
     let mut common: Option<DiskIdentity> = None;
     let mut ids = BTreeSet::new();
-    // Directories that have never registered hold no replicas. They may have been started with the wrong key.
-    let has_registered = seen
-        .iter()
-        .filter_map(|one| one.identity)
-        .any(|own| own.server.is_some());
     for (dir, own) in seen.iter().filter_map(|one| Some((one.dir, one.identity?))) {
         let refused = |why: &str| DiskError::Identity {
             path: dir.join(FILE_NAME),
             why: why.to_owned(),
         };
-        if own.cluster != cluster && has_registered {
+        if own.cluster != cluster {
             return Err(DiskError::WrongCluster {
                 dir: dir.to_owned(),
                 found: own.cluster,
@@ -140,7 +135,6 @@ pub(super) fn merge_identities(
         boot: 0,
         indexed: false,
     });
-    identity.cluster = cluster;
     identity.boot += 1;
     identity.disks = disks;
     Ok(identity)

@@ -208,7 +208,10 @@ impl DiskError {
     pub fn to_wire(&self) -> WireError {
         let (code, help) = match self {
             Self::Locked { .. } => (ErrorCode::Conflict, "stop the other process, or use another directory"),
-            Self::WrongCluster { .. } => (ErrorCode::WrongCluster, "check dirs and the key file"),
+            Self::WrongCluster { .. } => (
+                ErrorCode::WrongCluster,
+                "check dirs and the key file; if a first start with the wrong key has created the directory, empty it",
+            ),
             Self::Identity { .. } => (
                 ErrorCode::StaleDirectory,
                 "check dirs; restore the file or use an empty directory",

@@ -62,7 +62,7 @@ fn a_directory_that_is_named_twice_through_a_symlink_is_refused() {
     }
 }
 
-/// The first start writes the cluster of the key into the empty directories. That must not lock the right key out.
+/// The first start writes the cluster of the key into the empty directories. The next error must give a way out.
 #[test]
 fn a_chunkserver_with_the_key_of_another_cluster_joins_once_it_has_the_right_one() {
     let (mut cluster, other) = (Cluster::plan().masters(1).prepare(), Cluster::plan().prepare());
@@ -70,6 +70,9 @@ fn a_chunkserver_with_the_key_of_another_cluster_joins_once_it_has_the_right_one
     let wrong_key = format!("key_file={}", other.path().join("c1.key").display());
     let outcome = cluster.server_tool("c1").args(["--set", &wrong_key]).run();
     outcome.fails(6, &["WRONG_CLUSTER", "key file"]);
+    let outcome = cluster.server_tool("c1").run();
+    outcome.fails(6, &["it belongs to cluster", "empty it"]);
+    std::fs::remove_dir_all(&cluster.node("c1").dir).unwrap();
     cluster.start("c1");
     until("c1 joins", DEADLINE, || {
         cluster.assert_all_run();
