@@ -12,8 +12,8 @@ use bytes::Bytes;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
-use gabion_protocol::messages::data::{Request, Response};
-use gabion_protocol::messages::{Answer, decode, encode};
+use gabion_protocol::messages::data::{ReplicaRecord, Request, Response};
+use gabion_protocol::messages::{Answer, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
 use gabion_protocol::{ErrorCode, WireError};
@@ -106,7 +106,7 @@ impl ConnectionHandler {
     /// # Errors
     /// [`ErrorCode::Protocol`] if it does not decode, if there are too many requests at a time, or if its stream exists already.
     fn request(&mut self, frame: Frame) -> Result<(), WireError> {
-        let request: Request = decode(&frame.message).map_err(|error| broken(&error.to_string()))?;
+        let request = Request::decode(&frame.message).map_err(|error| broken(&error.to_string()))?;
         // The protocol's limit is the same for the peer: one that exceeds it breaks the protocol.
         let room = Arc::clone(&self.room)
             .try_acquire_owned()
@@ -219,9 +219,21 @@ impl ConnectionHandler {
             }
             Request::Describe { token } => {
                 self.spawn(Operation::Other, room, stream, async move {
-                    describe(&pipeline, &token).await
+                    let record = describe(&pipeline, &token).await?;
+                    Ok(Response::Described {
+                        owner: record.owner,
+                        file_offset: record.file_offset,
+                        length: record.length,
+                        crc: record.crc,
+                    })
                 });
             }
+            Request::DescribeReplica { token } => {
+                self.spawn(Operation::Other, room, stream, async move {
+                    describe(&pipeline, &token).await.map(Response::Replica)
+                });
+            }
+            Request::Hints(_) => return Err(broken("hints without a write")),
             Request::ListReplicas {
                 after,
                 owner_max,
@@ -320,16 +332,10 @@ fn refusal(pipeline: &Pipeline, grant: &Grant, error: &DiskError) -> WireError {
     error.to_wire()
 }
 
-/// Returns what the index has about a replica: file, offset, length and checksum.
-async fn describe(pipeline: &Pipeline, token: &Token) -> Answer<Response> {
+/// Returns what the index has about a replica.
+async fn describe(pipeline: &Pipeline, token: &Token) -> Answer<ReplicaRecord> {
     let grant = reading(pipeline, token)?;
-    let (owner, file_offset, length, crc) = pipeline.store.describe(grant.chunk, grant.replica).await?;
-    Ok(Response::Described {
-        owner,
-        file_offset,
-        length,
-        crc,
-    })
+    Ok(pipeline.store.describe(grant.chunk, grant.replica).await?)
 }
 
 /// Checks the right to read, before any IO.

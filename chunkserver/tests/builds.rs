@@ -40,6 +40,7 @@ fn build(cluster: &TestCluster, target: u32, pieces: Vec<CompactionInput>) -> Co
         file_offset: 7,
         pieces,
         accesses: counters.map(|number| cluster.access_of(target, number)).collect(),
+        hint: Default::default(),
     }
 }
 

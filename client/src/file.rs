@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU8;
 use std::time::Duration;
 
 use bytes::Bytes;
+use gabion_protocol::hint::FileName;
 use gabion_protocol::limits::{FILE_BYTES_MAX, NAME_BYTES_MAX, SMALL_CHUNK_BYTES, WRITE_LEASE_MS_MAX};
 use gabion_protocol::messages::master::{Change, ChangeOptions, Entry, Metadata, Op, Response, SpliceAt};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
@@ -51,8 +52,22 @@ impl Client {
     /// # Errors
     /// [`ErrorCode::IsDirectory`] if it is no file.
     pub fn file(&self, of: &Metadata) -> Result<File, Error> {
-        let name = FsPath::parse(&format!("/{}", of.entry.name))?;
-        Ok(File::new(self.target_of(&name, &of.entry)?))
+        self.file_in(of, None)
+    }
+
+    /// Opens a file as [`Self::file`] does, for a caller that may know the path of its directory. Salvage then finds the
+    /// file's path even if that directory is lost.
+    #[doc(hidden)]
+    pub fn file_in(&self, of: &Metadata, directory: Option<FsPath>) -> Result<File, Error> {
+        let path = FsPath::parse(&format!("/{}", of.entry.name))?;
+        let name = match directory.and_then(|directory| directory.join(&of.entry.name).ok()) {
+            Some(whole) => Some(FileName::absolute(whole)),
+            None => of.parent.map(|base| FileName {
+                base,
+                path: path.clone(),
+            }),
+        };
+        Ok(File::new(self.target_of(&path, name, &of.entry)?))
     }
 
     /// Opens the file that `path` leads to for changes, and makes this client its only writer until the last clone of
@@ -82,10 +97,10 @@ impl Client {
                 .help("copy what you need out of it, and change that: gabion cp")
                 .into());
         }
-        self.target_of(path, &entry)
+        self.target_of(path, Some(FileName::absolute(found)), &entry)
     }
 
-    fn target_of(&self, path: &FsPath, entry: &Entry) -> Result<Target, Error> {
+    fn target_of(&self, path: &FsPath, name: Option<FileName>, entry: &Entry) -> Result<Target, Error> {
         if !entry.is_file() {
             let message = format!("cannot write to {path}: it is a directory");
             return Err(Error::new(ErrorCode::IsDirectory, message));
@@ -93,6 +108,7 @@ impl Client {
         Ok(Target {
             inner: Arc::clone(&self.inner),
             path: path.clone(),
+            name,
             file: entry.ino,
             lease: None,
             replicas: Arc::new(AtomicU8::new(entry.replicas)),

@@ -28,6 +28,14 @@ pub const UPLOAD_KEY: &str = "s3.upload.key";
 /// An upload's id begins with its time in so many hexadecimal digits, so that the uploads of a key are listed oldest first.
 const TIME_DIGITS: usize = 12;
 
+/// Returns the path that salvage gives a part of the upload `id` of `object`: the parts of an upload are listed in their
+/// order, in a directory beside the object. Returns `None` if that path is too long.
+#[doc(hidden)]
+#[must_use]
+pub fn salvaged_part_path(object: &FsPath, id: &str, number: impl std::fmt::Display) -> Option<FsPath> {
+    FsPath::parse(&format!("{object}.parts-{id}/{number:05}")).ok()
+}
+
 /// Returns an id for a new upload or part, which no other has.
 #[must_use]
 pub fn new_upload_id() -> String {

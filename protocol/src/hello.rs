@@ -60,6 +60,9 @@ pub const LEVEL_SETTINGS: u32 = 3;
 /// The first feature level at which chunkservers report their configured addresses.
 pub const LEVEL_ADDRESSES: u32 = 3;
 
+/// The first feature level at which hints are stored beside chunks.
+pub const LEVEL_HINTS: u32 = 3;
+
 /// The feature level from which on chunkservers take several small chunks in one request, and masters several commands.
 pub const LEVEL_BATCHES: u32 = 2;
 

@@ -137,6 +137,17 @@ pub fn is_disk_full_message(text: &str) -> bool {
     .any(|words| text.contains(words))
 }
 
+/// Returns the time for the hint of a write, in microseconds since 1970. It grows with each call, even if the clock is set
+/// back, so the writes of one process keep their order.
+#[must_use]
+pub fn write_time_us() -> u64 {
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    NEXT.fetch_max(u64::try_from(now.as_micros()).unwrap_or(0), Relaxed);
+    NEXT.fetch_add(1, Relaxed)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -534,5 +534,6 @@ fn stored_record(number: Number, content: Content) -> StoredRecord {
         length,
         crc,
         crcs: Vec::new(),
+        hint: Default::default(),
     }
 }

@@ -99,6 +99,7 @@ fn tokens_allow_what_they_say_and_nothing_else() {
             owner: a.entry.ino,
             file_offset: 0,
             bytes_max: MIB,
+            hint: Default::default(),
         };
         refused(what, call(&cluster, &connection, &Request::OpenWrite(spec)));
     }

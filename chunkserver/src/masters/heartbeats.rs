@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{Heartbeat, Order, OrderResult, Registration, Request, Response};
+use gabion_protocol::messages::master::{CompactOrder, Heartbeat, Order, OrderResult, Registration, Request, Response};
 use gabion_protocol::net::{Connection, dial};
 use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, WireError};
 use tokio::sync::{Notify, mpsc};
@@ -245,6 +245,7 @@ impl Masters {
                 Order::Drop { .. } => {}
                 Order::Replicate(order) => replications.push(order),
                 Order::Compact(order) => compactions.push(order),
+                Order::CompactWithHint(order, hint) => compactions.push(CompactOrder { hint, ..order }),
                 Order::Verify { chunk, replica } => verifications.push((chunk, replica)),
             }
         }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
-use gabion_protocol::limits::{CHAIN_HOPS_MAX, CHUNK_BYTES_MAX};
+use gabion_protocol::limits::{CHAIN_HOPS_MAX, CHUNK_BYTES_MAX, HINT_BYTES_MAX};
 use gabion_protocol::messages::data::WriteSpec;
 use gabion_protocol::token::{Grant, Mode};
 use gabion_protocol::{ErrorCode, ServerId, WireError};
@@ -33,7 +33,7 @@ use crate::counters::RequestCounters;
 use crate::foreground::Foreground;
 use crate::masters::Masters;
 use crate::peers::Peers;
-use crate::storage::{NewChunk, Store};
+use crate::storage::{HintedChunk, NewChunk, Store};
 use crate::throttle::Throttle;
 
 pub(crate) use open::Inbox;
@@ -178,19 +178,23 @@ impl Pipeline {
         if spec.bytes_max == 0 || spec.bytes_max > CHUNK_BYTES_MAX {
             return Err(malformed("its maximum length is out of range"));
         }
+        if spec.hint.0.len() > HINT_BYTES_MAX {
+            return Err(malformed("its hint is too long"));
+        }
         Ok((own, grant))
     }
 }
 
-fn new_chunk(spec: &WriteSpec, grant: &Grant) -> NewChunk {
-    NewChunk {
+fn new_chunk(spec: &WriteSpec, grant: &Grant) -> HintedChunk {
+    let new = NewChunk {
         chunk: spec.chunk,
         generation: spec.generation,
         replica: grant.replica,
         owner: spec.owner,
         file_offset: spec.file_offset,
         bytes_max: spec.bytes_max,
-    }
+    };
+    new.with_hint(spec.hint.clone())
 }
 
 /// Returns the servers of the chain, in order.
@@ -207,7 +211,8 @@ pub(crate) fn stopping() -> WireError {
 fn rest_of(spec: &WriteSpec) -> Option<(ServerId, WriteSpec)> {
     let next = spec.chain.get(1)?.server;
     let chain = spec.chain[1..].to_vec();
-    let rest = WriteSpec { chain, ..*spec };
+    let hint = spec.hint.clone();
+    let rest = WriteSpec { chain, hint, ..*spec };
     Some((next, rest))
 }
 

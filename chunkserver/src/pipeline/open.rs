@@ -162,7 +162,7 @@ impl Pipeline {
         let exchange = async {
             let mut stream = connection.open_stream(ACKS_MAX)?;
             stream
-                .send(Kind::DataRequest, &Request::OpenWrite(rest), Bytes::new())
+                .send(Kind::DataRequest, &Request::OpenWrite(rest).with_hints(), Bytes::new())
                 .await?;
             let answer = stream.receive().await.ok_or_else(gone)?;
             match decode::<Answer<Response>>(&answer.message) {

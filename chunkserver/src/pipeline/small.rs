@@ -213,7 +213,8 @@ impl Pipeline {
             Err(error) => return chunks.iter().map(|_| Err(from_below(server, error.clone()))).collect(),
         };
         let call = async |request: Request, payload: Bytes| {
-            let call = connection.call(Kind::DataRequest, &request, payload, wait);
+            let message = request.with_hints();
+            let call = connection.call(Kind::DataRequest, &message, payload, wait);
             let answer = timeout_at(deadline, call).await.unwrap_or_else(|_| Err(late()));
             let answer = answer.inspect_err(|error| self.peers.drop_timed_out(server, &connection, error));
             answer.map(|(response, _)| response)

@@ -46,6 +46,7 @@ pub(super) async fn run(
         file_offset: order.file_offset,
         bytes_max: length,
     };
+    let new = new.with_hint(order.hint.clone());
     let mut pieces = Pieces {
         context,
         order: &order,
@@ -223,6 +224,7 @@ mod tests {
             file_offset: 0,
             pieces: pieces.iter().map(piece).collect(),
             accesses: Vec::new(),
+            hint: Default::default(),
         }
     }
 

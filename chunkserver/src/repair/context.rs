@@ -11,7 +11,7 @@ use super::orders::Key;
 use super::small_replicas::SmallReplicaBatcher;
 use super::sources::Failure;
 use crate::peers::Peers;
-use crate::storage::{NewChunk, Packet, Store};
+use crate::storage::{HintedChunk, Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
 /// What the creation of replicas needs.
@@ -53,7 +53,7 @@ impl RepairContext {
     pub(super) async fn create(
         &self,
         priority: Priority,
-        new: NewChunk,
+        new: HintedChunk,
         known: Option<(u64, u32)>,
         source: &mut dyn PacketSource,
     ) -> Result<(u64, u32), Failure> {

@@ -4,6 +4,8 @@
 //! The whole replica comes from one source: if that fails or is wrong, the replica is begun anew with the next one.
 
 use futures_util::future::BoxFuture;
+use gabion_protocol::hello::LEVEL_HINTS;
+use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::CHUNK_BYTES_MAX;
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::{ReplicaSource, ReplicateOrder};
@@ -14,7 +16,7 @@ use tokio::sync::watch;
 use super::context::{PacketSource, RepairContext};
 use super::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
 use crate::peers::unexpected;
-use crate::storage::{NewChunk, Packet};
+use crate::storage::{HintedChunk, NewChunk, Packet};
 use crate::throttle::Priority;
 
 /// Tries the sources of the order in `latest` in turn until one has given the whole replica, and returns its length and CRC.
@@ -80,29 +82,34 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Asks the source for the chunk's file and its offset there, which are stored with the new replica too, and checks length
+    /// Asks the source for the chunk's file, its offset there and its hint, which are stored with the new replica too, and checks length
     /// and CRC.
-    async fn describe(&self) -> Result<NewChunk, Failure> {
+    async fn describe(&self) -> Result<HintedChunk, Failure> {
         let order = self.order;
-        let (answer, _) = ask(self.connection, &Request::Describe { token: self.token() }).await?;
-        let Response::Described {
-            owner,
-            file_offset,
-            length,
-            crc,
-        } = answer
-        else {
-            return Err(unexpected(self.source.access.server).into());
+        let request = match self.connection.peer().introduction.level >= LEVEL_HINTS {
+            true => Request::DescribeReplica { token: self.token() },
+            false => Request::Describe { token: self.token() },
+        };
+        let (owner, file_offset, length, crc, hint) = match ask(self.connection, &request).await?.0 {
+            Response::Replica(record) => (record.owner, record.file_offset, record.length, record.crc, record.hint),
+            Response::Described {
+                owner,
+                file_offset,
+                length,
+                crc,
+            } => (owner, file_offset, length, crc, Hint::default()),
+            _ => return Err(unexpected(self.source.access.server).into()),
         };
         check_indexed((length, crc), (order.length, order.crc))?;
-        Ok(NewChunk {
+        let new = NewChunk {
             chunk: order.chunk,
             generation: order.generation,
             replica: order.replica,
             owner,
             file_offset,
             bytes_max: order.length,
-        })
+        };
+        Ok(new.with_hint(hint))
     }
 
     /// Reads one packet from `offset` on and checks it against the CRCs of its blocks.

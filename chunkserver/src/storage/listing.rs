@@ -98,7 +98,7 @@ pub(super) fn described(chunk: ChunkId, record: Record) -> ReplicaRecord {
         file_offset: record.file_offset,
         length: record.length,
         crc: record.crc,
-        hint: gabion_protocol::hint::Hint::default(),
+        hint: record.hint,
     }
 }
 

@@ -84,7 +84,7 @@ pub use space::Space;
 pub use start::adopt;
 pub use store::Store;
 pub use threads::DISK_TIMEOUT;
-pub use write::{NewChunk, OpenChunk, Packet};
+pub use write::{HintedChunk, NewChunk, OpenChunk, Packet};
 
 pub(crate) use data_dirs::{chunk_path, for_each_file};
 pub(crate) use disk::Disk;

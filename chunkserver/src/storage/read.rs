@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use gabion_protocol::limits::{BLOCK_BYTES, READ_BYTES_MAX};
-use gabion_protocol::{ChunkId, Ino, ReplicaNumber};
+use gabion_protocol::messages::data::ReplicaRecord;
+use gabion_protocol::{ChunkId, ReplicaNumber};
 use rustix::fs::Advice;
 
 use super::data_dirs::chunk_path;
@@ -223,15 +224,14 @@ impl Store {
         Ok(sealed.map(|found| (found.record.length, found.record.crc)))
     }
 
-    /// Returns the inode of the file that a sealed replica was written for, the chunk's offset in that file, its length and its
-    /// CRC.
+    /// Returns the record of a sealed replica.
     ///
     /// # Errors
     /// [`DiskError::Missing`] if it is not here; [`DiskError::Unsealed`] if it is still open; [`DiskError::SetAside`] if it is
     /// set aside; any error of its disk.
-    pub async fn describe(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<(Ino, u64, u64, u32), DiskError> {
+    pub async fn describe(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<ReplicaRecord, DiskError> {
         let record = self.find_to_read(chunk, replica).await?.record;
-        Ok((record.owner, record.file_offset, record.length, record.crc))
+        Ok(super::listing::described(chunk, Record::clone(&record)))
     }
 
     /// Finds a replica that can be read.

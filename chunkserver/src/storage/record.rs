@@ -12,21 +12,25 @@
 //! A record's value, numbers big-endian:
 //!
 //! ```text
-//! version u8 = 1 | state u8 | place u8 | 0 u8 | generation u32 | replica u64 | owner u64 | file_offset u64
-//! length u64 | crc u32 | block CRCs u32 × ⌈length / 64 KiB⌉ | crc32 of all before u32
+//! version u8 | state u8 | place u8 | 0 u8 | generation u32 | replica u64 | owner u64 | file_offset u64
+//! length u64 | crc u32 | block CRCs u32 × ⌈length / 64 KiB⌉ | hint | crc32 of all before u32
 //! ```
+//!
+//! A record without a hint has version 1, which every release reads. A record with one has version 2.
 //!
 //! The record's own CRC covers what lies between RocksDB's checksums and this program's memory.
 
 use bytes::{Buf, BufMut};
 use gabion_protocol::checksum;
+use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber};
 
 #[cfg(doc)]
 use super::log::{BlobLocation, Position};
 
-const VERSION: u8 = 1;
+const VERSION_PLAIN: u8 = 1;
+const VERSION_HINTED: u8 = 2;
 /// Bytes of a record without block CRCs.
 const FIXED_BYTES: usize = 48;
 
@@ -107,13 +111,19 @@ pub struct Record {
     pub crc: u32,
     /// CRC of each block of 64 KiB.
     pub crcs: Vec<u32>,
+    /// What its writer has stored beside it for salvage.
+    pub hint: Hint,
 }
 
 impl Record {
     pub(crate) fn encode(&self) -> Vec<u8> {
         debug_assert_eq!(self.crcs.len() as u64, self.length.div_ceil(BLOCK_BYTES as u64));
-        let mut out = Vec::with_capacity(FIXED_BYTES + self.crcs.len() * 4);
-        out.put_u8(VERSION);
+        let mut out = Vec::with_capacity(FIXED_BYTES + self.crcs.len() * 4 + self.hint.0.len());
+        out.put_u8(if self.hint.is_empty() {
+            VERSION_PLAIN
+        } else {
+            VERSION_HINTED
+        });
         out.put_u8(self.state as u8);
         out.put_u8(self.place as u8);
         out.put_u8(0);
@@ -124,6 +134,7 @@ impl Record {
         out.put_u64(self.length);
         out.put_u32(self.crc);
         self.crcs.iter().for_each(|crc| out.put_u32(*crc));
+        out.put_slice(&self.hint.0);
         out.put_u32(checksum::crc(&out));
         out
     }
@@ -137,8 +148,10 @@ impl Record {
             return Err("a record's checksum differs".to_owned());
         }
         let version = body.get_u8();
-        if version != VERSION {
-            return Err(format!("a record has version {version}; this program knows {VERSION}"));
+        if !(VERSION_PLAIN..=VERSION_HINTED).contains(&version) {
+            return Err(format!(
+                "a record has version {version}; this program knows up to {VERSION_HINTED}"
+            ));
         }
         let state = match body.get_u8() {
             1 => State::Open,
@@ -162,16 +175,21 @@ impl Record {
             length: body.get_u64(),
             crc: body.get_u32(),
             crcs: Vec::new(),
+            hint: Hint::default(),
         };
-        let blocks = record.length.div_ceil(BLOCK_BYTES as u64);
-        if record.length > CHUNK_BYTES_MAX || body.len() as u64 != blocks * 4 {
+        let blocks = record.length.min(CHUNK_BYTES_MAX).div_ceil(BLOCK_BYTES as u64) as usize;
+        let split = body.split_at_checked(blocks * 4);
+        let is_sound =
+            |(_, hint): &(_, &[u8])| record.length <= CHUNK_BYTES_MAX && hint.is_empty() == (version == VERSION_PLAIN);
+        let Some((crcs, hint)) = split.filter(is_sound) else {
             return Err(format!(
                 "a record of {} bytes has {} bytes of block checksums",
                 record.length,
                 body.len()
             ));
-        }
-        record.crcs = body.chunks_exact(4).map(|mut crc| crc.get_u32()).collect();
+        };
+        record.hint = Hint(hint.to_vec());
+        record.crcs = crcs.chunks_exact(4).map(|mut crc| crc.get_u32()).collect();
         Ok(record)
     }
 }
@@ -194,6 +212,7 @@ mod tests {
             length: 65_537,
             crc: checksum::combine_blocks(&crcs, 65_537),
             crcs,
+            hint: Hint::default(),
         }
     }
 
@@ -212,6 +231,20 @@ mod tests {
             gabion_protocol::keys::hex(&open.encode()),
             include_str!("golden/record_open.hex").trim()
         );
+    }
+
+    #[test]
+    fn golden_record_with_a_hint() {
+        let hinted = Record {
+            hint: Hint(vec![1, 2, 3]),
+            ..record()
+        };
+        let bytes = hinted.encode();
+        assert_eq!(
+            gabion_protocol::keys::hex(&bytes),
+            include_str!("golden/record_hinted.hex").trim()
+        );
+        assert_eq!(Record::decode(&bytes), Ok(hinted));
     }
 
     #[test]

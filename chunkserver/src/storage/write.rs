@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use gabion_protocol::checksum::{self, RunningCrc};
+use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber};
 
@@ -33,7 +34,28 @@ pub struct NewChunk {
     pub bytes_max: u64,
 }
 
-impl NewChunk {
+/// A new replica with the hint that is stored beside it for salvage.
+#[derive(Debug, Clone)]
+pub struct HintedChunk {
+    new: NewChunk,
+    hint: Hint,
+}
+
+impl From<NewChunk> for HintedChunk {
+    fn from(new: NewChunk) -> Self {
+        new.with_hint(Hint::default())
+    }
+}
+
+impl std::ops::Deref for HintedChunk {
+    type Target = NewChunk;
+
+    fn deref(&self) -> &NewChunk {
+        &self.new
+    }
+}
+
+impl HintedChunk {
     pub(super) fn record(&self, state: State, place: Place, crcs: Vec<u32>, length: u64, crc: u32) -> Arc<Record> {
         Arc::new(Record {
             state,
@@ -45,7 +67,16 @@ impl NewChunk {
             length,
             crc,
             crcs,
+            hint: self.hint.clone(),
         })
+    }
+}
+
+impl NewChunk {
+    /// Returns this replica with `hint`.
+    #[must_use]
+    pub fn with_hint(self, hint: Hint) -> HintedChunk {
+        HintedChunk { new: self, hint }
     }
 
     /// Checks that the record `stored` allows this replica to be written from scratch.
@@ -164,7 +195,7 @@ pub struct OpenChunk {
     disk: Arc<Disk>,
     file: Arc<ChunkFile>,
     claim: Arc<ChunkLock>,
-    new: NewChunk,
+    new: HintedChunk,
     crcs: Vec<u32>,
     running: RunningCrc,
 }
@@ -175,12 +206,12 @@ impl Store {
     /// # Errors
     /// [`DiskError::Fenced`] if what is stored forbids it; [`DiskError::InUse`] if another operation has locked the chunk;
     /// [`DiskError::NoSpace`] if the reserve would be touched; any error of the disk.
-    pub async fn open_write(&self, new: NewChunk) -> Result<OpenChunk, DiskError> {
-        let store = self.clone();
+    pub async fn open_write(&self, new: impl Into<HintedChunk>) -> Result<OpenChunk, DiskError> {
+        let (store, new) = (self.clone(), new.into());
         self.run_detached(async move { store.open_claimed(new).await }).await
     }
 
-    async fn open_claimed(self, new: NewChunk) -> Result<OpenChunk, DiskError> {
+    async fn open_claimed(self, new: HintedChunk) -> Result<OpenChunk, DiskError> {
         let claim = self.claim_to_write(new.chunk, new.replica)?;
         let found = self.find_to_write(new.chunk).await?;
         if let Some(found) = &found {
@@ -190,10 +221,10 @@ impl Store {
         let disk = found.map_or_else(|| self.disk_for(new.chunk), |found| Ok(found.disk))?;
         disk.ask_room(new.bytes_max.min(SMALL_CHUNK_BYTES)).await?;
         let path = chunk_path(&disk.dir, new.chunk);
-        let (held, this) = (Arc::clone(&claim), Arc::clone(&disk));
+        let (held, this, bytes_max) = (Arc::clone(&claim), Arc::clone(&disk), new.bytes_max);
         let create = disk.writes.run(move || {
             let _claim = held;
-            let file = ChunkFile::create(path, new.bytes_max, this.direct_io)?;
+            let file = ChunkFile::create(path, bytes_max, this.direct_io)?;
             Ok(this.open_files.add(file))
         });
         let record = new.record(State::Open, Place::File, Vec::new(), 0, 0);
@@ -259,7 +290,7 @@ impl OpenChunk {
     /// end, also if the chunk is given up. After an I/O error the replica is set aside.
     pub fn write(&self, offset: u64, parts: Vec<Bytes>) -> impl Future<Output = Result<(), DiskError>> + Send + use<> {
         let (disk, file, claim) = (Arc::clone(&self.disk), Arc::clone(&self.file), Arc::clone(&self.claim));
-        let (store, new) = (self.store.clone(), self.new);
+        let (store, new) = (self.store.clone(), self.new.clone());
         async move {
             let this = Arc::clone(&disk);
             let job = move || {
@@ -334,7 +365,7 @@ impl OpenChunk {
 impl Store {
     /// Sets the file of an open chunk aside after a failed write or sync. The caller holds the chunk's lock. If the record cannot
     /// be written either, the open record stays, and no reader uses it.
-    async fn poison(&self, disk: &Arc<Disk>, new: &NewChunk, what: &str) {
+    async fn poison(&self, disk: &Arc<Disk>, new: &HintedChunk, what: &str) {
         tracing::error!(chunk = %new.chunk, replica = %new.replica, what, "the file failed and is set aside");
         let record = new.record(State::SetAside, Place::File, Vec::new(), 0, 0);
         if let Err(error) = disk.commit(vec![put(new.chunk, record)]).await {

@@ -521,6 +521,7 @@ pub(crate) fn spec(counter: u64, servers: &[(u32, String)]) -> WriteSpec {
         owner: Ino(9),
         file_offset: 0,
         bytes_max: 64 << 20,
+        hint: Default::default(),
     }
 }
 

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Entry, Ino, Metadata};
+use gabion_protocol::limits::DEPTH_MAX;
 use lru::LruCache;
 use parking_lot::Mutex;
 
@@ -160,6 +161,21 @@ impl Cache {
     pub(crate) fn moved_from(&self, directory: Node, parent: Node, name: &str) -> Option<(Node, Box<str>)> {
         let previous = self.kernel_names.lock().put(directory, (parent, name.into()));
         previous.filter(|(other, _)| *other != parent)
+    }
+
+    /// Returns the names that lead from `top` to `directory` as the kernel last learnt them, each after a slash. Returns
+    /// `None` if one of them is forgotten.
+    pub(crate) fn path_from(&self, top: Node, directory: Node) -> Option<String> {
+        let (mut names, mut at, mut path) = (self.kernel_names.lock(), directory, String::new());
+        // Outdated entries can form a circle.
+        for _ in 0..=DEPTH_MAX {
+            if at == top {
+                return Some(path);
+            }
+            let (parent, name) = names.get(&at)?;
+            (at, path) = (*parent, format!("/{name}{path}"));
+        }
+        None
     }
 
     /// Returns where a name led last.

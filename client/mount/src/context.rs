@@ -94,6 +94,12 @@ impl Context {
         })
     }
 
+    /// Returns the path in the cluster that the directory `ino` probably has, without asking the masters.
+    pub(crate) fn probable_path(&self, ino: Ino) -> Option<FsPath> {
+        let below = self.cache.path_from(crate::nodes::ROOT, self.nodes.live(ino))?;
+        FsPath::parse(&format!("{}{below}", self.directory)).ok()
+    }
+
     /// Whether the process is about to end, and only stores what is buffered.
     pub(crate) fn is_ending(&self) -> bool {
         self.write_memory.is_closed()

@@ -16,7 +16,7 @@ use crate::errors::{Errno, Result};
 pub(crate) struct Node(pub(crate) u64);
 
 /// The mounted directory.
-const ROOT: Node = Node(1);
+pub(crate) const ROOT: Node = Node(1);
 /// The numbers above this one are in snapshots.
 const SNAPSHOTS: u64 = 1 << 63;
 

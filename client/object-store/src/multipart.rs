@@ -4,7 +4,7 @@
 //! of its own, which is its id: a late repetition cannot replace the bytes that were chosen for the object.
 
 use async_trait::async_trait;
-use gabion_client::objects::{UPLOAD_KEY, UPLOADS, new_upload_id, upload_began_ms};
+use gabion_client::objects::{UPLOAD_KEY, UPLOADS, new_upload_id, salvaged_part_path, upload_began_ms};
 use gabion_client::{AttributeChange, AttributeFilter, CreateOptions, DirOptions, FsPath, Metadata};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
@@ -70,12 +70,13 @@ impl MultipartStore for GabionStore {
         created.map(|_| id).map_err(|error| convert::error(location, error))
     }
 
-    async fn put_part(&self, location: &Path, id: &MultipartId, _: usize, payload: PutPayload) -> Result<PartId> {
+    async fn put_part(&self, location: &Path, id: &MultipartId, index: usize, payload: PutPayload) -> Result<PartId> {
         let content_id = new_upload_id();
         let path = child(&self.find_upload(location, id).await?.0, &content_id)?;
         let failed = |error| convert::error(location, error);
         let options = CreateOptions::default().length_hint(payload.content_length() as u64);
-        let writer = self.client.create(&path, options).await.map_err(failed)?;
+        let mut writer = self.client.create(&path, options).await.map_err(failed)?;
+        writer.salvage_as(salvaged_part_path(&self.target(location)?, id, index).unwrap_or(path));
         let writer = upload::write(writer, payload).await.map_err(failed)?;
         writer.finish().await.map_err(failed)?;
         Ok(PartId { content_id })

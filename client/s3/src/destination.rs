@@ -83,7 +83,8 @@ impl<'a> Destination<'a> {
         let (replaced, free) = tokio::try_join!(self.clear(), bucket.free_bytes(&self.parent))?;
         payload.limit(free.saturating_add(replaced), errors::over_quota)?;
         let (staged, options) = (bucket.new_staging_path()?, CreateOptions::default().parents(true));
-        let stored = payload.store(&bucket.client, &staged, options, store::change(None, changes));
+        let paths = (&staged, &self.object.path);
+        let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
         Ok((self.move_in(&staged, Vec::new()).await?, digests))
     }

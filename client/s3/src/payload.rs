@@ -130,7 +130,7 @@ impl Payload {
     pub(crate) async fn store(
         self,
         client: &Client,
-        path: &FsPath,
+        (path, salvaged_as): (&FsPath, &FsPath),
         options: CreateOptions,
         mut change: ChangeOptions,
     ) -> S3Result<(Metadata, Digests)> {
@@ -151,6 +151,7 @@ impl Payload {
             return Ok((created.map_err(from_cluster)?, digests));
         }
         let mut file = client.create(path, options).await.map_err(from_cluster)?;
+        file.salvage_as(salvaged_as.clone());
         let (digests, crc) = self.read_into(Some(&mut file)).await?;
         change
             .attributes

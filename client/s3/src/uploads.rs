@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _, future};
-use gabion_client::objects::{UPLOAD_KEY, new_upload_id, upload_began_ms};
+use gabion_client::objects::{UPLOAD_KEY, new_upload_id, salvaged_part_path, upload_began_ms};
 use gabion_client::{
     AttributeChange, AttributeFilter, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath, Metadata,
     SourceRange,
@@ -47,6 +47,7 @@ const STAGED_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 /// An upload that existed a moment ago.
 pub(crate) struct Upload<'a> {
     bucket: &'a Bucket,
+    object: &'a FsPath,
     path: FsPath,
     pub(crate) directory: Metadata,
 }
@@ -95,6 +96,7 @@ impl<'a> Upload<'a> {
         {
             return Ok(Self {
                 bucket,
+                object: &object.path,
                 path,
                 directory,
             });
@@ -121,8 +123,10 @@ impl<'a> Upload<'a> {
             replicas: self.replicas(),
             ..Default::default()
         };
+        let salvaged_as = salvaged_part_path(self.object, &self.directory.entry.name, number);
+        let paths = (&path, salvaged_as.as_ref().unwrap_or(&path));
         match payload
-            .store(&self.bucket.client, &path, options, store::change(None, Vec::new()))
+            .store(&self.bucket.client, paths, options, store::change(None, Vec::new()))
             .await
         {
             Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload(self.bucket).await),

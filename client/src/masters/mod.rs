@@ -6,6 +6,7 @@
 //! answer for long receives the request again.
 
 mod ask;
+mod cluster_level;
 mod command_batcher;
 mod endpoint;
 mod in_doubt;
@@ -25,6 +26,7 @@ use gabion_protocol::net::Dialer;
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
+use cluster_level::ClusterLevel;
 use command_batcher::CommandBatches;
 use endpoint::Endpoint;
 use in_doubt::InDoubt;
@@ -48,6 +50,7 @@ pub(crate) struct Masters {
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
     records: Sessions,
+    level: ClusterLevel,
     /// Commands that wait to be sent together.
     batches: Arc<CommandBatches>,
     /// For the tasks that send them.
@@ -101,6 +104,7 @@ impl Masters {
             fleet: Mutex::new(fleet),
             sessions: Sessions::default(),
             records: Sessions::default(),
+            level: ClusterLevel::default(),
             batches: Arc::default(),
             me: Weak::clone(me),
         })

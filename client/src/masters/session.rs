@@ -185,7 +185,11 @@ impl Masters {
                 defaults,
                 masters,
                 lifetime_ms,
-            } => (now, defaults, masters, lifetime_ms),
+                level,
+            } => {
+                self.level.learn(level);
+                (now, defaults, masters, lifetime_ms)
+            }
             // Older masters do not report the lifetime. Most of them use the default.
             Response::Session { now, defaults, masters } => (now, defaults, masters, SESSION_MS),
             _ => return Err(unexpected_from_master()),

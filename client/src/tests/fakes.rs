@@ -899,7 +899,10 @@ fn data_answer(
     let refused = |error| Some((Err(error), Bytes::new()));
     match request {
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
-        data::Request::Describe { .. } => panic!("a client copies nothing in the background"),
+        data::Request::Hints(_) => panic!("these masters report no feature level"),
+        data::Request::Describe { .. } | data::Request::DescribeReplica { .. } => {
+            panic!("a client copies nothing in the background")
+        }
         data::Request::ListReplicas { .. } => panic!("no test salvages files"),
         data::Request::OpenWrite(spec) => {
             if let Some(error) = chain_trouble(&state, &spec)? {

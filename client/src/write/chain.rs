@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use gabion_protocol::hint::{Hint, Origin};
 use gabion_protocol::ids::{Ino, ServerId};
 use gabion_protocol::messages::data::{Hop, WriteSpec};
 use gabion_protocol::messages::master::{ChunkGrant, Seal};
@@ -54,16 +55,24 @@ pub(super) struct Chain<'a> {
     pub(super) inner: &'a Arc<Inner>,
     /// The file for which the chunk is written.
     owner: Ino,
+    /// The write that the chunk is part of.
+    origin: &'a Origin,
     bytes_max: u64,
     pub(super) grant: &'a ChunkGrant,
     pub(super) servers: Vec<ServerId>,
 }
 
 impl<'a> Chain<'a> {
-    pub(super) fn new(inner: &'a Arc<Inner>, owner: Ino, bytes_max: u64, grant: &'a ChunkGrant) -> Self {
+    pub(super) fn new(
+        inner: &'a Arc<Inner>,
+        (owner, origin): (Ino, &'a Origin),
+        bytes_max: u64,
+        grant: &'a ChunkGrant,
+    ) -> Self {
         Self {
             inner,
             owner,
+            origin,
             bytes_max,
             grant,
             servers: grant.replicas.iter().map(|replica| replica.server).collect(),
@@ -104,6 +113,10 @@ impl<'a> Chain<'a> {
             owner: self.owner,
             file_offset,
             bytes_max: self.bytes_max,
+            hint: match self.inner.masters.stores_hints() {
+                true => self.origin.to_hint(),
+                false => Hint::default(),
+            },
         })
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::frame::{Frame, Kind};
+use gabion_protocol::hint::Origin;
 use gabion_protocol::ids::{ChunkId, Ino, UploadGeneration};
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::data::{FromServer, Request, Response, ToServer};
@@ -38,13 +39,18 @@ const BUSY_MAX: Duration = Duration::from_secs(1);
 const QUEUE: Duration = Duration::from_secs(1);
 
 /// Writes the packets of `feed` as one chunk, on one chain after another until one has sealed it.
-pub(super) async fn put_large(upload: Arc<Upload>, file_offset: u64, mut feed: Feed) -> Result<Seal, Error> {
+pub(super) async fn put_large(
+    upload: Arc<Upload>,
+    file_offset: u64,
+    origin: Origin,
+    mut feed: Feed,
+) -> Result<Seal, Error> {
     let mut attempts = Attempts::new(&upload.inner);
     let mut credited = 0;
     feed.wait_for_bytes().await?;
     loop {
         let grant = upload.grant().await?;
-        let chain = upload.chain(&grant);
+        let chain = upload.chain(&grant, &origin);
         let pushed = match Push::open(&upload, &chain, &mut feed, file_offset, &mut credited).await {
             Ok(push) => push.run().await,
             Err(failure) => Err(failure),
@@ -185,7 +191,9 @@ impl<'a> Push<'a> {
             let connection = chain.connect().await?;
             let mut stream = connection.open_stream(ACKS)?;
             let request = Request::OpenWrite(chain.spec(file_offset)?);
-            stream.send(Kind::DataRequest, &request, Bytes::new()).await?;
+            stream
+                .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
+                .await?;
             let frame = stream.receive().await.ok_or_else(lost)?;
             match read::<Answer<Response>>(&frame)?? {
                 Response::Opened { window_bytes } => Ok((stream, u64::from(window_bytes))),
@@ -368,12 +376,12 @@ async fn next_packet<'a>(
 }
 
 /// Writes a small chunk with a single request, on one chain after another until one has stored it.
-pub(super) async fn put_small(upload: &Arc<Upload>, packet: Packet) -> Result<Seal, Error> {
+pub(super) async fn put_small(upload: &Arc<Upload>, origin: Origin, packet: Packet) -> Result<Seal, Error> {
     let mut attempts = Attempts::new(&upload.inner);
     loop {
         upload.inner.bandwidth.enqueue(packet.bytes.len() as u64).wait().await;
         let grant = upload.grant().await?;
-        let chain = upload.chain(&grant);
+        let chain = upload.chain(&grant, &origin);
         match push_small(&chain, &packet).await {
             Ok(seal) => {
                 upload.advance(seal.length);
@@ -418,7 +426,8 @@ pub(super) async fn push_record(
         };
         let connection = chain.connect().await?;
         let wait = chain.inner.config.wait;
-        let call = connection.call(Kind::DataRequest, &request, packet.bytes.clone(), wait);
+        let message = request.with_hints();
+        let call = connection.call(Kind::DataRequest, &message, packet.bytes.clone(), wait);
         match call.await?.0 {
             Response::Appended { chunk, place } => Ok((chunk, place)),
             _ => Err(misunderstood()),

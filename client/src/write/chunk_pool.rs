@@ -9,12 +9,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::limits::GRANT_CHUNKS_MAX;
 use gabion_protocol::messages::master::{
     Change, ChangeOptions, FileChange, Op, PlacementRequest, RecordPosition, Replica, Response, Seal, SharedChunk,
     UploadOptions,
 };
+use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use super::chain::Chain;
@@ -129,20 +131,28 @@ impl ReadyChunks {
     }
 }
 
-/// Writes a file that consists of one small packet, and returns the answer.
+/// Writes a file that consists of one small packet, and returns the answer. Salvage gives it the name `hinted`.
 pub(super) async fn put_file(
     inner: &Arc<Inner>,
-    path: &FsPath,
+    (path, hinted): (&FsPath, &FsPath),
     options: &UploadOptions,
     packet: &Packet,
     change: Option<&ChangeOptions>,
 ) -> Result<Response, Error> {
     let defaults = inner.masters.session().await?.defaults();
     let replicas = options.replicas.unwrap_or(defaults.replicas);
+    let origin = Origin {
+        written_us: write_time_us(),
+        replicas,
+        position: Position::Upload {
+            length: Some(packet.bytes.len() as u64),
+        },
+        name: Some(FileName::absolute(hinted.clone())),
+    };
     let ready = inner.chunk_pools.of(replicas);
     let mut is_again = false;
     loop {
-        let (item, seal) = write_small_chunk(inner, &ready, replicas, None, packet).await?;
+        let (item, seal) = write_small_chunk(inner, &ready, &origin, None, packet).await?;
         let op = Op::PutFile {
             path: path.clone(),
             options: options.clone(),
@@ -171,14 +181,14 @@ pub(super) async fn put_file(
 pub(super) async fn put_into(
     inner: &Arc<Inner>,
     file: Ino,
-    replicas: u8,
+    origin: &Origin,
     packet: &Packet,
     op: impl Fn(Ino, UploadGeneration, Seal) -> Op,
 ) -> Result<Response, Error> {
-    let ready = inner.chunk_pools.of(replicas);
+    let ready = inner.chunk_pools.of(origin.replicas);
     let mut is_again = false;
     loop {
-        let (item, seal) = write_small_chunk(inner, &ready, replicas, Some(file), packet).await?;
+        let (item, seal) = write_small_chunk(inner, &ready, origin, Some(file), packet).await?;
         let op = op(item.pool.ino, item.pool.generation, seal);
         match item.pool.used(&inner.masters, op).await {
             // As in `put_file`. Other reasons for this error, such as a lost write lease, fail the second attempt as
@@ -201,19 +211,19 @@ pub(super) async fn put_into(
 pub(super) async fn append(
     inner: &Arc<Inner>,
     (file, lease): (Ino, Option<u64>),
-    replicas: u8,
+    origin: &Origin,
     packet: &Packet,
 ) -> Result<Response, Error> {
-    let ready = inner.chunk_pools.of(replicas);
+    let ready = inner.chunk_pools.of(origin.replicas);
     let (length, crc) = packet.sum();
     inner.bandwidth.enqueue(length).wait().await;
     let turn = inner.masters.record_turn().await?;
     let order = inner.masters.sign(&turn, (file, lease), length, crc);
-    let mut item = ready.get(inner, replicas).await?;
+    let mut item = ready.get(inner, origin.replicas).await?;
     item.grant
         .replicas
         .sort_by_key(|replica| placement::chain_order(file.0, replica.server));
-    let chain = Chain::new(inner, file, item.pool.chunk_bytes, &item.grant);
+    let chain = Chain::new(inner, (file, origin), item.pool.chunk_bytes, &item.grant);
     let pool = (item.pool.ino, item.pool.generation);
     let failure = match push_record(&chain, pool, order, packet).await {
         Ok((chunk, RecordPosition { offset, length })) => {
@@ -241,7 +251,7 @@ pub(super) async fn append(
     }
     let own = async {
         Attempts::new(inner).failed(&chain, failure, 0).await?;
-        write_small_chunk(inner, &ready, replicas, Some(file), packet).await
+        write_small_chunk(inner, &ready, origin, Some(file), packet).await
     };
     let stored: Result<_, Error> = own.await;
     let (item, seal) = stored.map_err(|error| turn.final_error(error.into_details()))?;
@@ -266,15 +276,16 @@ pub(super) async fn append(
 async fn write_small_chunk(
     inner: &Arc<Inner>,
     ready: &Arc<ReadyChunks>,
-    replicas: u8,
+    origin: &Origin,
     file: Option<Ino>,
     packet: &Packet,
 ) -> Result<(PooledChunk, Seal), Error> {
     let mut attempts = Attempts::new(inner);
     loop {
         inner.bandwidth.enqueue(packet.bytes.len() as u64).wait().await;
-        let item = ready.get(inner, replicas).await?;
-        let chain = Chain::new(inner, file.unwrap_or(item.file), item.pool.chunk_bytes, &item.grant);
+        let item = ready.get(inner, origin.replicas).await?;
+        let owner = file.unwrap_or(item.file);
+        let chain = Chain::new(inner, (owner, origin), item.pool.chunk_bytes, &item.grant);
         let failure = match push_small(&chain, packet).await {
             Ok(seal) => return Ok((item, seal)),
             Err(failure) => failure,

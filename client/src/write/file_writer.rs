@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Buffer;
+use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{
     ChangeOptions, Entry, Metadata, Op, Response, Seal, SizeHint, SpliceAt, UploadOptions,
 };
+use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -38,6 +40,8 @@ pub struct FileWriter {
     pub(super) inner: Arc<Inner>,
     pub(super) memory: OpenFile,
     path: FsPath,
+    /// The path that hints give the file, if it is not `path`.
+    hinted_path: Option<FsPath>,
     options: CreateOptions,
     pub(super) chunk_bytes: u64,
     /// The upload at the masters. It is opened with the first chunk if the file promises to be small: then it may need
@@ -97,6 +101,7 @@ impl FileWriter {
             inner: Arc::clone(inner),
             memory: inner.memory.open(OWN_BYTES),
             path: path.clone(),
+            hinted_path: None,
             options,
             chunk_bytes,
             upload: None,
@@ -154,6 +159,29 @@ impl FileWriter {
     #[must_use]
     pub fn path(&self) -> &FsPath {
         &self.path
+    }
+
+    /// Sets the path that salvage gives the file. Call it before the first write to a file whose own path is temporary.
+    #[doc(hidden)]
+    pub fn salvage_as(&mut self, path: FsPath) {
+        self.hinted_path = Some(path);
+    }
+
+    fn hinted_path(&self) -> &FsPath {
+        self.hinted_path.as_ref().unwrap_or(&self.path)
+    }
+
+    /// Returns the origin of a chunk of `upload` that begins now. `length` is that of the whole file, if it is known.
+    fn origin(&self, upload: &Upload, length: Option<u64>) -> Origin {
+        match &self.target {
+            Some(target) => target.origin(Position::Append),
+            None => Origin {
+                written_us: write_time_us(),
+                replicas: upload.replicas,
+                position: Position::Upload { length },
+                name: Some(FileName::absolute(self.hinted_path().clone())),
+            },
+        }
     }
 
     /// Returns the number of bytes written so far. They need not be stored yet.
@@ -351,7 +379,8 @@ impl FileWriter {
                 (feed.until(early_end), Some(kept))
             }
         };
-        self.jobs.spawn(chunk::put_large(upload, self.handed, feed));
+        let origin = self.origin(&upload, self.options.length_hint);
+        self.jobs.spawn(chunk::put_large(upload, self.handed, origin, feed));
         Ok(OpenChunk {
             pieces,
             length: 0,
@@ -466,7 +495,8 @@ impl FileWriter {
             return self.finish_small(first, options).await;
         };
         if let Some(first) = first {
-            let seal = chunk::put_small(&upload, first).await?;
+            let origin = self.origin(&upload, Some(first.bytes.len() as u64));
+            let seal = chunk::put_small(&upload, origin, first).await?;
             self.seals.add(seal);
         }
         self.seal_all().await?;
@@ -489,7 +519,8 @@ impl FileWriter {
             let op = publishing(Op::CreateFile { path, options }, &self.path, change);
             return Ok(self.inner.masters.command(op).await?);
         };
-        let answer = chunk_pool::put_file(&self.inner, &self.path, &options, &packet, change).await?;
+        let paths = (&self.path, self.hinted_path());
+        let answer = chunk_pool::put_file(&self.inner, paths, &options, &packet, change).await?;
         if let Some(progress) = &self.progress {
             progress(packet.bytes.len() as u64);
         }

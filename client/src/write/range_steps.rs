@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use gabion_protocol::checksum::{self, RunningCrc};
+use gabion_protocol::hint::WrittenRange;
 use gabion_protocol::limits::{FILE_BYTES_MAX, WRITE_RANGES_MAX};
 use gabion_protocol::messages::master::ChangedRange;
 use gabion_protocol::{ErrorCode, WireError};
@@ -131,6 +132,16 @@ impl Step {
                 }
             });
             ChangedRange { offset, length, crc }
+        };
+        self.0.chunk_by(RangeWrite::goes_on_with).map(range).collect()
+    }
+
+    /// Returns the ranges for the hint of the step's chunk.
+    pub(super) fn written(&self) -> Vec<WrittenRange> {
+        let range = |parts: &[RangeWrite]| WrittenRange {
+            offset: parts[0].offset(),
+            length: parts[parts.len() - 1].end() - parts[0].offset(),
+            is_hole: parts[0].bytes().is_none(),
         };
         self.0.chunk_by(RangeWrite::goes_on_with).map(range).collect()
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use gabion_protocol::hint::Position;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{
     ChangeOptions, EditAction, Metadata, RangeChanges, Response, SealedChunk, SpliceAt,
@@ -105,13 +106,16 @@ impl Target {
                 seal,
             }))
         };
+        // Before waiting for the turn, so that writes that are under way together get their times in order.
+        let origin = self.origin(Position::Ranges {
+            ranges: step.written(),
+            length: ending.length,
+        });
         let data = step.data();
         if data.iter().map(|part| part.len() as u64).sum::<u64>() <= SMALL_CHUNK_BYTES {
             turn.await?;
             return match packets_of(data).next() {
-                Some(packet) => {
-                    chunk_pool::put_into(&self.inner, self.file, self.replicas(), &packet, with_chunk).await
-                }
+                Some(packet) => chunk_pool::put_into(&self.inner, self.file, &origin, &packet, with_chunk).await,
                 None => Ok(self.inner.masters.command(op(None)).await?),
             };
         }
@@ -119,7 +123,7 @@ impl Target {
         let upload = cached.get(self).await?;
         let (ino, generation) = upload.owner();
         let sent = async {
-            let seal = seal_part(Arc::clone(&upload), 0, data).await?;
+            let seal = seal_part(Arc::clone(&upload), 0, origin, data).await?;
             turn.await?;
             Ok(upload.command(with_chunk(ino, generation, seal)).await?)
         };

@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use gabion_protocol::hint::{FileName, Origin, Position, WrittenRange};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::master::{
     AppendCommand, Change, FileChange, Op, Query, Response, Seal, SizeHint, SpliceAt, UploadOptions,
 };
+use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 use tokio::sync::mpsc;
 
@@ -29,6 +31,8 @@ pub(crate) struct Target {
     pub(crate) inner: Arc<Inner>,
     /// The path by which it was opened. It may have another one by now.
     pub(crate) path: FsPath,
+    /// The name that hints give the file.
+    pub(crate) name: Option<FileName>,
     pub(crate) file: Ino,
     /// The write lease, if this handle holds one.
     pub(crate) lease: Option<u64>,
@@ -49,6 +53,31 @@ impl Target {
 
     pub(super) fn replicas(&self) -> u8 {
         self.replicas.load(Ordering::Relaxed)
+    }
+
+    /// Returns the origin of a write to this file that begins now.
+    pub(super) fn origin(&self, position: Position) -> Origin {
+        Origin {
+            written_us: write_time_us(),
+            replicas: self.replicas(),
+            position,
+            name: self.name.clone(),
+        }
+    }
+
+    /// Returns the origin of `length` bytes that follow the first `skipped` ones of a splice.
+    fn splice_origin(&self, at: SpliceAt, skipped: usize, length: usize) -> Origin {
+        self.origin(match at {
+            SpliceAt::End => Position::Append,
+            SpliceAt::Offset(offset) => Position::Ranges {
+                ranges: vec![WrittenRange {
+                    offset: offset.saturating_add(skipped as u64),
+                    length: length as u64,
+                    is_hole: false,
+                }],
+                length: None,
+            },
+        })
     }
 
     /// Sets the length of the file, in as many steps as the masters need.
@@ -157,7 +186,8 @@ impl Target {
                 at,
             })
         };
-        let answer = chunk_pool::put_into(&self.inner, self.file, self.replicas(), packet, op).await?;
+        let origin = self.splice_origin(at, 0, packet.bytes.len());
+        let answer = chunk_pool::put_into(&self.inner, self.file, &origin, packet, op).await?;
         Ok(spliced(answer)?)
     }
 
@@ -182,7 +212,8 @@ impl Target {
 
     /// Appends what fits a small chunk, together with what others append at the same time.
     pub(super) async fn append_packet(&self, packet: &Packet) -> Result<u64, Error> {
-        let answer = chunk_pool::append(&self.inner, (self.file, self.lease), self.replicas(), packet).await;
+        let origin = self.origin(Position::Append);
+        let answer = chunk_pool::append(&self.inner, (self.file, self.lease), &origin, packet).await;
         match answer {
             // Nothing was appended. The chunk may have been that of another writer, which has given it up: with a chunk
             // of its own, this client succeeds or gets a better error.
@@ -210,7 +241,8 @@ impl Target {
         let jobs = (0..chunks).map(|n| {
             let begin = n * chunk_bytes;
             let part = bytes.slice(begin..bytes.len().min(begin + chunk_bytes));
-            seal_part(Arc::clone(&upload), begin as u64, vec![part])
+            let origin = self.splice_origin(at, begin, part.len());
+            seal_part(Arc::clone(&upload), begin as u64, origin, vec![part])
         });
         let in_flight = self.inner.config.chunks_in_flight.max(1);
         let sealed = futures_util::stream::iter(jobs)
@@ -241,10 +273,15 @@ fn depends_on_path(code: ErrorCode) -> bool {
 }
 
 /// Writes and seals one chunk, which holds `parts` one after the other.
-pub(super) async fn seal_part(upload: Arc<Upload>, file_offset: u64, parts: Vec<Bytes>) -> Result<Seal, Error> {
+pub(super) async fn seal_part(
+    upload: Arc<Upload>,
+    file_offset: u64,
+    origin: Origin,
+    parts: Vec<Bytes>,
+) -> Result<Seal, Error> {
     let mut packets = packets_of(parts).peekable();
     if let Some(packet) = packets.next_if(|first| first.bytes.len() as u64 <= SMALL_CHUNK_BYTES) {
-        let seal = chunk::put_small(&upload, packet).await?;
+        let seal = chunk::put_small(&upload, origin, packet).await?;
         return Ok(Seal { file_offset, ..seal });
     }
     let (pieces, live) = mpsc::channel(QUEUE_PACKETS);
@@ -258,7 +295,7 @@ pub(super) async fn seal_part(upload: Arc<Upload>, file_offset: u64, parts: Vec<
         }
         let _ = pieces.send(Piece::End).await;
     };
-    tokio::join!(chunk::put_large(upload, file_offset, feed), feeding).0
+    tokio::join!(chunk::put_large(upload, file_offset, origin, feed), feeding).0
 }
 
 /// Cuts `parts` into packets, all but the last of full length. Bytes are copied only where a packet spans parts.

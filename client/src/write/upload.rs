@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::checksum::RunningCrc;
+use gabion_protocol::hint::Origin;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, UploadGeneration};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, RESUME_MS};
 use gabion_protocol::messages::master::{
@@ -38,7 +39,7 @@ pub(super) struct Upload {
     generation: UploadGeneration,
     session: Arc<Session>,
     pub(super) chunk_bytes: u64,
-    replicas: u8,
+    pub(super) replicas: u8,
     /// Number of chunks that it will take in all, if its length is known.
     chunks_total: Option<u64>,
     /// Whether the masters keep the upload for the next client when this one fails.
@@ -437,8 +438,8 @@ impl Upload {
     }
 
     /// Returns the chain of chunkservers of a granted chunk.
-    pub(super) fn chain<'a>(&'a self, grant: &'a ChunkGrant) -> Chain<'a> {
-        Chain::new(&self.inner, self.file, self.chunk_bytes, grant)
+    pub(super) fn chain<'a>(&'a self, grant: &'a ChunkGrant, origin: &'a Origin) -> Chain<'a> {
+        Chain::new(&self.inner, (self.file, origin), self.chunk_bytes, grant)
     }
 
     /// Ends an upload that will not be finished. The masters are told if they answer in time; otherwise its lease ends

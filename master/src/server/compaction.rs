@@ -10,10 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
+use gabion_protocol::hello::LEVEL_HINTS;
+use gabion_protocol::hint::{FileName, Hint, Origin, Position};
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId};
 use gabion_protocol::limits::{COMPACTIONS_PER_SERVER_MAX, MERGE_SOURCES_MAX};
 use gabion_protocol::messages::master::{CompactOrder, CompactionInput, Order, Response};
-use gabion_protocol::process::monotonic;
+use gabion_protocol::path::FsPath;
+use gabion_protocol::process::{monotonic, write_time_us};
 
 use super::access::{OrderAccess, Signer};
 use super::memory::compactions::CompactionReports;
@@ -230,10 +233,28 @@ pub(super) fn compact_orders(
         if orders.len() < COMPACTIONS_PER_SERVER_MAX
             && let Some(order) = compact_order(rows, access, built, id, &row)?
         {
-            orders.push(Order::Compact(order));
+            orders.push(match hint(rows, id, row.file)? {
+                Some(hint) => Order::CompactWithHint(order, hint),
+                None => Order::Compact(order),
+            });
         }
     }
     Ok(orders)
+}
+
+/// Returns the hint for the large chunk `id` of `file`; `None` if the cluster stores no hints yet.
+fn hint(rows: &dyn Rows, id: ChunkId, file: Ino) -> Result<Option<Hint>, RowsError> {
+    if read::level(rows)? < LEVEL_HINTS {
+        return Ok(None);
+    }
+    let path = read::path_of(rows, file)?.and_then(|path| FsPath::parse(&path).ok());
+    let origin = Origin {
+        written_us: write_time_us(),
+        replicas: read::chunk(rows, id)?.map_or(0, |chunk| chunk.wanted),
+        position: Position::Compaction,
+        name: path.map(FileName::absolute),
+    };
+    Ok(Some(origin.to_hint()))
 }
 
 /// Returns the order to build a chunkserver's replica of the large chunk `id`; `None` if there is nothing to build.
@@ -268,6 +289,7 @@ fn compact_order(
         file_offset: row.offset,
         pieces,
         accesses: signer.accesses(),
+        hint: Hint::default(),
     }))
 }
 

@@ -179,15 +179,20 @@ impl Master {
 
     /// Returns state time for a new session, the cluster's defaults, and the masters' addresses. Only the leader
     /// answers: a master that lags could name a time so old that the session is refused. With `is_timed`, the answer
-    /// includes the lifetime of sessions.
+    /// includes the lifetime of sessions and the feature level.
     pub(super) async fn open_session(&self, is_timed: bool) -> Result<Response, WireError> {
         let read = |view: &View| {
             // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
             read::trash_terms(view)?.ok_or_else(just_beginning)?;
             let settings = read::cluster(view)?.ok_or_else(just_beginning)?.settings;
-            Ok((read::now(view)?, defaults(view)?, settings.session_ms))
+            Ok((
+                read::now(view)?,
+                defaults(view)?,
+                settings.session_ms,
+                read::level(view)?,
+            ))
         };
-        let (now, defaults, lifetime_ms) = read_view(self.view().await?, read).await?;
+        let (now, defaults, lifetime_ms, level) = read_view(self.view().await?, read).await?;
         let masters = self.members();
         Ok(match is_timed {
             true => Response::TimedSession {
@@ -195,6 +200,7 @@ impl Master {
                 defaults,
                 masters,
                 lifetime_ms,
+                level,
             },
             false => Response::Session { now, defaults, masters },
         })

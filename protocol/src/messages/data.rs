@@ -4,6 +4,8 @@
 //! [`FromServer`] frames flow up on the same stream id until `Sealed`, `Failed` or an abort. Everything else is one
 //! request and one answer.
 
+mod hints;
+
 use serde::{Deserialize, Serialize};
 
 use crate::error::WireError;
@@ -39,6 +41,9 @@ pub struct WriteSpec {
     pub file_offset: u64,
     /// The most bytes that the chunk may take.
     pub bytes_max: u64,
+    /// What is stored beside the chunk for salvage. It is not encoded here, but travels in [`Request::Hints`].
+    #[serde(skip)]
+    pub hint: Hint,
 }
 
 /// A small chunk that travels with others of the same chain.
@@ -119,6 +124,15 @@ pub enum Request {
         /// About how many records the page may have.
         limit: u32,
     },
+    /// The hints for the chunks of a write request, which follows in the same message. It is sent only once the cluster has
+    /// [`crate::hello::LEVEL_HINTS`]. See [`Request::with_hints`] and [`Request::decode`].
+    Hints(Vec<Hint>),
+    /// As [`Self::Describe`], but answered with [`Response::Replica`], which includes the hint. Servers know it from
+    /// [`crate::hello::LEVEL_HINTS`] on.
+    DescribeReplica {
+        /// The right to read the chunk.
+        token: Token,
+    },
 }
 
 /// The answer to a [`Request`].
@@ -173,6 +187,8 @@ pub enum Response {
     SealedEach(Vec<Result<(u64, u32), WireError>>),
     /// A page of the server's replicas.
     Replicas(ReplicaPage),
+    /// What the server's index records of a sealed replica.
+    Replica(ReplicaRecord),
 }
 
 /// A page of the replicas that a chunkserver holds.

@@ -157,6 +157,7 @@ fn golden_messages() {
     all.extend(recovery::recovery());
     all.extend(settings::settings());
     all.extend(addresses::addresses());
+    all.extend(salvage::hints());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);
@@ -175,7 +176,7 @@ proptest! {
     fn any_bytes_decode_or_fail(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = decode::<master::Request>(&bytes);
         let _ = decode::<Answer<master::Response>>(&bytes);
-        let _ = decode::<data::Request>(&bytes);
+        let _ = data::Request::decode(&bytes);
         let _ = decode::<Answer<data::Response>>(&bytes);
         let _ = decode::<data::ToServer>(&bytes);
         let _ = decode::<data::FromServer>(&bytes);

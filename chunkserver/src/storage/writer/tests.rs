@@ -22,6 +22,7 @@ fn record(counter: u64) -> Record {
         length: bytes(counter).len() as u64,
         crc: crcs[0],
         crcs,
+        hint: Default::default(),
     }
 }
 

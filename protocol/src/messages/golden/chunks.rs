@@ -14,6 +14,7 @@ pub(super) fn write_spec() -> data::WriteSpec {
         owner: Ino(2),
         file_offset: 3,
         bytes_max: 4,
+        hint: Default::default(),
     }
 }
 

@@ -25,6 +25,7 @@ pub(super) fn merges() -> Vec<String> {
         file_offset: 303,
         pieces: vec![piece(None), piece(Some(6))],
         accesses: vec![access()],
+        hint: Default::default(),
     };
     let response = Response::Merges {
         done: 300,
@@ -76,6 +77,7 @@ fn the_largest_orders_fit_a_message() {
         file_offset: 1 << 50,
         pieces: vec![piece; COMPACTION_INPUTS_MAX],
         accesses: vec![access(); 64],
+        hint: Default::default(),
     });
     let bytes = encode(&order).len() * COMPACTIONS_PER_SERVER_MAX;
     assert!(bytes < MESSAGE_BYTES_MAX * 3 / 4, "{bytes}");

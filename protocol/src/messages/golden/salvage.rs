@@ -3,6 +3,20 @@
 use super::*;
 use crate::hint::Hint;
 
+fn record(state: data::Stored) -> data::ReplicaRecord {
+    data::ReplicaRecord {
+        chunk: token().grant.chunk,
+        replica: ReplicaNumber(2),
+        state,
+        generation: Generation(3),
+        owner: Ino(4),
+        file_offset: 5,
+        length: 6,
+        crc: 7,
+        hint: Hint(vec![8]),
+    }
+}
+
 pub(super) fn salvage() -> Vec<String> {
     let (chunk, path) = (token().grant.chunk, FsPath::parse("/s").unwrap());
     let extent = master::SalvagedExtent {
@@ -61,17 +75,7 @@ pub(super) fn salvage() -> Vec<String> {
         limit: 3,
     };
     let states = [data::Stored::Sealed, data::Stored::Unsealed, data::Stored::Damaged];
-    let records = states.map(|state| data::ReplicaRecord {
-        chunk,
-        replica: ReplicaNumber(2),
-        state,
-        generation: Generation(3),
-        owner: Ino(4),
-        file_offset: 5,
-        length: 6,
-        crc: 7,
-        hint: Hint(vec![8]),
-    });
+    let records = states.map(record);
     let page = data::ReplicaPage {
         records: records.to_vec(),
         next: Some(chunk),
@@ -83,4 +87,58 @@ pub(super) fn salvage() -> Vec<String> {
     all.extend(lines("data request", &[list]));
     all.extend(lines("data response", &[data::Response::Replicas(page)]));
     all
+}
+
+fn hinted(hints: &[&[u8]]) -> data::Request {
+    let chunk = |hint: &&[u8]| data::SmallChunk {
+        spec: data::WriteSpec {
+            chunk: token().grant.chunk,
+            generation: Generation(1),
+            chain: Vec::new(),
+            owner: Ino(2),
+            file_offset: 3,
+            bytes_max: 4,
+            hint: Hint(hint.to_vec()),
+        },
+        length: 5,
+        crcs: Vec::new(),
+    };
+    data::Request::PutEach(hints.iter().map(chunk).collect())
+}
+
+pub(super) fn hints() -> Vec<String> {
+    let order = master::CompactOrder {
+        chunk: token().grant.chunk,
+        generation: Generation(1),
+        replica: ReplicaNumber(2),
+        owner: Ino(3),
+        file_offset: 4,
+        pieces: Vec::new(),
+        accesses: Vec::new(),
+        hint: Hint::default(),
+    };
+    let write = encode(&hinted(&[&[], &[7]]).with_hints());
+    let mut all = vec![format!("data request {}", hex(&write))];
+    all.extend(lines(
+        "data request",
+        &[data::Request::DescribeReplica { token: token() }],
+    ));
+    all.extend(lines(
+        "data response",
+        &[data::Response::Replica(record(data::Stored::Sealed))],
+    ));
+    all.extend(lines("order", &[master::Order::CompactWithHint(order, Hint(vec![5]))]));
+    all
+}
+
+#[test]
+fn each_chunk_gets_its_own_hint_and_a_request_without_hints_keeps_its_bytes() {
+    let (plain, request) = (hinted(&[&[], &[]]), hinted(&[&[], &[7]]));
+    assert_eq!(encode(&plain.with_hints()), encode(&plain));
+    for request in [plain.clone(), request] {
+        let bytes = encode(&request.with_hints());
+        assert_eq!(data::Request::decode(&bytes), Ok(request));
+    }
+    let too_few = (data::Request::Hints(vec![Hint::default()]), plain);
+    assert!(data::Request::decode(&encode(&too_few)).is_err());
 }

@@ -13,6 +13,7 @@ pub(super) fn timed() -> Vec<String> {
         },
         masters: vec![(MasterId(5), "m".to_owned())],
         lifetime_ms: 6,
+        level: 7,
     };
     let mut all = lines("master request", &[Request::OpenTimedSession]);
     all.extend(lines("master response", &[session]));

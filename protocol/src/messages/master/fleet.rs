@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::hint::Hint;
 use crate::ids::{ChunkId, Epoch, Generation, Incarnation, Ino, ReplicaNumber, ServerId};
 use crate::keys::Ticket;
 use crate::token::Token;
@@ -88,6 +89,8 @@ pub enum Order {
     /// Make this replica of a large chunk that will replace small ones: the masters have logged its row. Repeated with
     /// each heartbeat until a result is reported.
     Compact(CompactOrder),
+    /// As [`Self::Compact`], with the hint to store beside the chunk. Needs [`crate::hello::LEVEL_HINTS`].
+    CompactWithHint(CompactOrder, Hint),
 }
 
 /// An order to make a replica of a sealed chunk from others.
@@ -134,6 +137,9 @@ pub struct CompactOrder {
     pub pieces: Vec<CompactionInput>,
     /// How to reach the chunkservers of all parts.
     pub accesses: Vec<ServerAccess>,
+    /// What is stored beside the chunk for salvage. It is not encoded here, but travels in [`Order::CompactWithHint`].
+    #[serde(skip)]
+    pub hint: Hint,
 }
 
 /// A part of a sealed chunk that compaction reads.

@@ -527,6 +527,8 @@ pub enum Response {
         masters: Vec<(MasterId, String)>,
         /// How long the masters remember a session that sends no command, in milliseconds.
         lifetime_ms: u64,
+        /// The cluster's feature level.
+        level: u32,
     },
     /// What the masters know about each chunk that was asked for.
     ChunkLookups(Vec<ChunkLookup>),

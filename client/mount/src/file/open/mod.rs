@@ -107,7 +107,8 @@ impl OpenFiles {
         if let Some(file) = table.get(&node).and_then(Weak::upgrade) {
             return Ok(file);
         }
-        let writer = (!place.is_in_snapshot()).then(|| context.writer.file(found));
+        let directory = || context.probable_path(found.parent?);
+        let writer = (!place.is_in_snapshot()).then(|| context.writer.file_in(found, directory()));
         let mut view = View::new(found.clone(), asked, context.cache.take_pages(node));
         if context.cache.has_changed(node, asked) {
             view.expire();

@@ -1,0 +1,59 @@
+//! The cluster's feature level, as far as this client knows it. It decides whether writes carry hints.
+
+use std::time::{Duration, Instant};
+
+use gabion_protocol::hello::LEVEL_HINTS;
+use gabion_protocol::messages::master::{Request, Response};
+use parking_lot::Mutex;
+
+use super::Masters;
+
+/// How often a client that writes asks whether an upgrade was finished. A busy client never opens another session.
+const RECHECK: Duration = Duration::from_secs(60);
+
+/// The highest level that a master has reported, and when the masters were last asked.
+#[derive(Debug)]
+pub(super) struct ClusterLevel(Mutex<(u32, Instant)>);
+
+impl Default for ClusterLevel {
+    fn default() -> Self {
+        Self(Mutex::new((0, Instant::now())))
+    }
+}
+
+impl ClusterLevel {
+    pub(super) fn learn(&self, level: u32) {
+        let (known, _) = &mut *self.0.lock();
+        *known = level.max(*known);
+    }
+
+    /// Returns whether it is time to ask again. Only one caller is told so.
+    fn is_due(&self) -> bool {
+        let (_, asked) = &mut *self.0.lock();
+        let is_due = asked.elapsed() >= RECHECK;
+        if is_due {
+            *asked = Instant::now();
+        }
+        is_due
+    }
+}
+
+impl Masters {
+    /// Returns whether the cluster is known to store hints. It never waits: if the answer may be outdated, the masters are
+    /// asked in the background.
+    pub(crate) fn stores_hints(&self) -> bool {
+        if self.level.0.lock().0 >= LEVEL_HINTS {
+            return true;
+        }
+        if self.level.is_due()
+            && let Some(masters) = self.me.upgrade()
+        {
+            tokio::spawn(async move {
+                if let Ok(Response::TimedSession { level, .. }) = masters.ask(Request::OpenTimedSession).await {
+                    masters.level.learn(level);
+                }
+            });
+        }
+        false
+    }
+}
