@@ -60,7 +60,6 @@ mod restart;
 mod resume;
 mod s3;
 mod s3_clients;
-mod salvage;
 mod scrub;
 mod serial;
 mod settings;

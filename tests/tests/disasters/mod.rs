@@ -10,6 +10,7 @@ mod backups;
 mod former_masters;
 mod procedure;
 mod restores;
+mod salvage;
 
 use std::path::{Path, PathBuf};
 
