@@ -16,6 +16,9 @@ use crate::state::{chunks, servers};
 /// Returns whether `server` may get a row for a replica that it holds: the replica is from before the last restore, its chunk is
 /// in use, and the server has no other replica of the chunk, or only an older one that this one has replaced.
 ///
+/// Repair may have chosen the server as a target before the replica was found. That attempt is no obstacle: it fails as long as
+/// the replica is there, and repair would repeat it for ever.
+///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn is_adoptable(rows: &dyn Rows, server: ServerId, (chunk, number): ReplicaId) -> Result<bool, RowsError> {
@@ -26,7 +29,10 @@ pub fn is_adoptable(rows: &dyn Rows, server: ServerId, (chunk, number): ReplicaI
         return Ok(false);
     };
     let is_replaced = |own: &Replica| own.state == ReplicaState::Live && own.number < number;
-    let has_place = |other: &Replica| other.number != number && (other.server != server || is_replaced(other));
+    let is_later_attempt = |own: &Replica| own.state != ReplicaState::Live && own.number > number;
+    let has_place = |other: &Replica| {
+        other.number != number && (other.server != server || is_replaced(other) || is_later_attempt(other))
+    };
     Ok(row.replicas.len() < REPLICAS_MAX
         && row.replicas.iter().all(has_place)
         && key::get(rows, &ServerKey(server))?.is_some()
@@ -42,7 +48,11 @@ pub(super) fn adopt(tx: &mut Tx<'_>, server: ServerId, replicas: &[ReplicaId]) -
         }
         let old = tx.require(&ChunkKey(chunk))?;
         let mut new = old.clone();
-        new.replicas.retain(|replica| replica.server != server);
+        new.replicas
+            .retain(|replica| replica.server != server || replica.state != ReplicaState::Live);
+        for attempt in new.replicas.iter_mut().filter(|replica| replica.server == server) {
+            attempt.state = ReplicaState::Dropping;
+        }
         let state = ReplicaState::Live;
         new.replicas.push(Replica { server, number, state });
         chunks::change(tx, chunk, &old, Some(&new))?;
