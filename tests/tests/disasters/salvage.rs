@@ -326,7 +326,8 @@ fn the_data_of_fba1805_is_salvaged_by_inode_number() {
     cluster.start_all();
     cluster.wait_ready();
     // Until the upgrade is finished, the former release must be able to read every record. So this file gets no hint.
-    upload(&cluster, "/at-level-2", 100);
+    let new = cluster.gabion().args(["upload", "-", "/at-level-2"]);
+    new.run_with(b"no hint").ok();
     salvage(&cluster).run().fails(1, &["upgrade finish"]);
     restore(&mut cluster, false);
 
