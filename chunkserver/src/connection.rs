@@ -229,7 +229,15 @@ impl ConnectionHandler {
                 });
             }
             Request::DescribeReplica { token } => {
+                let asker = self.connection.peer().introduction.identity.clone();
                 self.spawn(Operation::Other, room, stream, async move {
+                    // The hint names the file that the chunk was written for, which a reader of a copy need not know.
+                    if asker.role == Role::Client {
+                        return Err(WireError::new(
+                            ErrorCode::WrongRole,
+                            format!("{asker} may not read hints"),
+                        ));
+                    }
                     describe(&pipeline, &token).await.map(Response::Replica)
                 });
             }

@@ -42,7 +42,12 @@ impl BatchItem for WaitingChunk {
 
     fn bytes(&self) -> u64 {
         let addresses: usize = self.chunk.spec.chain.iter().map(|hop| hop.address.len()).sum();
-        let weight = self.chunk.packet.bytes().len().max(addresses * ADDRESS_WEIGHT);
+        let weight = self
+            .chunk
+            .packet
+            .bytes()
+            .len()
+            .max((addresses + self.chunk.spec.hint.0.len()) * ADDRESS_WEIGHT);
         weight.min(PACKET_BYTES) as u64
     }
 

@@ -9,6 +9,7 @@ use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{
     ChangeOptions, EditAction, Metadata, RangeChanges, Response, SealedChunk, SpliceAt,
 };
+use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use super::chunk_pool;
@@ -47,12 +48,19 @@ impl Target {
                 return Err(Error::new(ErrorCode::LimitExceeded, message));
             }
             let (last, plain, mut to_cut) = (Ending { length, options }, Ending::default(), length);
+            // All steps get their times now, so that salvage puts them before a later write that is under way at the same time.
+            let mut written_us = write_time_us();
             loop {
                 let step = left.pop().unwrap_or_default();
+                written_us += 1;
                 let ending = if left.is_empty() { &last } else { &plain };
-                let answer = match self.write_step(uploads, &step, ending, turn.clone()).await {
+                let answer = match self
+                    .write_step(uploads, (&step, written_us), ending, turn.clone())
+                    .await
+                {
                     Err(error) if self.should_retry(&error).await => {
-                        self.write_step(uploads, &step, ending, turn.clone()).await
+                        self.write_step(uploads, (&step, written_us), ending, turn.clone())
+                            .await
                     }
                     answer => answer,
                 };
@@ -81,7 +89,7 @@ impl Target {
     async fn write_step(
         &self,
         uploads: &CachedUploads,
-        step: &Step,
+        (step, written_us): (&Step, u64),
         ending: &Ending,
         turn: Shared<Turn<'_>>,
     ) -> Result<Response, Error> {
@@ -106,11 +114,11 @@ impl Target {
                 seal,
             }))
         };
-        // Before waiting for the turn, so that writes that are under way together get their times in order.
-        let origin = self.origin(Position::Ranges {
+        let mut origin = self.origin(Position::Ranges {
             ranges: step.written(),
             length: ending.length,
         });
+        origin.written_us = written_us;
         let data = step.data();
         if data.iter().map(|part| part.len() as u64).sum::<u64>() <= SMALL_CHUNK_BYTES {
             turn.await?;

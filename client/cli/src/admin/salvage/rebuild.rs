@@ -143,7 +143,7 @@ impl Rebuilder<'_> {
                 file.notes.insert(Note::Superseded);
             }
         }
-        // With fewer replicas than were found, repair would remove the others.
+        // If nothing says how many replicas the file had, repair must not remove any of those that were found.
         let found = file.pieces.iter().map(|piece| piece.found.replicas.len()).max();
         let found = u8::try_from(found.unwrap_or(1)).unwrap_or(u8::MAX);
         let wanted = known.map(|known| known.replicas);
@@ -153,7 +153,9 @@ impl Rebuilder<'_> {
             original: self.original(name).await?,
             lost: lost_chunks(file.pieces, &files),
             files,
-            replicas: wanted.unwrap_or(self.default_replicas).max(found).min(REPLICAS_MAX),
+            replicas: wanted
+                .unwrap_or_else(|| self.default_replicas.max(found))
+                .clamp(1, REPLICAS_MAX),
             modified_ms: origin.and_then(|origin| i64::try_from(origin.written_us / 1000).ok()),
         })
     }
