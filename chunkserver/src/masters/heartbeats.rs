@@ -35,6 +35,8 @@ const AGAIN_FIRST: Duration = Duration::from_millis(30);
 const DROPS_AT_A_TIME: usize = 64;
 /// Time between two log lines about refusals for the same reason.
 const REFUSED_AGAIN: Duration = Duration::from_secs(600);
+/// More starts than a copy of this server can have counted while it ran in its place.
+const STARTS_OF_A_COPY_MAX: u64 = 1 << 20;
 /// Timeout for connecting to a master.
 const DIAL: Duration = Duration::from_secs(2);
 
@@ -52,8 +54,13 @@ impl Masters {
             let mut tasks = JoinSet::new();
             tasks.spawn(run_drop_orders(self.clone(), dropping, waiting));
             tasks.spawn(self.clone().run_rechecks());
+            let mut was_displaced = false;
             loop {
                 let server = self.register().await?;
+                // The masters remember the copy's starts, and would take this directory for an outdated one at its next start.
+                if std::mem::replace(&mut was_displaced, true) {
+                    self.0.store.skip_starts(STARTS_OF_A_COPY_MAX).await?;
+                }
                 let mut heartbeats = JoinSet::new();
                 tokio::select! {
                     biased;

@@ -424,6 +424,13 @@ impl Disk {
         })
     }
 
+    /// Raises the number of starts in `disk.id` to at least `boot`.
+    pub(crate) fn raise_boot(&self, boot: u64) -> Result<(), DiskError> {
+        let identity = self.identity();
+        let boot = boot.max(identity.boot);
+        self.set_identity(DiskIdentity { boot, ..identity })
+    }
+
     /// Takes `gone` off the list of the server's disks in `disk.id`. This disk itself always stays on it.
     pub(super) fn forget_disks(&self, gone: &BTreeSet<DiskId>) -> Result<(), DiskError> {
         let mut identity = self.identity();

@@ -181,6 +181,20 @@ impl Store {
         self.on_all_disks(remember).await
     }
 
+    /// Counts `starts` more starts of this server, and returns as soon as one disk has stored that.
+    ///
+    /// # Errors
+    /// The error of a disk if every one failed to store it.
+    pub async fn skip_starts(&self, starts: u64) -> Result<(), DiskError> {
+        let boot = self.identity()?.boot.saturating_add(starts);
+        let remember = |disk: Arc<Disk>| async move {
+            let this = Arc::clone(&disk);
+            let stored = disk.writes.run(move || this.raise_boot(boot)).await;
+            stored.inspect_err(|error| disk.record_write_error(error))
+        };
+        self.on_all_disks(remember).await
+    }
+
     /// Runs `remember` on each disk in service and returns as soon as one has succeeded. That is enough, because the disks are
     /// compared with each other at the next start: the others follow, and a disk that hangs or fails delays no caller.
     async fn on_all_disks<W>(&self, remember: impl Fn(Arc<Disk>) -> W) -> Result<(), DiskError>

@@ -196,6 +196,8 @@ pub struct HealthSettings {
     pub grace_max: Span,
     /// The last backup is old after this time; 0 turns the check off.
     pub backup_age: Span,
+    /// Whether the masters check that the addresses which servers advertise to clients can be reached.
+    pub probe_addresses: bool,
 }
 
 impl HealthSettings {
@@ -217,6 +219,7 @@ impl Default for HealthSettings {
             free_percent: defaults.free_percent,
             scrub_age: Span(defaults.scrub_age),
             grace_max: Span(defaults.grace_max),
+            probe_addresses: true,
             // One nightly backup may fail without a warning.
             backup_age: Span::from_millis(50 * 60 * 60 * 1000),
         }

@@ -10,9 +10,9 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::ids::{ClusterId, Timeline};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::output;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
+use gabion_protocol::{mounts, output};
 
 use super::error::Failed;
 use super::source::{Kind, Source};
@@ -81,6 +81,10 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         error.help("a restore needs the cluster's original root key, which backups do not contain")
     })?;
     check_user(&config.dir)?;
+    // Mounting the disk later would hide the restored state, and everything that the master has acknowledged since.
+    mounts::require_mounted(&config.dir).map_err(|missing| {
+        WireError::new(ErrorCode::InvalidArgument, missing.to_string()).help("mount it, then run the command again")
+    })?;
     let memory = Memory::new(MemoryLimits::default());
     // Without --apply nothing is created, but a directory that exists is locked, so that a running master is noticed.
     let target = (arguments.apply || Survivor::is_at(&config.dir)).then(|| Locked::new(&config.dir));

@@ -15,7 +15,7 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::{Observations, Overview};
 use gabion_protocol::hello::{PeerInfo, Target};
-use gabion_protocol::ids::{MasterId, ServerId, StateTime};
+use gabion_protocol::ids::{MasterId, ServerId, StateTime, Timeline};
 use gabion_protocol::keys::{Identity, Role, unwrap_connection_key};
 use gabion_protocol::limits::NAME_BYTES_MAX;
 use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query, Request, Response, Status};
@@ -100,7 +100,8 @@ impl Master {
         let numbers: Vec<_> = servers.iter().map(|(id, _)| *id).collect();
         self.fleet.set_registered(&numbers, monotonic());
         let is_leading = self.recent_leader().is_some_and(|(id, _)| id == self.id.0);
-        servers.retain(|(_, row)| is_leading && !row.retired);
+        let probes_them = is_leading && self.settings().health.probe_addresses;
+        servers.retain(|(_, row)| probes_them && !row.retired);
         let due = self.servers_due(&servers);
         if !due.is_empty() {
             let now = self.read_stale(|view| read::now(view)).await?;
@@ -149,7 +150,8 @@ impl Master {
     async fn probe_members(&self) {
         let is_leading = self.recent_leader().is_some_and(|(id, _)| id == self.id.0);
         let mut due = self.members();
-        due.retain(|(id, _)| is_leading || *id == self.id);
+        let is_on = self.settings().health.probe_addresses;
+        due.retain(|(id, _)| is_on && (is_leading || *id == self.id));
         {
             let histories = &mut self.memory.probes.lock().masters;
             histories.retain(|id, _| due.iter().any(|(member, _)| member == id));
@@ -196,10 +198,13 @@ impl Master {
             let Some(status) = status else { continue };
             let (id, voters) = (status.answered_by, self.raft.metrics().voters);
             // A member may be listed under another name, and a removed master still knows the others.
-            let is_related = status.masters.iter().any(|master| {
-                let ours = voters.get(&master.id.0);
-                ours.is_some_and(|ours| ours.raft_address == master.raft_address)
-            });
+            // Masters that a restore has replaced may know the restored one too.
+            let is_of_this_timeline = Timeline::of_number(status.term) == Timeline::of_number(self.raft.metrics().term);
+            let is_related = is_of_this_timeline
+                && status.masters.iter().any(|master| {
+                    let ours = voters.get(&master.id.0);
+                    ours.is_some_and(|ours| ours.raft_address == master.raft_address)
+                });
             let subject = subject(&format!("m{id}"), address);
             if status.leader.is_some() && !status.masters.is_empty() && !is_related {
                 let names: Vec<_> = status.masters.iter().map(|master| format!("m{}", master.id)).collect();

@@ -68,6 +68,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("health.free_percent", Online),
     setting("health.scrub_age", Online),
     setting("health.backup_age", Online),
+    setting("health.probe_addresses", Online),
     setting("health.grace_max", Online),
     setting("memory.cache", Restart),
     setting("memory.write_buffer", Restart),

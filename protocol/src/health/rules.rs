@@ -531,7 +531,9 @@ fn switched_off(overview: &Overview, observations: &Observations) -> Option<Find
         all.extend(drained.map(|disk| (format!("{name} drains its disk {}", disk.directory), "admin disk list")));
     }
     for (name, number) in &observations.retired {
-        let what = format!("the former {name} (number {number}) is not removed yet");
+        let what = format!(
+            "the former {name} (number {number}) is not removed yet; first check that the disks of {name} are mounted"
+        );
         all.push((what, "admin server list"));
     }
     if overview.work.is_balance_stopped {

@@ -62,7 +62,13 @@ impl RaftHandle {
             ("client", Role::Client, &report.client, &mut node.client_address),
         ] {
             let Some(own) = own else { continue };
-            match choice::check(own, address, |address| self.probe(report, role, address)).await {
+            // The leader may be unable to reach a client address that works for clients, as behind a NAT.
+            let checked = if role == Role::Client && !own.is_advertised && report.raft.is_none() {
+                Err("only client_advertise changes the client address of a master that has not moved".to_owned())
+            } else {
+                choice::check(own, address, |address| self.probe(report, role, address)).await
+            };
+            match checked {
                 Ok(()) => address.clone_from(&own.address),
                 Err(why) => refusals.push(format!(
                     "m{} keeps the {kind} address {address}, although its configuration says {}: {why}",

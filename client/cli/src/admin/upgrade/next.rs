@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use gabion_client::terminal::{Failure, text};
 use gabion_client::{Error, Operator};
 use gabion_protocol::health::Overview;
-use gabion_protocol::health::checks::DISK_FAILED;
+use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED};
 use gabion_protocol::messages::master::{MasterInfo, Program, Programs, ServerProgram, Status};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
@@ -140,11 +140,19 @@ fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> 
     let info = status.servers.iter().find(|info| info.server == server.server);
     let mut findings = overview.findings.iter();
     let ignores_disks = findings.any(|finding| finding.code == DISK_FAILED.code && finding.is_muted());
+    let subject = format!("{} at ", server.name);
+    let unreachable = overview
+        .findings
+        .iter()
+        .filter(|finding| finding.code == ADDRESS_UNREACHABLE.code && !finding.is_muted());
+    let is_unreachable = unreachable
+        .flat_map(|finding| &finding.subjects)
+        .any(|named| named.starts_with(&subject));
     Server {
         name: text::printable(&server.name).into_owned(),
         host: info.map(|info| host(&info.address)).unwrap_or_default(),
         release: server.program.as_ref().and_then(Release::of),
-        state: match info.filter(|_| !server.is_silent) {
+        state: match info.filter(|_| !server.is_silent && !is_unreachable) {
             None => State::Down,
             Some(info) if info.load.disks_failed > 0 && !ignores_disks => State::DiskFailed,
             Some(_) => State::Ready,
