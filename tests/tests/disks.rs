@@ -228,7 +228,10 @@ fn a_file_that_cannot_be_read_is_set_aside() {
 /// the other disk serves. Mounted again, it is as if nothing had happened.
 #[test]
 fn a_disk_that_is_not_mounted_is_not_a_new_one() {
-    let plan = Cluster::plan().short_tokens();
+    // Otherwise the masters replace the unavailable replicas before the test has looked at them.
+    let plan = Cluster::plan()
+        .short_tokens()
+        .master_tables("[inventory]\nquiet = \"10m\"");
     let base = tempfile::tempdir().unwrap();
     let second = base.path().join("second");
     let mut cluster = plan.second_dir(VICTIM, &second).start();

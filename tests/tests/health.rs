@@ -115,6 +115,8 @@ fn health_and_events_work_without_a_leader() {
     let mut cluster = Cluster::plan()
         .short_timeouts(Detect::Leader)
         .master_tables(QUICK)
+        // If another master leads after the outage, it waits for this long before it logs the end of a finding.
+        .master_tables("[timing]\nsuspect = \"20s\"\nlost = \"20s\"")
         .start();
     await_well(&cluster);
     let (followed, watched) = (cluster.scratch("followed"), cluster.scratch("watched"));
