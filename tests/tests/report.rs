@@ -67,6 +67,10 @@ fn a_report_has_the_trouble_and_no_secrets() {
     ] {
         assert_eq!(report.pointer(list).unwrap().as_array().unwrap().len(), 3, "{list}");
     }
+    assert!(
+        report["settings"]["settings"].to_string().contains("timing.lost"),
+        "{report}"
+    );
     assert!(report["disks"]["disks"].is_array(), "{report}");
     let _ = cluster.gabion().args(["admin", "report"]).run().fails(6, &["operator"]);
 

@@ -29,7 +29,7 @@ struct FileRecord {
 }
 
 #[derive(Serialize)]
-struct ListRecord {
+pub(super) struct ListRecord {
     leader: u64,
     settings: Vec<SettingRecord>,
     warnings: Vec<String>,
@@ -97,13 +97,18 @@ fn warn(context: &Context, warnings: &[String]) {
     }
 }
 
-async fn list(context: &Context, args: ConfigList) -> Result<(), Failure> {
+/// Returns all settings, as `config list` and `admin report` print them.
+pub(super) async fn record(context: &Context) -> Result<ListRecord, Failure> {
     let list = context.operator.settings(None).await?;
-    let record = ListRecord {
+    Ok(ListRecord {
         leader: list.leader.0,
         settings: list.settings.into_iter().map(Into::into).collect(),
         warnings: list.warnings,
-    };
+    })
+}
+
+async fn list(context: &Context, args: ConfigList) -> Result<(), Failure> {
+    let record = record(context).await?;
     print_record(args.printing.output, &record, &|output| {
         let columns = Columns::of(&record.settings)
             .names("setting", |setting| &setting.key)

@@ -91,6 +91,7 @@ async fn collect(context: &Context) -> Result<Report, Failure> {
         section("upgrade", upgrade::record(context)),
         section("servers", server::record(context)),
         section("disks", disk::record(context)),
+        section("settings", super::config::record(context)),
         section("scrub", scrub::record(context)),
         section("inventory", inventory::record(context)),
     ];
