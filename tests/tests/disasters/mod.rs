@@ -17,10 +17,16 @@ use std::path::{Path, PathBuf};
 use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, Plan, content};
 
+/// Uploads that were open at a backup can be salvaged only after their lease.
+const SHORTER_LEASE: &str = "[timing]\nupload_lease = \"15s\"";
+
 /// Returns the plan of a cluster that compares its inventories soon, and deletes garbage soon if it may.
 fn plan() -> Plan {
     let periods = "[inventory]\nkeep_unknown = \"1s\"\nquiet = \"1s\"\n";
-    Cluster::plan().short_tokens().master_tables(periods)
+    Cluster::plan()
+        .short_tokens()
+        .master_tables(periods)
+        .master_tables(SHORTER_LEASE)
 }
 
 /// Uploads a file of `len` bytes in chunks of 1 MiB, and returns its path and content.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gabion_tests::Cluster;
 use gabion_tests::command::{Outcome, Tool};
+use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{backups, kill_masters};
 
@@ -67,6 +67,13 @@ impl Procedure {
                 let joining = cluster.prepare_joining_master();
                 assert_eq!(joining, format!("m{id}"));
                 cluster.start(&joining);
+                cluster.operator()
+            }
+            ["gabion", "admin", "salvage", "--to", to, ..] => {
+                until("no upload from before the restore is open", DEADLINE, || {
+                    let planned = cluster.operator().args(["admin", "salvage", "--to", to]).run();
+                    planned.unlike(4, &["still count an upload as open"])
+                });
                 cluster.operator()
             }
             ["gabion", ..] => cluster.operator(),

@@ -143,6 +143,11 @@ fn a_backup_finds_moved_replicas_lists_deleted_files_and_deletes_nothing() {
     );
     report.assert_kept(&cluster);
     assert!(cluster.stat("/later").is_none() && cluster.stat("/late").is_none());
+    completion.step(&mut cluster, 3).unwrap().ok();
+    assert_right(
+        &cluster,
+        &[("/salvaged/by-path/late".to_owned(), content::bytes(8, 3 * MIB))],
+    );
     assert_eq!(
         on_disk.difference(&chunk_files(&cluster)).next(),
         None,

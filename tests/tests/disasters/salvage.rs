@@ -71,7 +71,7 @@ fn contents(cluster: &Cluster) -> Vec<Found> {
 
 #[test]
 fn every_kind_of_write_since_the_backup_comes_back() {
-    let mut cluster = Cluster::plan().masters(1).start();
+    let mut cluster = Cluster::plan().masters(1).master_tables(super::SHORTER_LEASE).start();
     let known = [upload(&cluster, "/edited", 3000), upload(&cluster, "/untouched", 10)];
     let large = content::bytes(1, 3 * MIB + 5);
     let client = cluster.runtime().block_on(connect(&cluster.access()));
@@ -326,8 +326,7 @@ fn the_data_of_fba1805_is_salvaged_by_inode_number() {
     cluster.start_all();
     cluster.wait_ready();
     // Until the upgrade is finished, the former release must be able to read every record. So this file gets no hint.
-    let new = cluster.gabion().args(["upload", "-", "/at-level-2"]);
-    new.run_with(b"no hint").ok();
+    operate(&cluster, "upload --replicas 1 Cargo.toml /at-level-2");
     salvage(&cluster).run().fails(1, &["upgrade finish"]);
     restore(&mut cluster, false);
 
