@@ -1,4 +1,4 @@
-//! `gabion admin report` tells a helper what is wrong, also without a leader, and gives away neither keys nor file names.
+//! `gabion admin report` says what is wrong, also without a leader, and gives away neither keys nor file names.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
@@ -54,9 +54,12 @@ fn a_report_has_the_trouble_and_no_secrets() {
     let report = until("the report has the damage as an event", DEADLINE, || {
         let report = cluster.operator().args(["admin", "report"]).run();
         assert_private(&cluster, &report);
-        (report.code() == 0 && report.json()["events"].to_string().contains("CHUNKS_MISSING")).then(|| report.json())
+        // The overview may be a second older than the events.
+        let is_complete = |report: &serde_json::Value| {
+            report["events"].to_string().contains("CHUNKS_MISSING") && report["health"]["health"] == "error"
+        };
+        (report.code() == 0).then(|| report.json()).filter(is_complete)
     });
-    assert_eq!(report["health"]["health"], "error", "{report}");
     assert_eq!(report["status"]["masters"][0]["version"], env!("CARGO_PKG_VERSION"));
     for list in [
         "/raft/masters",

@@ -151,6 +151,13 @@ impl Locked {
         Ok(Self { path, _lock: lock })
     }
 
+    /// Returns whether a master of another cluster than `cluster` has used the directory.
+    pub(crate) fn is_of_another_cluster(&self, cluster: ClusterId) -> bool {
+        let identity = std::fs::read_to_string(self.path.join("identity")).unwrap_or_default();
+        let mut named = identity.lines().filter_map(|line| line.strip_prefix("cluster "));
+        named.any(|named| named != cluster.to_string())
+    }
+
     /// Returns the timeline of the last restore into this directory.
     pub(crate) fn timeline(&self) -> Timeline {
         let boot = std::fs::read_to_string(self.path.join("boot")).unwrap_or_default();

@@ -99,11 +99,26 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         let error = WireError::new(ErrorCode::WrongCluster, message);
         return Err(error.help("set key_file to that cluster's original root key").into());
     }
+    if target
+        .as_ref()
+        .is_some_and(|target| target.is_of_another_cluster(cluster))
+    {
+        let message = format!(
+            "{} belongs to a master of another cluster than the root key",
+            config.dir.display()
+        );
+        let error = WireError::new(ErrorCode::WrongCluster, message);
+        return Err(error.help("check the settings dir and key_file").into());
+    }
     if !arguments.force {
         check_others_are_stopped(config, &source)?;
     }
     let after = old_timeline.max(Timeline(arguments.after_timeline.unwrap_or(0)));
     let after = after.max(target.as_ref().map_or(Timeline::FIRST, Locked::timeline));
+    // An interrupted restore may have begun a timeline in this very second.
+    while Timeline::FIRST.next_at(wall_ms()) == after && Timeline::FIRST.next_at(wall_ms() + 1000) != after {
+        std::thread::sleep(Duration::from_millis(50));
+    }
     let timeline = after.next_at(wall_ms());
     if timeline == after.next_at(0) {
         output::note(format_args!(

@@ -16,7 +16,8 @@ pub(super) struct Failed(pub(super) WireError);
 impl From<StartError> for Failed {
     fn from(error: StartError) -> Self {
         // The advice for a running cluster does not apply here.
-        let text = error.to_string().replace("; replace this master under a new id", "");
+        let text = error.to_string().replace("if the disk is healthy, ", "");
+        let text = text.replace("; replace this master under a new id", "");
         let (code, help) = match &error {
             StartError::Directory(DirectoryError::InUse { path, pid }) => {
                 let message = format!("a master is running on {} as process {pid}", path.display());

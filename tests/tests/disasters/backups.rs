@@ -188,3 +188,26 @@ fn health_warns_when_the_last_backup_is_old() {
     cluster.start("m1");
     cluster.await_no_finding("BACKUP_OLD");
 }
+
+#[test]
+fn only_usable_backups_count_as_kept_and_other_directories_are_refused() {
+    let cluster = plan().masters(1).start();
+    for _ in 1..=3 {
+        back_up(&cluster).run().ok();
+    }
+    let manifests = backups(&cluster).join("manifests");
+    std::fs::write(manifests.join("000003"), "").unwrap();
+    back_up(&cluster).args(["--keep", "2"]).run().ok();
+    assert_eq!(
+        names(&manifests),
+        ["000002", "000003", "000004"].map(str::to_owned).into()
+    );
+    verify(&cluster, &backups(&cluster)).args(["--number", "2"]).run().ok();
+
+    let shared = cluster.scratch("shared");
+    std::fs::create_dir_all(shared.join("files")).unwrap();
+    for directory in [&shared, &cluster.node("m1").dir, &cluster.node("c1").dir] {
+        let create = cluster.operator().args(["admin", "backup", "create"]).arg(directory);
+        create.run().fails(2, &["something other than backups"]);
+    }
+}

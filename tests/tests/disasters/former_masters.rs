@@ -144,7 +144,7 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()
-        .fails(4, &["older state than the last backup"]);
+        .fails(4, &["no backup is made"]);
 
     Procedure::read("disaster-recovery.md", "Restore from a surviving master", "m1").run(&mut cluster);
     cluster.wait_ready();
@@ -157,5 +157,9 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
         "two chunks on three servers"
     );
     cluster.await_finding("RESTORE_OPEN", 8);
+    back_up(&cluster)
+        .args(["--keep", "1"])
+        .run()
+        .fails(4, &["no backup is made", "were restored"]);
     assert_right(&cluster, &[file, upload(&cluster, "/newer", 100)]);
 }

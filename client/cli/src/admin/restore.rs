@@ -165,11 +165,13 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
             text::count(missing, "file")
         ),
     });
-    if status.is_open {
+    if status.is_open && status.unclaimed > 0 {
         lines.push(format!(
             "The chunkservers hold {} of chunks that the masters do not know. To get their files back: gabion admin salvage --to /salvaged",
             text::count(status.unclaimed, "replica")
         ));
+    }
+    if status.is_open {
         lines.push("No chunk is deleted until you run: gabion admin restore finish".to_owned());
     } else {
         lines.push("The restore is finished.".to_owned());

@@ -5,6 +5,7 @@ mod writer;
 use futures_util::{StreamExt as _, stream};
 use gabion_client::StateExport;
 use gabion_client::terminal::{Failure, Format, text};
+use gabion_protocol::health::checks::{MASTERS_BEHIND, RESTORE_OPEN};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::limits::BACKUP_PART_BYTES;
 use gabion_protocol::messages::master::Status;
@@ -33,6 +34,9 @@ struct BackupRecord {
 pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result<(), Failure> {
     let status = context.operator.status().await?;
     let writer = BackupWriter::open(&arguments.directory, status.cluster)?;
+    if writer.last_master().is_some() {
+        check_state_is_complete(context).await?;
+    }
     let mut failure = Failure::defect("the cluster has no master");
     for master in masters_in_order(&status, writer.last_master()) {
         match context
@@ -49,6 +53,23 @@ pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result
         }
     }
     Err(failure)
+}
+
+/// Refuses to add a state that is known to lack files. It would become the one that a restore takes, and push the good ones out.
+async fn check_state_is_complete(context: &Context) -> Result<(), Failure> {
+    let findings = context.operator.overview().await?.findings;
+    let codes = [MASTERS_BEHIND.code, RESTORE_OPEN.code];
+    match findings.iter().find(|finding| codes.contains(&finding.code.as_str())) {
+        None => Ok(()),
+        Some(finding) => Err(Failure::code(
+            ErrorCode::Conflict,
+            format!(
+                "no backup is made, because the earlier ones may still be needed: {}",
+                text::printable(&finding.summary)
+            ),
+            "complete the recovery first (see `gabion admin health`), or back up into an empty directory",
+        )),
+    }
 }
 
 fn is_of_one_master(failure: &Failure) -> bool {

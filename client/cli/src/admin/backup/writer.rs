@@ -58,6 +58,12 @@ impl BackupWriter {
     /// Creates and locks the directory `path`. It must not hold backups of another cluster than `cluster`.
     pub(super) fn open(path: &Path, cluster: ClusterId) -> Result<Self, Failure> {
         let directory = BackupDirectory::at(path);
+        // Pruning deletes in `files`, and a server's directory has a lock file of its own.
+        let is_server = ["identity", "disk.id"].iter().any(|name| path.join(name).exists());
+        if is_server || (directory.files().exists() && !directory.manifests().exists()) {
+            let message = format!("{} is in use for something other than backups", path.display());
+            return Err(Failure::usage(message, "name a new or empty directory"));
+        }
         create_directory(path)?;
         let lock_path = directory.lock_path();
         let lock = private_file().open(&lock_path).map_err(failed("create", &lock_path))?;
@@ -69,8 +75,8 @@ impl BackupWriter {
                 "wait until it has ended",
             ),
         })?;
-        create_directory(&directory.files())?;
         create_directory(&directory.manifests())?;
+        create_directory(&directory.files())?;
         let numbers = directory.numbers().map_err(WireError::from)?;
         let last = numbers.iter().rev().find_map(|number| directory.manifest(*number).ok());
         if let Some(other) = last
@@ -154,7 +160,13 @@ impl BackupWriter {
     /// Removes all but the newest `keep` backups, and the files that no backup needs. Returns how many backups it has removed.
     pub(super) fn prune(&self, keep: Option<NonZeroUsize>, say: &dyn Fn(&str)) -> Result<usize, Failure> {
         let numbers = self.directory.numbers().map_err(WireError::from)?;
-        let (old, kept) = numbers.split_at(keep.map_or(0, |keep| numbers.len().saturating_sub(keep.get())));
+        // A backup whose manifest is damaged does not take the place of a usable one.
+        let mut usable = numbers
+            .iter()
+            .rev()
+            .filter(|number| self.directory.manifest(**number).is_ok());
+        let oldest_kept = keep.and_then(|keep| usable.nth(keep.get() - 1).copied());
+        let (old, kept) = numbers.split_at(numbers.partition_point(|number| Some(*number) < oldest_kept));
         for path in old.iter().map(|number| self.directory.manifest_path(*number)) {
             fs::remove_file(&path).map_err(failed("remove", &path))?;
         }
