@@ -253,7 +253,11 @@ impl Upgrade {
         let logged = self.log("c4").len();
         self.with_old_programs(|cluster| cluster.start("c4"));
         until("the old chunkserver is refused", DEADLINE, || {
-            self.log("c4")[logged..].contains("WRONG_VERSION").then_some(())
+            // If it holds a replica with a hint, it stops at that record before it reaches a master.
+            let log = self.log("c4");
+            let reasons = ["WRONG_VERSION", "a record has version 2"];
+            let is_refused = reasons.iter().any(|reason| log[logged..].contains(reason));
+            is_refused.then_some(())
         });
         self.await_work();
         // The server may keep trying, or give up.
