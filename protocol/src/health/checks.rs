@@ -51,122 +51,148 @@ macro_rules! checks {
 
 checks! {
     NO_LEADER: Error, exit 5, grace 5,
-        "No master leads.",
-        "Files can be neither opened nor changed; transfers wait. Nothing is lost.",
-        "Start masters until more than half of them run and reach each other. If that many are lost permanently, restore the cluster from a surviving master or a backup: `gabion-master restore`.";
+        "The cluster has no leader.",
+        "Files cannot be opened or changed. Transfers wait for a new leader, and no data is lost.",
+        "Start masters until a majority of them are running and can reach each other. If too many are permanently \
+         lost, use `gabion-master restore` to restore the cluster from a surviving master or a backup.";
     MASTERS_BEHIND: Error, exit 7, grace 0,
-        "Most chunkservers have obeyed a newer leader than these masters know of.",
-        "The masters run on old copies of their directories, or a restore has replaced them. They refuse all changes, and nothing is deleted.",
-        "Stop these masters, and use the newest ones. If those are lost, continue from the old copy: `gabion-master restore`.";
+        "Most chunkservers have seen a newer leader than these masters know about.",
+        "The masters are running on outdated metadata. Either they were started on old copies of their directories, \
+         or a restore has replaced them. They refuse all changes, and nothing is deleted.",
+        "Stop these masters, and start the ones that have the newest directories. If those directories are lost, run \
+         `gabion-master restore` on one of the old copies. If this finding appears right after a restore, a clock \
+         was wrong: restore again, and pass the timeline shown in the finding to `--after-timeline`. See \
+         docs/disaster-recovery.md for the steps.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
-        "A chunk has no good replica, except on lost chunkservers.",
-        "Parts of files cannot be read.",
-        "Start the chunkservers that are down, with all their disks. Do not remove or empty any of them.";
+        "A chunk has no good replica, or its only good replicas are on lost chunkservers.",
+        "Parts of some files cannot be read.",
+        "Start the chunkservers that are down, with all their disks mounted. Do not remove or wipe any of them. If \
+         the masters were restored, `gabion admin restore status` lists the affected files, and you may need `gabion \
+         admin salvage` to recover them before you finish the restore.";
     CHUNKS_FORGOTTEN: Error, exit 7, grace 0,
-        "Chunkservers hold chunks that these masters never gave out.",
-        "The masters run on old copies of their directories, and lack the files written since. Those chunks are kept.",
-        "Stop the masters, and start them on their newest directories. If those are lost, continue from the old copy: `gabion-master restore`.";
+        "Chunkservers hold chunks that these masters never allocated.",
+        "The masters are running on old copies of their directories. Files written after those copies were made are \
+         missing, but their chunks are kept.",
+        "Stop the masters, and start them on their newest directories. If those directories are lost, run \
+         `gabion-master restore` on one of the old copies. See docs/disaster-recovery.md for the steps.";
     MASTERS_SPLIT: Error, exit 7, grace 0,
-        "A master named in a server's configuration belongs to a separate cluster that has the same key.",
-        "There are two namespaces, and each client sees the one whose master it reaches first.",
-        "Stop the masters of the unwanted cluster. Add them to this one with empty directories: `gabion admin raft add`.";
+        "A master listed in a server's configuration belongs to a separate cluster that uses the same key.",
+        "There are two separate namespaces. Each client sees the files of whichever master it reaches first.",
+        "Download any files that you need from the unwanted cluster, and stop its masters. Then start them with \
+         empty directories, unused ids and `join = true`, and add them to this cluster with `gabion admin raft add`.";
     MASTERS_FULL: Error, exit 9, grace 0,
-        "No majority of the masters has enough free disk space.",
-        "New files and directories are refused; reading and removing go on.",
-        "Free space on the disks of those masters' directories. Writes are then accepted again.";
+        "Fewer than a majority of the masters have enough free disk space.",
+        "Files and directories cannot be created. You can still read and remove files.",
+        "Free up space on the disks that hold those masters' directories. The cluster then accepts writes again \
+         automatically.";
     SPACE_FULL: Error, exit 9, grace 0,
         "Too few chunkservers have space for another chunk.",
-        "Uploads fail; reading and removing go on.",
-        "Remove files and snapshots and empty the trash, or add disks or chunkservers.";
+        "Uploads fail. You can still read and remove files.",
+        "Remove files and snapshots and then empty the trash, or add disks or chunkservers.";
     TOO_FEW_SERVERS: Error, exit 5, grace 5,
-        "Fewer chunkservers are alive and in service than a write needs: two, or one if files have one replica.",
+        "Too few chunkservers are alive and in service. A write needs two, or one if the default is a single replica.",
         "Uploads fail.",
-        "Start or add chunkservers, or end a drain or maintenance.";
+        "Start or add chunkservers, cancel a drain, or take a chunkserver out of maintenance.";
     MASTER_REFUSED: Error, exit 5, grace 0,
-        "The other masters refuse a master's directory.",
-        "The directory was emptied, copied back or is used twice. That master has no vote.",
-        "If its disk is not mounted, mount it and restart the master. Otherwise replace it: `gabion admin raft add` with `--replaces`.";
+        "The other masters refuse a master because its directory does not match their records.",
+        "A master cannot vote. Its directory was emptied, was replaced by an older copy, or is in use by two \
+         processes.",
+        "If the master's disk is not mounted, mount it and restart the master. Otherwise, replace the master by \
+         running `gabion admin raft add` with `--replaces`.";
     ADDRESS_UNREACHABLE: Error, exit 5, grace 0,
-        "A chunkserver or master is running, but the leader cannot connect to the address that it advertises to clients.",
-        "Clients cannot use that server. An unreachable chunkserver gets new chunks only as a last resort.",
+        "A chunkserver or master is running, but the leader cannot connect to the address that it advertises to \
+         clients.",
+        "Clients cannot reach one of the servers. An unreachable chunkserver gets new chunks only as a last resort.",
         "Open the port in the firewall, or correct the advertised address.";
     SERVER_REFUSED: Warning, exit EXIT_WARNING, grace 0,
-        "A chunkserver may not register: it is a copy of a running one, its name is in use, or its disks may not be mounted.",
-        "That process serves no data.",
-        "Stop the copy, or mount the disks and restart the chunkserver. `gabion admin health --detail` gives the reason.";
+        "The masters refuse to register a chunkserver, because it is a clone of a running one, its name is already \
+         in use, or its disks do not seem to be mounted.",
+        "The refused chunkserver serves no data.",
+        "Run `gabion admin health --detail` to see the reason. Then stop the clone, give the chunkserver its own \
+         name, or mount its disks and restart it.";
     MASTER_UNUSED: Warning, exit EXIT_WARNING, grace 30,
-        "A master named in a server's configuration is running, but is not a member of the cluster.",
-        "It holds no metadata and has no vote, so the cluster survives fewer failures than you may expect.",
-        "Add it with `gabion admin raft add`, or stop it.";
+        "A master listed in a server's configuration is running, but is not a member of the cluster.",
+        "That master holds no metadata and cannot vote, so the cluster tolerates fewer failures than you may expect.",
+        "Add the master with `gabion admin raft add`, or stop it.";
     MASTER_DOWN: Warning, exit EXIT_WARNING, grace 30,
-        "A master does not answer.",
-        "The cluster works only while more than half of its masters do: of three, no other may fail.",
-        "Start it. If its directory is lost and the cluster has a leader, replace it: `gabion admin raft add` with `--replaces`.";
+        "A master is not responding.",
+        "The cluster needs a majority of its masters. If it has three, it cannot tolerate another failure.",
+        "Start the master. If its directory is lost and the cluster still has a leader, replace the master by \
+         running `gabion admin raft add` with `--replaces`.";
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
-        "A chunkserver that is not in maintenance has been silent for `timing.lost`.",
-        "Its replicas do not count, and are made anew on other chunkservers if there are enough.",
-        "Start it. If it is gone for good and no chunks are missing, remove it: `gabion admin server remove`.";
+        "A chunkserver has not sent a heartbeat for `timing.lost`, and is not in maintenance.",
+        "The chunkserver's replicas are unavailable. Its chunks are re-replicated if there are enough other \
+         chunkservers.",
+        "Start the chunkserver. If it is permanently gone and no chunks are missing, remove it with `gabion admin \
+         server remove`.";
     DISK_FAILED: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver's disk is failing or out of service.",
-        "It gets no new chunks, and its replicas are made anew elsewhere.",
-        "Mount the disk again or replace it, then restart its chunkserver.";
+        "The disk gets no new chunks, and its chunks are re-replicated to other chunkservers.",
+        "Remount or replace the disk, and then restart its chunkserver.";
     DISK_SHARED: Warning, exit EXIT_WARNING, grace 0,
-        "Several directories of a chunkserver are on one file system.",
-        "Its space counts once. A disk may not be mounted where you expect it.",
-        "Mount the missing disk, or drain one of the directories. If the sharing is intended, set `allow_shared_disks`.";
+        "Several of a chunkserver's directories are on the same file system.",
+        "A disk may not be mounted where you expect it. The space on the shared file system is counted only once.",
+        "Mount the missing disk, or drain one of the directories. If the sharing is intended, set \
+         `allow_shared_disks = true`.";
     CHUNKS_LAST_REPLICA: Warning, exit EXIT_WARNING, grace 60,
-        "A chunk that wants several replicas has one.",
-        "One more failure can lose data. These chunks are repaired first.",
-        "Stop no chunkserver, and start those that are down.";
+        "A chunk that should have several replicas has only one left.",
+        "One more failure could cause data loss. These chunks are repaired first.",
+        "Start the chunkservers that are down, and do not stop any others.";
     REPAIR_STUCK: Warning, exit EXIT_WARNING, grace 0,
-        "Repair or a drain has work, and has made no replica for 10 minutes.",
-        "Chunks stay short of replicas, or the drain does not end.",
-        "Add what the finding says is lacking: chunkservers or space.";
+        "Chunks are waiting to be repaired or drained, but no replica has been created for 10 minutes.",
+        "Chunks stay under-replicated, or the drain never finishes.",
+        "If the finding says that repair needs more chunkservers or free space, add them. Otherwise, check the \
+         leader's log.";
     CHUNKS_UNDER: Warning, exit EXIT_WARNING, grace 10 * 60,
-        "Chunks have fewer replicas than wanted.",
-        "They can be read, and survive fewer failures until they are repaired.",
-        "Wait for repair. If it lacks chunkservers or space, start or add some.";
+        "Some chunks have fewer replicas than they should.",
+        "These chunks are still readable, but they tolerate fewer failures until they are repaired.",
+        "Wait for repair to finish. If the finding says that repair needs more chunkservers or free space, start or \
+         add chunkservers.";
     REPLICAS_DAMAGED: Warning, exit EXIT_WARNING, grace 0,
-        "A chunkserver has confirmed that replicas are damaged or gone.",
-        "Readers use other replicas, and repair replaces the damaged ones.",
-        "If it recurs on one disk, drain and replace that disk: `gabion admin disk drain`.";
+        "A chunkserver has confirmed that some of its replicas are damaged or missing.",
+        "Clients read from other replicas, and repair replaces the damaged ones.",
+        "If this keeps happening on the same disk, drain the disk with `gabion admin disk drain` and replace it.";
     MASTER_DISK_LOW: Warning, exit EXIT_WARNING, grace 0,
-        "A master's disk is nearly full, and a majority has enough space.",
-        "That master stops when its disk is full. Without a majority that has space, new files are refused.",
-        "Free space on the disk of that master's directory.";
+        "A master's disk is nearly full, but a majority of the masters still have enough space.",
+        "That master will stop if its disk fills up. If a majority of the masters run low on space, files cannot be \
+         created.",
+        "Free up space on the disk that holds the master's directory.";
     SPACE_LOW: Warning, exit EXIT_WARNING, grace 0,
-        "Less than `health.free_percent` is free, the space lasts less than 7 days at the last week's pace, or new \
-         chunks get fewer replicas for lack of space.",
-        "Soon there is no space to repair in, and then none for uploads.",
-        "Add disks or chunkservers, or remove files and snapshots and empty the trash.";
+        "Free space is below `health.free_percent`, the cluster will be full in less than 7 days at last week's \
+         growth rate, or new chunks get too few replicas because chunkservers are full.",
+        "If space runs out, repairs will fail first, and then uploads.",
+        "Add disks or chunkservers, or remove files and snapshots and then empty the trash.";
     INVENTORY_STOPPED: Warning, exit EXIT_WARNING, grace 0,
-        "A chunkserver holds unusually many replicas that the masters do not know.",
-        "None of them is removed, because the masters may be the ones who are wrong.",
-        "Find out where they come from. If they may go: `gabion admin inventory accept`.";
+        "A chunkserver holds an unusually large number of replicas that the masters have no record of.",
+        "These replicas are not deleted, because the masters' metadata may be out of date.",
+        "Find out where the replicas came from. If they are safe to delete, run `gabion admin inventory accept`.";
     RESTORE_OPEN: Warning, exit EXIT_WARNING, grace 0,
         "The masters were restored, and the restore has not been finished.",
-        "The cluster works, but it deletes no chunks, so removing files frees no space.",
-        "Check for missing files, salvage what was written after the backup, and then run `gabion admin restore finish`.";
+        "The cluster is working, but it does not delete any chunks, so removing files does not free space.",
+        "Check for missing files, salvage the files that were written after the backup, and then run `gabion admin \
+         restore finish`.";
     BACKUP_OLD: Warning, exit EXIT_WARNING, grace 0,
-        "The last backup is older than `health.backup_age`. A cluster that was never backed up has no such finding.",
-        "If the masters are lost, the changes since that backup are lost or must be salvaged.",
-        "Run `gabion admin backup create`, and find out why the scheduled backup fails.";
+        "The last backup is older than `health.backup_age`. This check applies only after the cluster's first backup.",
+        "If you lose the masters, all changes since that backup will be lost or will have to be salvaged.",
+        "Run `gabion admin backup create`, and find out why your scheduled backup did not succeed.";
     SCRUB_LATE: Warning, exit EXIT_WARNING, grace 0,
-        "A chunkserver has not completed a scrub pass for `health.scrub_age`.",
-        "Damage on its disks may go unnoticed.",
-        "Raise that chunkserver's `scrub_rate`, or begin a pass: `gabion admin scrub start`.";
+        "A chunkserver has not completed a scrub pass within `health.scrub_age`.",
+        "Damaged replicas on its disks may go unnoticed.",
+        "Raise that chunkserver's `scrub_rate`, or start a pass with `gabion admin scrub start`.";
     UPGRADE_OPEN: Warning, exit EXIT_WARNING, grace 7 * 24 * 60 * 60,
-        "A master's release knows a higher feature level than the cluster has.",
+        "A master runs a release that supports a higher feature level than the cluster uses.",
         "The features of the new release are not available yet.",
-        "Install the new release on all masters and chunkservers, then: `gabion admin upgrade finish`.";
+        "Install the new release on all masters and chunkservers, and then run `gabion admin upgrade finish`.";
     SERVER_SUSPECT: Note, exit 0, grace 0,
-        "A chunkserver that is not in maintenance has been silent for `timing.suspect`.",
-        "It gets no new chunks. Its replicas still count.",
-        "Nothing, if it is being restarted.";
+        "A chunkserver has not sent a heartbeat for `timing.suspect`, and is not in maintenance.",
+        "The chunkserver gets no new chunks. Its replicas still count as available.",
+        "No action is needed if the chunkserver is restarting. Otherwise, check its process and its network \
+         connection.";
     SWITCHED_OFF: Note, exit 0, grace 0,
-        "Balance is stopped, a chunkserver is in maintenance, a chunkserver or disk is drained, or a replaced chunkserver is not removed yet.",
-        "An operator has begun something and means to come back to it.",
-        "Finish or undo it.";
+        "Rebalancing is stopped, a chunkserver is in maintenance, a chunkserver or disk is draining or drained, or a \
+         replaced chunkserver has not been removed yet.",
+        "This is a reminder that an operator has started a task and has not finished it.",
+        "Finish the task, or undo it.";
 }
 
 impl Check {

@@ -36,7 +36,7 @@ impl RecoveryFacts {
             "admin restore status",
         );
         let old = self.overdue_backup.and_then(|age| {
-            let summary = format!("the last backup is {} old", rough_span(age));
+            let summary = format!("the last backup was created {} ago", rough_span(age));
             finding(&BACKUP_OLD, 1, summary, Vec::new(), "admin backup create --help")
         });
         [behind, open, old].into_iter().flatten().collect()
@@ -48,10 +48,11 @@ impl RecoveryFacts {
 pub fn describe_overruled(own: u64, theirs: u64) -> String {
     let timeline = Timeline::of_number(theirs);
     if timeline > Timeline::of_number(own) {
-        format!("a restore has replaced these masters: the chunkservers obey those of timeline {timeline}")
+        format!("a restore has replaced these masters: the chunkservers follow the masters of timeline {timeline}")
     } else {
         format!(
-            "the masters run on old copies of their directories: they are in term {own}, the chunkservers in term {theirs}"
+            "the masters are running on old copies of their directories: they are in Raft term {own}, but the \
+             chunkservers have seen term {theirs}"
         )
     }
 }

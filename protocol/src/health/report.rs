@@ -14,7 +14,7 @@ pub fn render(overview: &Overview, detail: bool) -> String {
     let mut lines = vec![format!("health: {}", overview.health())];
     if !overview.is_from_leader() {
         lines.push(format!(
-            "This is what m{} knows without a leader's answer.",
+            "No leader responded, so this report shows only what m{} knows.",
             overview.made_by
         ));
     }

@@ -240,7 +240,7 @@ fn of_masters(overview: &Overview) -> [Option<Finding>; 4] {
     let low = masters(overview, |master| {
         let disk = master.disk.as_ref().filter(|disk| disk.is_low)?;
         let (free, needed) = (size(disk.bytes_free), size(disk.bytes_needed));
-        Some(format!("{free} free in {}, needs {needed}", disk.directory))
+        Some(format!("{free} free in {}, but {needed} is required", disk.directory))
     });
     let of_space = if overview.are_masters_full {
         &MASTERS_FULL
@@ -251,7 +251,7 @@ fn of_masters(overview: &Overview) -> [Option<Finding>; 4] {
     let command = "admin status --watch";
     [
         no_leader(overview),
-        about(&MASTER_DOWN, ("master", "silent"), down, command),
+        about(&MASTER_DOWN, ("master", "not responding"), down, command),
         about(&MASTER_REFUSED, ("master", "refused"), refused, command),
         about(of_space, ("master", "with a nearly full disk"), low, command),
     ]
@@ -262,7 +262,7 @@ fn no_leader(overview: &Overview) -> Option<Finding> {
     let reached = voters().filter(|master| master.silent.is_none()).count();
     let summary = match voters().count() {
         0 => format!(
-            "no leader: m{} is in no cluster yet; a new one begins when all its masters run",
+            "no leader: m{} does not belong to a cluster yet; a new cluster forms once all of its masters are running",
             overview.made_by
         ),
         all => format!("no leader: {reached} of {all} masters up, {} needed", all / 2 + 1),
@@ -283,11 +283,12 @@ fn of_servers(overview: &Overview, thresholds: &Thresholds) -> [Option<Finding>;
     let stopped = servers(overview, |server| {
         server
             .is_inventory_stopped
-            .then(|| "none of them is removed".to_owned())
+            .then(|| "its unknown replicas are kept until you accept their removal".to_owned())
     });
     let late = servers(overview, |server| {
         let age = server.scrub_age_ms.filter(|_| server.info.health != Health::Lost)?;
-        (Duration::from_millis(age) > thresholds.scrub_age).then(|| format!("no whole pass for {}", span(age)))
+        (Duration::from_millis(age) > thresholds.scrub_age)
+            .then(|| format!("no scrub pass completed for {}", span(age)))
     });
     let disks = overview.servers.iter().flat_map(failed_disks).collect();
     let of = |check, state, subjects, command| about(check, ("chunkserver", state), subjects, command);
@@ -306,12 +307,12 @@ fn of_servers(overview: &Overview, thresholds: &Thresholds) -> [Option<Finding>;
         damaged.map(|finding| Finding { count, ..finding }),
         of(
             &CHUNKS_FORGOTTEN,
-            "with chunks the masters have forgotten",
+            "with chunks that the masters have no record of",
             forgotten,
             inventory,
         ),
         of(&INVENTORY_STOPPED, "with too many unknown replicas", stopped, inventory),
-        of(&SCRUB_LATE, "with a late scrub", late, "admin scrub status"),
+        of(&SCRUB_LATE, "with an overdue scrub", late, "admin scrub status"),
         about(&DISK_FAILED, ("disk", "failed"), disks, "admin disk list"),
     ]
 }
@@ -328,7 +329,7 @@ fn failed_disks(server: &ServerOverview) -> Subjects {
     }
     if server.disks.is_empty() {
         // Heartbeats count failed disks before a report names them.
-        let unnamed = (name.clone(), "its heartbeat counts a failed disk".to_owned());
+        let unnamed = (name.clone(), "its heartbeat reports a failed disk".to_owned());
         return vec![unnamed; server.info.load.disks_failed.into()];
     }
     let failed = server
@@ -360,21 +361,21 @@ fn of_chunks(overview: &Overview, thresholds: &Thresholds) -> [Option<Finding>; 
     let lacking = lacking(overview).filter(|_| work.repairs == 0);
     let outlook = match (&lacking, work.repair_left_ms) {
         (Some(lacking), _) => format!("; {lacking}"),
-        (None, Some(left)) => format!("; repair needs about {}", span(left)),
+        (None, Some(left)) => format!("; repair will take about {}", span(left)),
         (None, None) => String::new(),
     };
-    let under = format!("with fewer replicas than wanted{outlook}");
-    let progress = vec![format!("{} in progress", count(work.repairs, "replica"))];
+    let under = format!("under-replicated{outlook}");
+    let progress = vec![format!("{} being created", count(work.repairs, "replica"))];
     let is_long = |stalled: &u64| Duration::from_millis(*stalled) >= REPAIR_STALL_MAX.min(thresholds.grace_max);
     let stuck = work.repair_stalled_ms.filter(is_long).and_then(|_| {
-        let why = lacking.as_deref().unwrap_or("the leader's log says why replicas fail");
+        let why = lacking.as_deref().unwrap_or("see the leader's log for the reason");
         let emptied = servers(overview, |server| {
-            is_being_emptied(server).then(|| "has replicas that must leave".to_owned())
+            is_being_emptied(server).then(|| "still has replicas to move to other chunkservers".to_owned())
         });
         finding(
             &REPAIR_STUCK,
             1,
-            format!("repair makes no progress; {why}"),
+            format!("repair is making no progress; {why}"),
             lines(&emptied),
             "admin server list",
         )
@@ -432,9 +433,9 @@ fn lacking(overview: &Overview) -> Option<String> {
     let (serving, with_space) = takers(overview);
     let servers = count(needed, "chunkserver");
     if serving < needed {
-        return Some(format!("repair needs {servers} in service and has {serving}"));
+        return Some(format!("repair needs {servers} in service but has {serving}"));
     }
-    (with_space < needed).then(|| format!("repair needs {servers} with free space and has {with_space}"))
+    (with_space < needed).then(|| format!("repair needs {servers} with free space but has {with_space}"))
 }
 
 /// Returns how many chunkservers must take a new chunk for its write to be acknowledged.
@@ -445,7 +446,10 @@ fn needed_for_writes(overview: &Overview) -> Option<u64> {
 fn too_few_servers(overview: &Overview) -> Option<Finding> {
     // A suspect chunkserver gets no new chunks.
     let (needed, (serving, _)) = (needed_for_writes(overview)?, takers_among(overview, &[Health::Alive]));
-    let summary = format!("{} in service, uploads need {needed}", count(serving, "chunkserver"));
+    let summary = format!(
+        "{} in service, but uploads need {needed}",
+        count(serving, "chunkserver")
+    );
     finding(
         &TOO_FEW_SERVERS,
         needed.saturating_sub(serving),
@@ -470,13 +474,13 @@ fn space(overview: &Overview, thresholds: &Thresholds) -> Option<Finding> {
     } else if with_space < u64::from(defaults.replicas).min(serving) {
         (
             &SPACE_LOW,
-            format!("{few}; new files want {} replicas", defaults.replicas),
+            format!("{few}; new files should have {} replicas", defaults.replicas),
         )
     } else if let Some(days) = fleet.days_left.filter(|days| *days < DAYS_LEFT_MIN) {
         (
             &SPACE_LOW,
             format!(
-                "{free}, full in less than {} h at the last week's pace",
+                "{free}; full in less than {} h at last week's growth rate",
                 (days + 1) * 24
             ),
         )
@@ -502,10 +506,10 @@ fn space(overview: &Overview, thresholds: &Thresholds) -> Option<Finding> {
 fn upgrade(overview: &Overview) -> Option<Finding> {
     let newest = overview.masters.iter().filter_map(|master| master.level).max()?;
     let summary = format!(
-        "the cluster has feature level {}, its newest master knows {newest}",
+        "the cluster is at feature level {}, but its newest master supports level {newest}",
         overview.level
     );
-    let levels = masters(overview, |master| Some(format!("knows level {}", master.level?)));
+    let levels = masters(overview, |master| Some(format!("supports level {}", master.level?)));
     let behind = newest.saturating_sub(overview.level).into();
     finding(&UPGRADE_OPEN, behind, summary, lines(&levels), "admin upgrade status")
 }
@@ -528,16 +532,17 @@ fn switched_off(overview: &Overview, observations: &Observations) -> Option<Find
         let name = &server.info.name;
         all.extend(state.map(|state| (format!("{name} is {state}"), "admin server list")));
         let drained = server.disks.iter().filter(|disk| disk.state == DiskState::Draining);
-        all.extend(drained.map(|disk| (format!("{name} drains its disk {}", disk.directory), "admin disk list")));
+        all.extend(drained.map(|disk| (format!("{name} is draining disk {}", disk.directory), "admin disk list")));
     }
     for (name, number) in &observations.retired {
         let what = format!(
-            "the former {name} (number {number}) is not removed yet; first check that the disks of {name} are mounted"
+            "the former {name} (number {number}) is not removed yet; check that the disks of {name} are mounted \
+             before you remove it"
         );
         all.push((what, "admin server list"));
     }
     if overview.work.is_balance_stopped {
-        all.push(("balance is stopped".to_owned(), "admin balance plan"));
+        all.push(("rebalancing is stopped".to_owned(), "admin balance plan"));
     }
     let command = all.first()?.1;
     let details: Vec<String> = all.into_iter().map(|(what, _)| what).collect();

@@ -22,7 +22,8 @@ pub(crate) enum Access {
 }
 
 impl Access {
-    pub(crate) const TOKEN_HELP: &str = "make a token with `(umask 077; head -c 24 /dev/urandom | base64 > http.token)`, and name it in http_token_file";
+    pub(crate) const TOKEN_HELP: &str = "create a token with `(umask 077; head -c 24 /dev/urandom | base64 > \
+                                         http.token)`, and set http_token_file to the path of that file";
 
     /// Reads the token in `file`.
     ///
@@ -36,13 +37,15 @@ impl Access {
         let metadata = std::fs::metadata(file).map_err(|error| unusable(&error))?;
         // Unlike a key, it may be shared with a group: that of Prometheus.
         if metadata.permissions().mode() & 0o007 != 0 {
-            return Err(unusable(&"it is open to all users").help(format!("chmod o= {}", file.display())));
+            return Err(unusable(&"it is accessible to all users").help(format!("run chmod o= {}", file.display())));
         }
         let text = text_file::read(file).map_err(|error| unusable(&error))?;
         let token = text.trim();
         // Nothing slows down guessing, so a short token would be none.
         if !(16..=1024).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(unusable(&"a token is one word of 16 to 1024 ASCII characters"));
+            return Err(unusable(
+                &"the token must be 16 to 1024 printable ASCII characters without spaces",
+            ));
         }
         Ok(Self::Token(Sha256::digest(token).into()))
     }
@@ -57,7 +60,8 @@ impl Access {
             Self::ThisMachine => match headers.get(HOST) {
                 Some(host) if !host.to_str().is_ok_and(is_loopback) => Err((
                     StatusCode::FORBIDDEN,
-                    "without the setting http_token_file, this server answers only as localhost or by a loopback address",
+                    "the Host header must be localhost or a loopback address, because http_token_file is not set on \
+                     this server",
                 )),
                 _ => Ok(()),
             },
@@ -65,7 +69,8 @@ impl Access {
                 Some(token) if Sha256::digest(&token)[..].ct_eq(hash).into() => Ok(()),
                 _ => Err((
                     StatusCode::UNAUTHORIZED,
-                    "send the token in this server's http_token_file: as a bearer token, or as the password of any user name",
+                    "authentication required: send the token from this server's http_token_file as a bearer token, \
+                     or as the password with any user name",
                 )),
             },
         }

@@ -52,21 +52,24 @@ impl HttpPort {
         let Some(address) = settings.address() else {
             return Ok(port);
         };
-        let help = "set http to a free port of this machine, or to \"\" for none";
+        let help = "set http to an address with a free port on this machine, or to \"\" to disable the HTTP port";
         match TcpListener::bind(&address).await {
             Ok(listener) => {
-                tracing::info!("status page and metrics at http://{address}/");
+                tracing::info!("serving the status page and metrics at http://{address}/");
                 if !is_loopback(&address) {
-                    tracing::warn!("the HTTP port is not encrypted: its token can be read on the network");
+                    tracing::warn!(
+                        "the HTTP port is not encrypted, so anyone who can watch the network can read its token"
+                    );
                 }
                 let accepting = accept_all(listener, Arc::clone(&port.site), port.tasks.clone());
                 port.accepting = Some(AbortOnDropHandle::new(port.tasks.spawn(accepting)));
             }
             Err(error) if settings.http.is_none() => {
-                tracing::warn!(address, %error, "no status page and no metrics: {help}");
+                tracing::warn!(address, %error, "cannot bind the HTTP port, so this server has no status page or \
+                                                 metrics; {help}");
             }
             Err(error) => {
-                let message = format!("cannot listen at {address} (http): {error}");
+                let message = format!("cannot listen on {address} (setting http): {error}");
                 return Err(WireError::new(ErrorCode::Busy, message).help(help));
             }
         }

@@ -32,19 +32,20 @@ pub fn probe(settings: &HttpSettings<'_>) -> ExitCode {
 fn readiness(settings: &HttpSettings<'_>) -> Result<String, WireError> {
     let name = &settings.name;
     let address = settings.address().ok_or_else(|| {
-        WireError::new(ErrorCode::InvalidArgument, format!("{name} has no HTTP port")).help("set http to an address")
+        WireError::new(ErrorCode::InvalidArgument, format!("{name} has no HTTP port"))
+            .help("to use --probe, set http to an address such as \"127.0.0.1:7051\"")
     })?;
     let silent = |why: &dyn std::fmt::Display| {
         WireError::new(
             ErrorCode::Unreachable,
             format!("{name} does not answer at {address}: {why}"),
         )
-        .help("start it; if it runs, see its log")
+        .help("start the server; if it is already running, check its log")
     };
     let answer = ask(&address).map_err(|error| silent(&error))?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
     if !body.starts_with(&format!("{name} is ")) {
-        return Err(silent(&"another program does"));
+        return Err(silent(&"a different program is listening on that port"));
     }
     match head.split(' ').nth(1) {
         Some("200") => Ok(body.trim_end().to_owned()),

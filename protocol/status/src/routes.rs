@@ -50,7 +50,7 @@ impl Site {
         if ![Method::GET, Method::HEAD].contains(&request.method) {
             let refusal = line(
                 StatusCode::METHOD_NOT_ALLOWED,
-                "this port only shows; changes are made with gabion admin",
+                "this port is read-only; use `gabion admin` to make changes",
             );
             return with(refusal, header::ALLOW, "GET, HEAD");
         }
@@ -86,7 +86,7 @@ impl Site {
         let mut scrape = Scrape::default();
         metrics::process::measure(&mut scrape, self.started);
         scrape
-            .gauge("gabion_ready", "1 if the server does its work")
+            .gauge("gabion_ready", "1 if the server is ready, as reported by /ready")
             .is(self.readiness().is_ok());
         if let Some(source) = self.source.get() {
             source.measure(&mut scrape);
@@ -108,7 +108,7 @@ impl Site {
             Ok(Subject::Disks(_)) => {
                 return line(
                     StatusCode::NOT_FOUND,
-                    "masters tell the cluster's health; a chunkserver has /ready",
+                    "only masters serve /health; use /ready to check a chunkserver",
                 );
             }
             Err(error) => Err(error),
@@ -182,8 +182,10 @@ fn health_of(overview: &Overview, format: Option<&str>) -> Response {
 }
 
 async fn in_time<T>(read: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
-    let late =
-        |_| WireError::new(ErrorCode::Timeout, "this master cannot read its state in time").help("ask another master");
+    let late = |_| {
+        WireError::new(ErrorCode::Timeout, "this master timed out while reading its metadata")
+            .help("try another master")
+    };
     tokio::time::timeout(STATE_TIMEOUT, read).await.map_err(late)?
 }
 

@@ -47,18 +47,18 @@ impl HttpSettings<'_> {
             return Ok(Access::ThisMachine);
         };
         let wrong = |why: &str| {
-            let message = format!("the configuration is wrong: http = {address:?} {why}");
+            let message = format!("invalid configuration: http = {address:?} {why}");
             WireError::new(ErrorCode::InvalidArgument, message)
         };
         let is_valid = address.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|port| port > 0)
         });
         match self.token_file {
-            _ if !is_valid => Err(wrong("is not host:port with a port from 1 to 65535")
-                .help("write it like \"127.0.0.1:7051\", or \"\" for no HTTP port")),
+            _ if !is_valid => Err(wrong("must have the form host:port, with a port from 1 to 65535")
+                .help("use an address such as \"127.0.0.1:7051\", or \"\" to disable the HTTP port")),
             Some(file) => Access::by_token_in(file),
             None if is_loopback(&address) => Ok(Access::ThisMachine),
-            None => Err(wrong("is not a loopback address, and http_token_file is missing").help(Access::TOKEN_HELP)),
+            None => Err(wrong("is not a loopback address, so http_token_file must be set").help(Access::TOKEN_HELP)),
         }
     }
 }

@@ -9,7 +9,7 @@ use super::scrape::Scrape;
 
 /// Adds what `overview` tells.
 pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
-    let help = "1 while a finding stands, is past its grace period and is not muted";
+    let help = "1 while a health finding is active, past its grace period and not muted";
     let health = scrape.gauge("gabion_health", help);
     for check in CHECKS {
         let counts =
@@ -21,19 +21,23 @@ pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
         fleet, chunks, work, ..
     } = overview;
     for (name, help, value) in [
-        ("gabion_files", "Files", overview.files),
-        ("gabion_directories", "Directories", overview.directories),
+        ("gabion_files", "Number of files", overview.files),
+        ("gabion_directories", "Number of directories", overview.directories),
         (
             "gabion_file_bytes",
-            "Bytes of all files, each counted once",
+            "Total size of all files in bytes, before replication",
             overview.file_bytes,
         ),
         (
             "gabion_capacity_bytes",
-            "Size of the chunkservers' disks",
+            "Total disk capacity of the chunkservers that are not lost, in bytes",
             fleet.bytes_total,
         ),
-        ("gabion_free_bytes", "Space for new replicas", fleet.bytes_free),
+        (
+            "gabion_free_bytes",
+            "Space available for new replicas, in bytes",
+            fleet.bytes_free,
+        ),
         (
             "gabion_feature_level",
             "The cluster's feature level",
@@ -41,29 +45,32 @@ pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
         ),
         (
             "gabion_under_replicated_chunks",
-            "Chunks with too few good replicas",
+            "Number of chunks with too few good replicas",
             chunks.under_replicated,
         ),
         (
             "gabion_damaged_replicas",
-            "Replicas that were reported damaged",
+            "Number of replicas that were reported as damaged",
             chunks.damaged,
         ),
     ] {
         scrape.gauge(name, help).is(value);
     }
-    let servers = scrape.gauge("gabion_chunkservers", "Chunkservers by state");
+    let servers = scrape.gauge("gabion_chunkservers", "Number of chunkservers, by state");
     servers.with(&[("state", "alive")], fleet.alive);
     servers.with(&[("state", "suspect")], fleet.suspect);
     servers.with(&[("state", "lost")], fleet.lost);
     servers.with(&[("state", "maintenance")], fleet.in_maintenance);
 
-    let orders = scrape.gauge("gabion_background_orders", "Replicas or chunks that are being made");
+    let orders = scrape.gauge(
+        "gabion_background_orders",
+        "Number of repairs, rebalancing moves and compactions in progress",
+    );
     orders.with(&[("kind", "repair")], work.repairs);
     orders.with(&[("kind", "balance")], work.moves);
     orders.with(&[("kind", "compaction")], work.compactions);
 
-    let by_replicas = scrape.gauge("gabion_chunks", "Chunks by their good replicas");
+    let by_replicas = scrape.gauge("gabion_chunks", "Number of chunks, by how many good replicas they have");
     for replicas in 0..=REPLICAS_MAX {
         let groups = chunks
             .groups
@@ -78,7 +85,7 @@ pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
     scrape
         .gauge(
             "gabion_chunks_counted_timestamp_seconds",
-            "When chunks were counted; 0 if not yet",
+            "Unix time of the last chunk count, or 0 if chunks have not been counted yet",
         )
         .seconds(Duration::from_millis(counted_at));
 }

@@ -54,7 +54,7 @@ impl Failures {
 
     /// Adds the counts to `scrape`.
     pub fn measure(&self, scrape: &mut Scrape) {
-        let family = scrape.counter("gabion_failed_requests", "Requests that the server could not carry out");
+        let family = scrape.counter("gabion_failed_requests", "Number of failed requests, by reason");
         for ((reason, _), count) in REASONS.iter().zip(&self.0) {
             family.with(&[("reason", reason)], count.load(Ordering::Relaxed));
         }

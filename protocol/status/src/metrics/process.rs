@@ -12,20 +12,27 @@ use super::scrape::Scrape;
 /// Adds the metrics of this process, which began at `started`. What `/proc` does not tell is left out.
 pub(crate) fn measure(scrape: &mut Scrape, started: SystemTime) {
     scrape
-        .gauge("gabion_build_info", "The release of the server")
+        .gauge("gabion_build_info", "Always 1, with the server's version as a label")
         .with(&[("version", env!("CARGO_PKG_VERSION"))], true);
     scrape
-        .gauge("process_start_time_seconds", "When the process started")
+        .gauge(
+            "process_start_time_seconds",
+            "Start time of the process, in seconds since the Unix epoch",
+        )
         .seconds(started.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     scrape
-        .counter("process_cpu_seconds", "CPU time of the process")
+        .counter("process_cpu_seconds", "Total CPU time used by the process, in seconds")
         .seconds(Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default());
     for (name, help, value) in [
-        ("process_resident_memory_bytes", "Resident memory", resident_bytes()),
-        ("process_open_fds", "Open file descriptors", open_files()),
+        (
+            "process_resident_memory_bytes",
+            "Resident memory size in bytes",
+            resident_bytes(),
+        ),
+        ("process_open_fds", "Number of open file descriptors", open_files()),
         (
             "process_max_fds",
-            "Limit of open file descriptors",
+            "Maximum number of open file descriptors",
             getrlimit(Resource::Nofile).current,
         ),
     ] {
@@ -37,11 +44,11 @@ pub(crate) fn measure(scrape: &mut Scrape, started: SystemTime) {
 
 /// Adds the number of connections that `limiter` has permitted and that are still open, and of those it has refused.
 pub fn measure_connections(scrape: &mut Scrape, limiter: &ConnectionLimiter) {
-    let family = scrape.gauge("gabion_connections", "Open connections, by the role of the peer");
+    let family = scrape.gauge("gabion_connections", "Number of open connections, by the peer's role");
     for role in [Role::Client, Role::Operator, Role::Chunkserver] {
         family.with(&[("role", &role.to_string())], limiter.in_use(role) as u64);
     }
-    let family = scrape.counter("gabion_refused_connections", "Peers that got no connection");
+    let family = scrape.counter("gabion_refused_connections", "Number of refused connections, by reason");
     for (reason, count) in limiter.refusals() {
         family.with(&[("reason", reason)], count);
     }

@@ -41,8 +41,8 @@ pub(crate) fn cluster(overview: &Overview, programs: &Programs, events: &[Event]
 /// Returns the page of a master that is no member yet, and so has no figures.
 fn not_formed(overview: &Overview) -> Page {
     let title = format!("m{} does not belong to a cluster yet", overview.made_by);
-    let advice = "A new cluster begins when all masters of its list have been started and reach each other. \
-                  To a running cluster, a master is added with: gabion admin raft add";
+    let advice = "A new cluster forms once all the masters in its member list are running and can reach each other. \
+                  To add this master to an existing cluster, use: gabion admin raft add";
     let body = banner(Tone::Warning, &title, advice);
     Page { title, body }
 }
@@ -57,14 +57,17 @@ fn headline(overview: &Overview) -> (Tone, String) {
                 format!("Error: {}", printable(effect.unwrap_or(&worst.summary))),
             )
         }
-        _ if overview.leader.is_none() => (Tone::Warning, "Waiting for a master to lead".to_owned()),
+        _ if overview.leader.is_none() => (Tone::Warning, "Waiting for a leader to be elected".to_owned()),
         Some(_) => (
             Tone::Warning,
-            "Warning: The cluster works but needs attention".to_owned(),
+            "Warning: The cluster is working but needs attention".to_owned(),
         ),
-        None if overview.findings.is_empty() => (Tone::Ok, "OK: All is well".to_owned()),
+        None if overview.findings.is_empty() => (Tone::Ok, "OK: The cluster is healthy".to_owned()),
         // A fault in its grace period is no reason to act, and none to call the cluster well.
-        None if !overview.is_settled() => (Tone::Note, "Notice: A fault is being watched".to_owned()),
+        None if !overview.is_settled() => (
+            Tone::Note,
+            "Notice: A problem was detected, but it may resolve itself".to_owned(),
+        ),
         None => (Tone::Note, "OK, apart from the notes below".to_owned()),
     }
 }
@@ -86,7 +89,7 @@ fn servers_up(overview: &Overview) -> String {
         return up;
     }
     format!(
-        "{up} This is what m{} knows without a leader; figures may be old.",
+        "{up} No leader responded, so this page shows only what m{} knows and may be out of date.",
         overview.made_by
     )
 }
@@ -114,7 +117,9 @@ fn space(overview: &Overview) -> Markup {
             progress max="100" value=(used) aria-label="used" {}
             p { (used) " % of " (size(fleet.bytes_total)) " used" }
             @if let Some((used, name)) = fullest { p { "Fullest: " (printable(name)) ", " (used) " %" } }
-            @if let Some(days) = fleet.days_left { p { "Full in " (count(days.into(), "day")) " at this week's pace" } }
+            @if let Some(days) = fleet.days_left {
+                p { "Full in " (count(days.into(), "day")) " at last week's growth rate" }
+            }
         }
     }
 }
@@ -139,9 +144,9 @@ fn replicas(overview: &Overview) -> Markup {
             h2 { "Replicas" }
             b {
                 @if chunks.missing > 0 { (count(chunks.missing, "chunk")) " missing" }
-                @else if chunks.under_replicated > 0 { "Incomplete" }
+                @else if chunks.under_replicated > 0 { "Under-replicated" }
                 @else if age.is_none() { "Not counted yet" }
-                @else { "Complete" }
+                @else { "Fully replicated" }
             }
             @for group in short { p { (line(group)) } }
             @if whole > 0 { p { (state(Tone::Ok, &format!("{} with all replicas", count(whole, "chunk")))) } }
@@ -151,7 +156,7 @@ fn replicas(overview: &Overview) -> Markup {
                     @if let Some(left) = work.repair_left_ms { ", about " (span(left)) " left" }
                 }
             }
-            @if work.moves > 0 { p { "Balance is moving " (count(work.moves, "replica")) } }
+            @if work.moves > 0 { p { "Rebalancing is moving " (count(work.moves, "replica")) } }
             @if let Some(age) = age.filter(|age| *age > COUNT_FRESH_MS) { small { "Counted " (span(age)) " ago" } }
         }
     }
@@ -171,15 +176,15 @@ fn files(overview: &Overview) -> Markup {
 fn master_row(overview: &Overview, programs: &Programs, master: &MasterOverview) -> [Markup; 6] {
     let role = match overview.leader {
         _ if master.refused.is_some() => state(Tone::Error, "refused"),
-        _ if master.silent.is_some() => state(Tone::Error, "does not answer"),
+        _ if master.silent.is_some() => state(Tone::Error, "not responding"),
         _ if !master.info.voter => state(Tone::Note, "learner"),
         Some(leader) if leader == master.info.id => state(Tone::Ok, "leader"),
         Some(_) => state(Tone::Ok, "follower"),
-        None => state(Tone::Note, "waits for a leader"),
+        None => state(Tone::Note, "waiting for a leader"),
     };
     let log = master.lag.filter(|_| master.silent.is_none()).map(|lag| match lag {
         0 => "up to date".to_owned(),
-        lag => format!("{lag} behind"),
+        lag => format!("{} behind", count(lag, "entry")),
     });
     let disk = master.disk.as_ref().map(|disk| {
         let free = format!("{} free", size(disk.bytes_free));

@@ -11,7 +11,11 @@ use super::parts::state;
 pub(crate) fn events(events: &[Event]) -> Page {
     Page {
         title: "Events".to_owned(),
-        body: html! { h1 { "Events" } (list(events)) p { "Older ones: " code { "gabion admin events --since 90d" } } },
+        body: html! {
+            h1 { "Events" }
+            (list(events))
+            p { "To see older events, run " code { "gabion admin events --since 90d" } }
+        },
     }
 }
 
@@ -19,7 +23,7 @@ pub(crate) fn events(events: &[Event]) -> Page {
 pub(super) fn list(events: &[Event]) -> Markup {
     html! {
         ol.events {
-            @if events.is_empty() { li { "None is recorded." } }
+            @if events.is_empty() { li { "No events have been recorded." } }
             @for event in events.iter().rev() {
                 li {
                     @if let Ok(time) = jiff::Timestamp::from_millisecond(event.time_ms) {

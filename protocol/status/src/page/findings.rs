@@ -30,7 +30,7 @@ pub(crate) fn help(check: &Check, overview: &Overview) -> Page {
         @if let Some(finding) = overview.findings.iter().find(|finding| finding.code == check.code) {
             (in_full(finding, usize::MAX))
         } @else {
-            article.note { h2 { "The cluster does not have this finding" } dl { (explanation(check)) } }
+            article.note { h2 { "This finding is not active" } dl { (explanation(check)) } }
         }
     };
     let title = check.code.to_owned();
@@ -43,11 +43,11 @@ fn in_full(finding: &Finding, details_max: usize) -> Markup {
             (headline(finding))
             @for line in finding.details.iter().take(details_max) { (aside(line)) }
             @if finding.details.len() > details_max {
-                small { a href={ "/help/" (printable(&finding.code)) } { "and more" } }
+                small { a href={ "/help/" (printable(&finding.code)) } { "Show all details" } }
             }
             dl {
                 @if let Some(check) = finding.check() { (explanation(check)) }
-                dt { "See more" }
+                dt { "Details" }
                 dd { code { (printable(&finding.command)) } }
             }
         }
@@ -72,7 +72,7 @@ fn headline(finding: &Finding) -> Markup {
 
 fn explanation(check: &Check) -> Markup {
     html! {
-        dt { "It means" } dd { (prose(check.meaning)) }
+        dt { "Impact" } dd { (prose(check.meaning)) }
         dt { "What to do" } dd { strong { (prose(check.advice)) } }
     }
 }

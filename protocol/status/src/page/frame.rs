@@ -66,7 +66,7 @@ impl Page {
 pub(crate) fn not_found() -> Page {
     Page {
         title: "Not found".to_owned(),
-        body: html! { h1 { "There is no such page" } p { a href="/" { "Go to the first page" } } },
+        body: html! { h1 { "Page not found" } p { a href="/" { "Go to the status page" } } },
     }
 }
 

@@ -38,9 +38,9 @@ pub(crate) fn server(overview: &Overview, programs: &Programs, name: &str) -> Op
     let body = html! {
         h1 { "Chunkserver " (title) }
         (server_table([server].into_iter(), programs))
-        h2 { "Disks" @if server.info.health != Health::Alive { ", as it last reported them" } }
+        h2 { "Disks" @if server.info.health != Health::Alive { ", as last reported" } }
         (disk_table(&server.disks))
-        p { "See more: " code { "gabion admin server show " (title) } }
+        p { "For details, run " code { "gabion admin server show " (title) } }
     };
     Some(Page { title, body })
 }
@@ -56,8 +56,9 @@ pub(crate) fn own_disks(name: &str, readiness: &Result<(), String>, disks: &[Dis
         ),
         Ok(()) => (Tone::Ok, format!("{name} is ready")),
     };
+    let hint = "This page shows a single chunkserver. To see the whole cluster, open the status page of any master.";
     let body = html! {
-        (banner(tone, &title, "This is one chunkserver. The page of any master shows the whole cluster."))
+        (banner(tone, &title, hint))
         h2 { "Disks" }
         (disk_table(disks))
     };
@@ -87,9 +88,10 @@ fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>, programs:
 /// Returns all that is unusual about `server`, in the tone of the worst.
 fn server_state(server: &ServerOverview) -> Markup {
     let info = &server.info;
-    let silent = info
-        .beat_age_ms
-        .map_or_else(|| "silent".to_owned(), |age| format!("silent for {}", span(age)));
+    let silent = info.beat_age_ms.map_or_else(
+        || "unresponsive".to_owned(),
+        |age| format!("unresponsive for {}", span(age)),
+    );
     let mut states = match info.health {
         Health::Alive => Vec::new(),
         Health::Lost if !server.is_in_maintenance() => vec![(Tone::Error, format!("lost, {silent}"))],

@@ -144,13 +144,16 @@ fn a_large_cluster_has_small_pages() {
 fn the_headline_is_no_better_than_the_cluster() {
     let mut overview = overview(3, "c");
     let title = |overview: &Overview| cluster(overview, 1).title;
-    assert_eq!(title(&overview), "OK: All is well");
+    assert_eq!(title(&overview), "OK: The cluster is healthy");
     overview.findings = vec![finding("MASTER_DOWN", Severity::Note, "")];
-    assert_eq!(title(&overview), "Notice: A fault is being watched");
+    assert_eq!(
+        title(&overview),
+        "Notice: A problem was detected, but it may resolve itself"
+    );
     overview.leader = None;
-    assert_eq!(title(&overview), "Waiting for a master to lead");
+    assert_eq!(title(&overview), "Waiting for a leader to be elected");
     overview.findings = vec![finding("CHUNKS_MISSING", Severity::Error, "")];
-    assert_eq!(title(&overview), "Error: Parts of files cannot be read");
+    assert_eq!(title(&overview), "Error: Parts of some files cannot be read");
     overview.findings.push(finding("SERVER_LOST", Severity::Warning, ""));
     let page = html(cluster(&overview, 1));
     assert!(
