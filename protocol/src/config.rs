@@ -34,7 +34,7 @@ pub enum ConfigError {
         why: String,
     },
     /// A key is unknown, missing, or has a wrong value.
-    #[error("the configuration ({origin}) is wrong: {why}")]
+    #[error("invalid configuration ({origin}): {why}")]
     Value {
         /// The sources of the values: the file and the overrides.
         origin: String,
@@ -62,7 +62,7 @@ impl Override {
     pub fn from_flag(text: &str) -> Result<Self, String> {
         let (key, value) = text
             .split_once('=')
-            .ok_or_else(|| format!("{text:?} is not KEY=VALUE"))?;
+            .ok_or_else(|| format!("{text:?} is not in the form KEY=VALUE"))?;
         Ok(Self {
             key: key.trim().to_owned(),
             value: value.trim().to_owned(),
@@ -133,7 +133,7 @@ pub fn load<T: DeserializeOwned>(file: Option<&Path>, overrides: &[Override]) ->
 #[must_use]
 pub fn describe_checked(server: &str, cluster: ClusterId, file: Option<&Path>) -> String {
     let source = file.map_or_else(|| "the environment and --set".into(), Path::to_string_lossy);
-    format!("the configuration of {server} of cluster {cluster} is fine, read from {source}")
+    format!("the configuration of {server} in cluster {cluster} is valid (read from {source})")
 }
 
 fn apply_override(table: &mut toml::Table, setting: &Override) -> Result<(), ConfigError> {
@@ -150,7 +150,7 @@ fn apply_override(table: &mut toml::Table, setting: &Override) -> Result<(), Con
             .as_table_mut()
             .ok_or_else(|| ConfigError::Value {
                 origin: setting.origin.clone(),
-                why: format!("{name} is not a table"),
+                why: format!("{name} is not a TOML table, so it cannot contain other settings"),
             })?;
     }
     Ok(())
@@ -201,7 +201,7 @@ impl FromStr for Size {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let size = parse_amount(text, SIZE_UNITS).map(Self);
-        size.ok_or_else(|| format!("{:?} is not a size such as 64MiB", text.trim()))
+        size.ok_or_else(|| format!("{:?} is not a size; expected a value such as 64MiB", text.trim()))
     }
 }
 
@@ -242,7 +242,12 @@ impl FromStr for Span {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let span = parse_amount(text, SPAN_UNITS).map(Self::from_millis);
-        span.ok_or_else(|| format!("{:?} is not a span of time such as 5s or 200ms", text.trim()))
+        span.ok_or_else(|| {
+            format!(
+                "{:?} is not a duration; expected a value such as 5s or 200ms",
+                text.trim()
+            )
+        })
     }
 }
 

@@ -119,19 +119,19 @@ pub enum FrameError {
     #[error("the connection failed: {0}")]
     Io(#[from] std::io::Error),
     /// The connection ended within a frame.
-    #[error("the connection ended within a frame")]
+    #[error("the connection was closed in the middle of a frame")]
     Truncated,
     /// The peer does not speak Gabion's protocol.
     #[error("not a Gabion frame (magic {0:08x})")]
     Magic(u32),
     /// The peer uses another version of the frame format.
-    #[error("frame version {0} is not {FRAME_VERSION}")]
+    #[error("unsupported frame version {0} (expected {FRAME_VERSION})")]
     Version(u8),
     /// The kind of the frame is unknown.
     #[error("unknown frame kind {0}")]
     Kind(u8),
     /// The message or payload is longer than permitted.
-    #[error("{what} of {len} bytes is over the limit of {max}")]
+    #[error("{what} of {len} bytes exceeds the limit of {max} bytes")]
     TooLong {
         /// `message` or `payload`.
         what: &'static str,
@@ -141,7 +141,7 @@ pub enum FrameError {
         max: usize,
     },
     /// Header or message do not match their CRC.
-    #[error("the frame's checksum differs")]
+    #[error("frame checksum mismatch")]
     Checksum,
 }
 

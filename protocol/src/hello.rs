@@ -173,11 +173,11 @@ pub fn choose_version(hello: &Hello) -> Result<u16, WireError> {
     Err(WireError::new(
         ErrorCode::WrongVersion,
         format!(
-            "no protocol version in common: {} speaks {theirs}, this side {ours}",
+            "no protocol version in common: {} supports versions {theirs}, but the server supports {ours}",
             hello.from.identity
         ),
     )
-    .help("update the older program; neighbours one version apart work together"))
+    .help("upgrade the older program; programs are compatible if they are at most one protocol version apart"))
 }
 
 /// Checks that `hello` is meant for `acceptor` in `cluster`, before any key is used.
@@ -189,9 +189,12 @@ pub fn check_target(hello: &Hello, cluster: ClusterId, acceptor: &Identity) -> R
     if hello.cluster != cluster {
         return Err(WireError::new(
             ErrorCode::WrongCluster,
-            format!("{acceptor} belongs to cluster {cluster}, not to {}", hello.cluster),
+            format!(
+                "{acceptor} belongs to cluster {cluster}, not to cluster {}",
+                hello.cluster
+            ),
         )
-        .help("check the address and the key file: they are of different clusters"));
+        .help("check that the address and the key file belong to the same cluster"));
     }
     let target = &hello.target;
     let wanted = target.id.as_ref().is_none_or(|id| *id == acceptor.id);
@@ -201,7 +204,7 @@ pub fn check_target(hello: &Hello, cluster: ClusterId, acceptor: &Identity) -> R
     let wanted = target.id.as_deref().unwrap_or("(any)");
     Err(WireError::new(
         ErrorCode::Unreachable,
-        format!("this address is {acceptor}, not {} {wanted}", target.role),
+        format!("the server at this address is {acceptor}, not {} {wanted}", target.role),
     )
     .help("check the addresses in the configuration"))
 }

@@ -262,7 +262,7 @@ pub enum KeyFileError {
         source: std::io::Error,
     },
     /// Group or others may access the file.
-    #[error("key file {path} can be read by others (mode {mode:o}): run chmod 600 {path}")]
+    #[error("key file {path} is accessible to other users (mode {mode:o}); run chmod 600 {path}")]
     TooOpen {
         /// The file.
         path: String,
@@ -270,7 +270,7 @@ pub enum KeyFileError {
         mode: u32,
     },
     /// The file does not hold a key.
-    #[error("key file {path} is not a key file: {why}")]
+    #[error("{path} is not a valid key file: {why}")]
     Malformed {
         /// The file.
         path: String,
@@ -278,7 +278,7 @@ pub enum KeyFileError {
         why: String,
     },
     /// The file holds the key of another owner than is needed here.
-    #[error("key file {path} holds the key of {found}, but this needs the key of {needed}")]
+    #[error("key file {path} contains the key for {found}, but the key for {needed} is required")]
     WrongHolder {
         /// The file.
         path: String,
@@ -400,7 +400,8 @@ impl KeyFile {
 
     fn parse(text: &str) -> Result<Self, String> {
         // A parse error of toml quotes the line, which may be the key: so the error does not contain it.
-        let text: KeyFileText = toml::from_str(text).map_err(|_| "expected cluster, role, id and key".to_owned())?;
+        let text: KeyFileText =
+            toml::from_str(text).map_err(|_| "expected TOML with the fields cluster, role, id and key".to_owned())?;
         let holder = match text.role.as_str() {
             "root" => KeyOwner::Root,
             role => KeyOwner::One(Identity {

@@ -14,25 +14,25 @@ use crate::limits::{DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, SNAPSHOT_DIRECTOR
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// It does not begin with a slash.
-    #[error("a path starts with /")]
+    #[error("a path must start with /")]
     Relative,
     /// It contains a NUL byte.
-    #[error("a path holds no NUL byte")]
+    #[error("a path must not contain a NUL byte")]
     Nul,
     /// It contains a component `.` or `..`.
-    #[error("a path holds no . or .. component")]
+    #[error("a path must not contain a . or .. component")]
     Dots,
     /// It is longer than [`PATH_BYTES_MAX`].
-    #[error("a path has at most {PATH_BYTES_MAX} bytes")]
+    #[error("a path can be at most {PATH_BYTES_MAX} bytes long")]
     TooLong,
     /// One of its names is longer than [`NAME_BYTES_MAX`].
-    #[error("a name has at most {NAME_BYTES_MAX} bytes")]
+    #[error("a name can be at most {NAME_BYTES_MAX} bytes long")]
     NameTooLong,
     /// It has more than [`DEPTH_MAX`] components.
-    #[error("a path has at most {DEPTH_MAX} components")]
+    #[error("a path can have at most {DEPTH_MAX} components")]
     TooDeep,
     /// It is the root directory, which has no name.
-    #[error("the root directory has no name of its own")]
+    #[error("the root directory has no name")]
     Root,
 }
 

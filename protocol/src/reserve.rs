@@ -61,10 +61,11 @@ impl Reserve {
 
     /// Removes the file, so that its space can be used.
     pub fn release(&self) {
+        let path = self.path.display();
         match std::fs::remove_file(&self.path) {
-            Ok(()) => tracing::warn!(path = %self.path.display(), bytes = self.bytes, "the disk gets its reserve back"),
+            Ok(()) => tracing::warn!(%path, bytes = self.bytes, "deleted the reserve file to free disk space"),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => tracing::error!(path = %self.path.display(), %error, "cannot give the reserve back"),
+            Err(error) => tracing::error!(%path, %error, "cannot delete the reserve file to free disk space"),
         }
     }
 
@@ -75,7 +76,7 @@ impl Reserve {
             return;
         }
         if let Err(error) = self.try_make() {
-            tracing::warn!(path = %self.path.display(), %error, "cannot make the reserve yet");
+            tracing::warn!(path = %self.path.display(), %error, "cannot create the reserve file yet");
             self.release();
         }
     }

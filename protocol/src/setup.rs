@@ -46,13 +46,13 @@ impl Display for MasterFile<'_> {
             r#"# Master m{id} of a Gabion cluster. To see every setting, run gabion-master with --print-config.
 id = {id}
 dir = {dir}
-# The cluster's root key, which belongs on masters only.
+# The cluster's root key. Keep it on the masters only.
 key_file = {key_file}
 
-# The address that this master binds for the other masters, and the one at which they reach it.
+# Raft traffic: the address that this master listens on, and the address that the other masters connect to.
 raft_listen = {raft_listen}
 raft_advertise = {raft_advertise}
-# The same two addresses for clients and chunkservers.
+# Client traffic: the address that this master listens on, and the address that clients and chunkservers connect to.
 client_listen = {client_listen}
 client_advertise = {client_advertise}
 "#,
@@ -102,7 +102,7 @@ name = {name}
 # One directory for each disk.
 dirs = {dirs}
 key_file = {key_file}
-# The address that this server binds, and the one at which others reach it.
+# The address that this server listens on, and the address that clients and other servers connect to.
 listen = {listen}
 advertise = {advertise}
 masters = {masters}

@@ -38,12 +38,12 @@ fn utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
     let decoded = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>();
     match decoded {
         Ok(decoded) if rest.is_empty() => Ok(decoded),
-        _ => Err(other_encoding("it looks like UTF-16, but")),
+        _ => Err(other_encoding("the file looks like UTF-16 but")),
     }
 }
 
 fn other_encoding(what: &str) -> io::Error {
-    let message = format!("{what} is not valid text; save the file with the encoding UTF-8");
+    let message = format!("{what} is not valid text; save the file as UTF-8");
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 

@@ -65,16 +65,16 @@ impl Token {
                 ErrorCode::BadToken,
                 format!("cannot use the token for chunk {chunk}: {why}"),
             )
-            .help("ask a master for a fresh one")
+            .help("request a new token from a master")
         };
         if !server_key.verify(Purpose::Token, &crate::messages::encode(&self.grant), &self.mac) {
-            return Err(refuse("it was not made for this server"));
+            return Err(refuse("its signature is not valid for this server"));
         }
         if self.grant.server != server {
-            return Err(refuse("it names another server"));
+            return Err(refuse("it was issued for another server"));
         }
         if self.grant.mode != mode {
-            return Err(refuse("it allows something else"));
+            return Err(refuse("it does not permit this operation"));
         }
         if self.grant.expires <= now {
             return Err(refuse("it has expired"));

@@ -52,15 +52,17 @@ impl From<BackupError> for WireError {
         let (code, help) = match error {
             BackupError::NoBackup(_) => (
                 ErrorCode::NotFound,
-                "name the directory that you gave to `gabion admin backup create`; a backup that was interrupted cannot be used",
+                "specify the directory that you passed to `gabion admin backup create`; an interrupted backup cannot \
+                 be used",
             ),
             BackupError::NoSuchBackup { .. } => (
                 ErrorCode::NotFound,
-                "`gabion-verify backup DIR --all` lists the backups",
+                "run `gabion-verify backup DIR --all` to list the backups",
             ),
             BackupError::Damaged { .. } => (
                 ErrorCode::Corrupt,
-                "use another copy of the directory, or an earlier backup: `gabion-verify backup DIR --all` shows which are intact",
+                "use another copy of the directory or an earlier backup; `gabion-verify backup DIR --all` shows \
+                 which backups are intact",
             ),
             BackupError::Read { .. } => (ErrorCode::LocalFile, "check the path and its permissions"),
         };

@@ -61,7 +61,7 @@ impl Manifest {
         }
         let mut lines = body.lines();
         if lines.next() != Some(FIRST_LINE) {
-            return Err("a newer release of Gabion wrote it".to_owned());
+            return Err("it was written by a newer release of Gabion".to_owned());
         }
         let source = BackupSource {
             cluster: ClusterId(unhex(&field::<String>(&mut lines, "cluster")?).ok_or("its cluster id is not valid")?),

@@ -28,10 +28,10 @@ const USUAL_BYTES: usize = 128;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// postcard refuses the bytes.
-    #[error("the message does not decode: {0}")]
+    #[error("the message is malformed: {0}")]
     Malformed(postcard::Error),
     /// This many bytes follow the message.
-    #[error("{0} bytes follow the message")]
+    #[error("the message has {0} unexpected trailing bytes")]
     Trailing(usize),
 }
 

@@ -100,7 +100,7 @@ impl Connection {
         tokio::spawn(async move {
             let ended = stop.run_until_cancelled(writer::write_all(write_half, frames)).await;
             if let Some(Err(error)) = ended {
-                tracing::debug!(peer = %about, %error, "the connection's write half failed");
+                tracing::debug!(peer = %about, %error, "cannot write to the connection");
             }
             stop.cancel();
         });
@@ -113,7 +113,7 @@ impl Connection {
                 incoming,
             };
             if let Some(Err(error)) = closed.run_until_cancelled(routes.read_all(reader)).await {
-                tracing::debug!(peer = %about, %error, "the connection's read half failed");
+                tracing::debug!(peer = %about, %error, "cannot read from the connection");
             }
             closed.cancel();
             if let Some(shared) = routes.shared.upgrade() {
@@ -179,7 +179,7 @@ impl Connection {
             self.close();
             WireError::new(
                 ErrorCode::Protocol,
-                format!("cannot read the answer of {}: {error}", self.0.peer),
+                format!("cannot decode the response from {}: {error}", self.0.peer),
             )
         })?;
         Ok((answer?, frame.payload))
@@ -289,7 +289,7 @@ impl Connection {
             return Err(WireError::new(
                 ErrorCode::Busy,
                 format!(
-                    "the connection to {} carries {STREAMS_PER_CONNECTION_MAX} streams already",
+                    "the connection to {} has reached its limit of {STREAMS_PER_CONNECTION_MAX} streams",
                     self.0.peer
                 ),
             ));
@@ -306,7 +306,7 @@ impl Connection {
     fn lost(&self) -> WireError {
         WireError::new(
             ErrorCode::Unreachable,
-            format!("the connection to {} has ended", self.0.peer),
+            format!("the connection to {} was closed", self.0.peer),
         )
     }
 }
@@ -408,7 +408,11 @@ impl Routes {
                 }
             }
             Some(Slot::Stream(sender)) if sender.try_send(frame).is_err() => {
-                tracing::warn!(peer = %shared.peer, stream = id, "a stream's peer sends beyond its credits");
+                tracing::warn!(
+                    peer = %shared.peer,
+                    stream = id,
+                    "closing a stream because the peer exceeded its flow-control credits"
+                );
                 open.remove(&id);
             }
             // Delivered, or the stream was ended by this side while the frame was on its way.

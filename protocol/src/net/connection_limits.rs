@@ -168,11 +168,12 @@ impl ConnectionLimiter {
             Err(_) => Err(WireError::new(
                 ErrorCode::Busy,
                 format!(
-                    "no connection is left for {identity}: {} of role {role} are open, the most this server takes",
+                    "too many connections: the server refused {identity} because it has reached its limit of {} \
+                     {role} connections",
                     self.counts.of(role)
                 ),
             )
-            .help("close connections that are not used, or try again")),
+            .help("close unused connections, or try again later")),
         }
     }
 }

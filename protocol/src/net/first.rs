@@ -61,7 +61,9 @@ where
             }
         };
         let Some(ended) = ended else {
-            return Err(failed.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address")));
+            return Err(failed.unwrap_or_else(|| {
+                io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any address")
+            }));
         };
         match ended.map_err(io::Error::other).flatten() {
             Ok(connected) => return Ok(connected),

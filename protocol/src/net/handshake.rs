@@ -121,7 +121,7 @@ async fn dial_within(address: &str, dialer: &Dialer, deadline: Duration) -> Resu
         Err(WireError::new(
             ErrorCode::Timeout,
             format!(
-                "no connection to {} at {address} within {} ms",
+                "the connection to {} at {address} timed out after {} ms",
                 dialer.target.role,
                 deadline.as_millis()
             ),
@@ -145,9 +145,12 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
     if !transcript.proves(&dialer.key, Purpose::ProofOfAcceptor, &challenge.proof) {
         return Err(WireError::new(
             ErrorCode::WrongKey,
-            format!("{address} does not hold the key of {}", dialer.identity),
+            format!(
+                "authentication failed: the key for {} does not match the key that {address} expects",
+                dialer.identity
+            ),
         )
-        .why("the key file is of another cluster, another id, or not issued by this cluster's root key")
+        .why("the key file belongs to another cluster or another id, or was not issued with this cluster's root key")
         .help("use the key file that was issued for this cluster"));
     }
     let proof = transcript.prove(&dialer.key, Purpose::ProofOfDialer);
@@ -183,7 +186,7 @@ pub(super) async fn accept_if<T>(
         .unwrap_or_else(|_| {
             Err(WireError::new(
                 ErrorCode::Timeout,
-                format!("the peer did not prove who it is within {} ms", deadline.as_millis()),
+                format!("the peer did not authenticate within {} ms", deadline.as_millis()),
             ))
         })
 }
@@ -195,7 +198,7 @@ async fn server_handshake<T>(
 ) -> Result<(Connection, Incoming, T), WireError> {
     let address = socket
         .peer_addr()
-        .map_or_else(|_| "a lost peer".to_owned(), |address| address.to_string());
+        .map_or_else(|_| "an unknown address".to_owned(), |address| address.to_string());
     let mut link = HandshakeSocket::new(socket, &address)?;
     let hello: Hello = link.receive(Kind::Hello).await?;
     let admitted = check_target(&hello, acceptor.cluster, &acceptor.identity)
@@ -212,7 +215,10 @@ async fn server_handshake<T>(
         .await?;
     let proof: Proof = link.receive(Kind::Proof).await?;
     if !transcript.proves(&key, Purpose::ProofOfDialer, &proof.proof) {
-        let message = format!("{} at {address} does not hold its key", hello.from.identity);
+        let message = format!(
+            "authentication failed: {} at {address} has the wrong key",
+            hello.from.identity
+        );
         let error = WireError::new(ErrorCode::WrongKey, message);
         return Err(link.refuse(Kind::Welcome, error).await);
     }
@@ -275,11 +281,11 @@ impl HandshakeSocket {
             .next(FrameLimits::HELLO)
             .await
             .map_err(|error| broken(&self.address, &error))?
-            .ok_or_else(|| broken(&self.address, &"the peer closed the connection in the handshake"))?;
+            .ok_or_else(|| broken(&self.address, &"the peer closed the connection"))?;
         if frame.kind != kind {
             return Err(broken(
                 &self.address,
-                &format!("expected {kind:?}, got {:?}", frame.kind),
+                &format!("expected a {kind:?} frame, but received {:?}", frame.kind),
             ));
         }
         decode(&frame.message).map_err(|error| broken(&self.address, &error))
@@ -287,5 +293,8 @@ impl HandshakeSocket {
 }
 
 fn broken(address: &str, why: &dyn std::fmt::Display) -> WireError {
-    WireError::new(ErrorCode::Unreachable, format!("cannot greet {address}: {why}"))
+    WireError::new(
+        ErrorCode::Unreachable,
+        format!("cannot complete the handshake with {address}: {why}"),
+    )
 }

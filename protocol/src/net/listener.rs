@@ -44,7 +44,10 @@ impl Handshakes {
             handshake.cancel();
             match ended {
                 Some(accepted) => accepted.inspect_err(|error| limiter.count_refusal(error.code)),
-                None => Err(WireError::new(ErrorCode::Busy, "a handshake made room for a newer one")),
+                None => Err(WireError::new(
+                    ErrorCode::Busy,
+                    "the handshake was aborted because too many handshakes are in progress",
+                )),
             }
         })
     }

@@ -106,6 +106,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 }
 
 async fn timed<T>(patience: &mut CoarseTimeout, read: impl Future<Output = std::io::Result<T>>) -> std::io::Result<T> {
-    let silent = || Err(std::io::Error::new(std::io::ErrorKind::TimedOut, "the peer is silent"));
+    let silent = || {
+        Err(std::io::Error::new(
+            std::io::ErrorKind::TimedOut,
+            "timed out waiting for data from the peer",
+        ))
+    };
     patience.run(read).await.unwrap_or_else(silent)
 }

@@ -200,7 +200,7 @@ impl Writer<'_> {
             if sent == 0 {
                 return Err(std::io::Error::new(
                     std::io::ErrorKind::UnexpectedEof,
-                    format!("a file that is being sent ends at {at}, its index promised {end}"),
+                    format!("the file being sent ends at offset {at}, but the index says it ends at {end}"),
                 ));
             }
             at += sent as u64;
@@ -217,7 +217,7 @@ async fn progress<T>(
     let stalled = || {
         Err(std::io::Error::new(
             std::io::ErrorKind::TimedOut,
-            "the peer does not read",
+            "timed out sending data because the peer is not reading",
         ))
     };
     let done = patience.run(io).await.unwrap_or_else(stalled)?;

@@ -108,36 +108,42 @@ impl ServerPlan {
             | (AdminStateChange::Remove, AdminState::Removing) => Ok(()),
             (AdminStateChange::Drain, _) if force => Ok(()),
             (AdminStateChange::Drain, _) if self.others.len() < usize::from(self.wanted_max) => {
-                let (others, wanted) = (self.others.len(), self.wanted_max);
+                let others = crate::text::count(self.others.len() as u64, "other chunkserver");
+                let wanted = crate::text::count(self.wanted_max.into(), "replica");
                 let message = format!(
-                    "cannot drain {name}: {others} other servers are in service, and some of its chunks want {wanted} replicas"
+                    "cannot drain {name}: some of its chunks need {wanted}, but the cluster has {others} in service"
                 );
                 refuse(
                     ErrorCode::TooFewServers,
                     message,
-                    "add a chunkserver first; with --force it holds its replicas until there is one",
+                    "add a chunkserver first, or use --force to start the drain anyway; the server then keeps its \
+                     replicas until you add one",
                 )
             }
             (AdminStateChange::Drain, _) if self.bytes > self.bytes_free => {
                 let (bytes, free) = (self.bytes, self.bytes_free);
-                let message = format!("cannot drain {name}: it holds {bytes} bytes, the others have room for {free}");
+                let message = format!(
+                    "cannot drain {name}: it holds {bytes} bytes, but the other chunkservers have only {free} bytes \
+                     free"
+                );
                 refuse(
                     ErrorCode::NoSpace,
                     message,
-                    "add a chunkserver or remove files first; --force moves what fits",
+                    "add a chunkserver or remove files first, or use --force to move as many replicas as will fit",
                 )
             }
             (AdminStateChange::Drain, _) => Ok(()),
             (AdminStateChange::Maintain { .. }, _) if self.last > 0 && !force => {
                 let message = format!(
-                    "cannot begin maintenance of {name}: {} of its chunks have no other replica that can be read{}",
+                    "cannot put {name} into maintenance: it holds the only readable replica for {} of its chunks{}",
                     self.last,
                     examples(&self.last_ids)
                 );
                 refuse(
                     ErrorCode::Conflict,
                     message,
-                    "wait until they have other replicas, or say --force if their files may be out of reach meanwhile",
+                    "wait until these chunks are re-replicated, or use --force if you accept that their files are \
+                     unreadable while the server is down",
                 )
             }
             (AdminStateChange::Maintain { .. }, _) => Ok(()),
@@ -150,25 +156,26 @@ impl ServerPlan {
             self.server.condition == AdminState::Draining || self.server.info.health == Health::Lost || retired;
         if !leaves {
             let error = WireError::new(ErrorCode::Conflict, format!("cannot remove {name}: it is in service"));
-            let help =
-                "drain it first: gabion admin server drain; a server that died can be removed when it counts as lost";
+            let help = "drain it first with `gabion admin server drain`; if the server is down, you can remove it \
+                        once it is reported as lost";
             return Err(error.action(Action::GiveUp).help(help));
         }
         if self.needed == 0 {
             return Ok(());
         }
         let message = format!(
-            "cannot remove {name}: {} of its {} chunks have fewer replicas elsewhere than they want{}",
+            "cannot remove {name}: {} of its {} chunks would be under-replicated without it{}",
             self.needed,
             self.chunks,
             examples(&self.needed_ids)
         );
-        let why = format!("{} of them have no other replica that can be read", self.last);
+        let why = format!("{} of them would have no readable replica left", self.last);
         Err(WireError::new(ErrorCode::Conflict, message)
         .action(Action::GiveUp)
         .why(why)
         .help(
-            "wait for repair (gabion admin status), start the server again, or remove the files that are lost for good",
+            "wait for repair to finish (see `gabion admin status`), start the server again, or remove the files that \
+             are permanently lost",
         ))
     }
 }

@@ -81,7 +81,7 @@ impl std::str::FromStr for FileVersion {
             let (ino, generation) = (Ino(ino.parse().ok()?), generation.parse().ok()?);
             Some(Self { ino, generation })
         });
-        parsed.ok_or("a version is two numbers, such as 4711-2")
+        parsed.ok_or("a version consists of two numbers joined by a hyphen, such as 4711-2")
     }
 }
 
