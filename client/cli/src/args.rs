@@ -58,24 +58,36 @@ pub(crate) use trash::{Trash, TrashEmpty, TrashList, TrashRestore};
 pub(crate) use usage::{Space, Usage};
 
 const AFTER_HELP: &str = "\
+Run `gabion COMMAND --help` for the options of a command and more examples.
+
+Paths on the cluster are absolute. Most commands that read or remove files also accept wildcards: *
+matches any characters, ? matches one character, [0-9] matches one character in a range, and [!0-9]
+matches one outside it. Quote the path so that your shell does not expand it, and use \\ to escape a
+wildcard. If a file has exactly the name that you gave, only that file is used. Other brackets, as
+in report[1].csv, are part of the name.
+
+Each setting is taken from the first of these that has it: the command line, the environment,
+~/.config/gabion/config.toml, /etc/gabion/client.toml.
+
+Exit codes:
+  0  success                                   6    not authorised
+  1  other error                               7    data is damaged or missing
+  2  invalid usage                             8    partial success, or too few replicas
+  3  not found                                 9    out of space, or quota exceeded
+  4  already exists, or precondition failed    130  interrupted
+  5  temporarily unavailable
+
 Examples:
-  gabion upload report.pdf /reports/          store a file in a directory
-  gabion upload -r photos /                   store a tree as /photos
-  tar c data | gabion upload - /backup.tar    store what a pipe brings
-  gabion list -l /reports                     show what is there
-  gabion download -r /photos .                fetch a tree into this directory
-  gabion download /backup.tar - | tar x       fetch into a pipe
+  # Upload a directory as /photos
+  gabion upload -r photos /
+  # List its contents
+  gabion list -l /photos
+  # Download it into the current directory
+  gabion download -r /photos .
+  # Move the files that match a pattern to the trash
+  gabion rm '/logs/*.old'";
 
-Remote paths may be patterns, where a path is to be read or removed: gabion rm '/logs/*.old' (quoted, or the local shell
-takes them for its own). * stands for any characters, ? for one, [0-9] and [!0-9] for one of a range and one of none; \\ takes
-the next as it is. What is there under exactly that name comes first, and other brackets belong to a name: report[1].csv.
-
-Settings, first found wins: option, environment, ~/.config/gabion/config.toml, /etc/gabion/client.toml.
-
-Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 exists or precondition failed, 5 unavailable for now,
-6 not authorised, 7 data damaged, 8 partial or degraded, 9 no space or quota, 130 interrupted.";
-
-/// Stores, lists and returns files in a Gabion cluster.
+/// Work with the files in a Gabion cluster, and administer the cluster.
 #[derive(Debug, Parser)]
 #[command(name = "gabion", version, after_help = AFTER_HELP, disable_help_subcommand = true)]
 pub(crate) struct Arguments {
@@ -90,112 +102,117 @@ pub(crate) struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub(crate) struct Connection {
-    /// Client addresses of masters; one that is up will do [env: GABION_MASTERS]
+    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(crate) masters: Vec<String>,
-    /// File that holds this user's key [env: GABION_KEY_FILE]
+    /// File that contains your key [env: GABION_KEY_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// How long to try while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
+    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
     #[arg(long, global = true, value_name = "TIME")]
     pub(crate) wait: Option<Span>,
-    /// Say nothing but errors: no progress, no summary
+    /// Do not print progress or summaries; errors are still printed
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
-    /// Log on standard error (RUST_LOG chooses what)
+    /// Write a log to standard error (set RUST_LOG to choose the level)
     #[arg(short, long, global = true)]
     pub(crate) verbose: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Store local files in the cluster
+    /// Upload local files to the cluster
     #[command(visible_alias = "put")]
     Upload(Upload),
-    /// Fetch files from the cluster, verified against the checksums its masters hold
+    /// Download files from the cluster and verify their checksums
     #[command(visible_alias = "get")]
     Download(Download),
-    /// Make one tree like another, local or on the cluster, moving only what differs
+    /// Synchronise a local directory with one on the cluster, in either direction
     Sync(Sync),
-    /// Compare local files with those on the cluster, by size and checksum, without fetching them
+    /// Compare local files with files on the cluster by size and checksum
     Check(Check),
-    /// Show what directories hold
+    /// List the contents of directories
     #[command(visible_alias = "ls")]
     List(List),
-    /// Make directories
+    /// Create directories
     Mkdir(Mkdir),
-    /// Show all that is known of files and directories
+    /// Show the metadata of files and directories
     Stat(Stat),
     /// Move or rename files and directories
     Mv(Move),
-    /// Copy files, and directories with -r, by reference: at once, and taking no space until something changes
+    /// Copy files and directories within the cluster, without duplicating their data
     Cp(Copy),
-    /// Make one file of others by reference, one after the other
+    /// Join files into a single file, without duplicating their data
     Concat(Concat),
-    /// Make symbolic links: names that stand for a path
+    /// Create symlinks
     Ln(MakeLinks),
-    /// Show what symbolic links stand for
+    /// Print the targets of symlinks
     Readlink(ReadLinks),
-    /// Move files, and directories with -r, to the trash
+    /// Move files and directories to the trash
     Rm(Remove),
-    /// Look at what was removed, restore it, or remove it for good
+    /// List, restore or permanently delete the contents of the trash
     #[command(subcommand)]
     Trash(Trash),
-    /// Keep what a directory holds now, look at it later, and see what has changed
+    /// Create, compare, restore and delete snapshots of directories
     #[command(subcommand)]
     Snapshot(Snapshot),
-    /// Limit how much a directory may hold, and see how much of that is used
+    /// Set, show and clear directory quotas
     #[command(subcommand)]
     Quota(Quota),
-    /// Change permission bits
+    /// Change the permissions of files and directories
     Chmod(ChangeMode),
-    /// Change owner and group
+    /// Change the owner and group of files and directories
     Chown(ChangeOwner),
     /// Show and change extended attributes
     #[command(subcommand)]
     Xattr(ExtendedAttributes),
-    /// Change the modification time of files, or make empty ones
+    /// Set the modification time of files, or create empty files
     Touch(Touch),
-    /// Find files, directories and links by name, kind, size and age
+    /// Search for files, directories and symlinks by name, type, size or age
     Find(Find),
-    /// Show a directory and all below it as a tree
+    /// Show the contents of a directory as a tree
     Tree(Tree),
-    /// Show what files and directories hold, at once however much it is
+    /// Show the total size of files and directories
     Du(Usage),
-    /// Show how much space there is
+    /// Show the cluster's used and free space
     Df(Space),
     /// Write files to standard output
     Cat(Cat),
-    /// Write the beginning of files to standard output
+    /// Print the first lines of files
     Head(Head),
-    /// Write the end of a file to standard output, and with -f what comes to it
+    /// Print the last lines of a file, and optionally follow it as it grows
     Tail(Tail),
-    /// Put local files, or what a pipe brings, at the end of a file
+    /// Append local files or standard input to a file on the cluster
     Append(Append),
-    /// Make files shorter or longer
+    /// Shrink or extend files to a given size
     Truncate(Truncate),
-    /// Set how many replicas files shall have
+    /// Set the number of replicas of files
     Setrep(SetReplicas),
-    /// Show the checksums of files as the masters hold them
+    /// Show the checksums of files
     Checksum(Checksum),
-    /// Show the chunks of a file and where their replicas are
+    /// List the chunks of files and the chunkservers that store them
     Chunks(Chunks),
-    /// Show a directory of the cluster as a local one, which every program can use
+    /// Mount the cluster, or one of its directories, as a local file system
     #[command(override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>")]
     Mount(Passed),
-    /// End a mount
+    /// Unmount a Gabion file system
     #[command(visible_alias = "unmount")]
     Umount(Umount),
-    /// Serve the cluster to clients of another protocol
+    /// Run a gateway for another protocol, such as S3
     #[command(subcommand)]
     Serve(Serve),
-    /// Look at and change the cluster itself
+    /// Monitor and administer the cluster
     #[command(subcommand)]
     Admin(Admin),
-    /// Print the script with which a shell completes commands and options
-    #[command(after_help = "For example, in ~/.bashrc: source <(gabion completions bash)")]
+    /// Print a shell completion script
+    #[command(after_help = "\
+Examples:
+  # Enable completion in bash; add this line to ~/.bashrc
+  source <(gabion completions bash)
+  # Install completion for fish
+  gabion completions fish > ~/.config/fish/completions/gabion.fish")]
     Completions {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
 }
@@ -213,30 +230,40 @@ impl Verb {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+If PATH is a symlink to a directory, the directory's contents are listed. With -l or -d, the symlink
+itself is listed, unless PATH ends in a slash.
+
+Examples:
+  # List the root directory
+  gabion list
+  # Show details, with the newest files first
+  gabion list -lt /reports
+  # List a whole tree as JSON, one entry per line
+  gabion list -r -o jsonl /photos")]
 pub(crate) struct List {
-    /// Files and directories; of a link to a directory, what that holds, but with -l or -d the link itself unless PATH
-    /// ends in /
+    /// Files and directories to list
     #[arg(value_name = "PATH", default_value = "/", value_parser = slashed_path)]
     pub(crate) paths: Vec<Slashed>,
-    /// Show also mode, chunks, chunk size and checksum
+    /// Also show the mode, number of chunks, chunk size and checksum
     #[arg(short, long)]
     pub(crate) long: bool,
-    /// Show what directories hold at every depth (also -R)
+    /// List subdirectories recursively
     #[arg(short, long, visible_short_alias = 'R')]
     pub(crate) recursive: bool,
-    /// Newest first
+    /// Sort by modification time, newest first
     #[arg(short = 't', long, conflicts_with = "by_size")]
     pub(crate) by_time: bool,
-    /// Largest first
+    /// Sort by size, largest first
     #[arg(short = 'S', long)]
     pub(crate) by_size: bool,
-    /// The other way round
+    /// Reverse the sort order
     #[arg(long)]
     pub(crate) reverse: bool,
-    /// Show directories themselves, not what they hold
+    /// List directories themselves, not their contents
     #[arg(short, long, conflicts_with = "recursive")]
     pub(crate) directory: bool,
-    /// Names only, one per line
+    /// Print only names, one per line
     #[arg(short = '1', long, conflicts_with = "long")]
     pub(crate) names: bool,
     #[command(flatten)]
@@ -244,24 +271,36 @@ pub(crate) struct List {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Create a directory
+  gabion mkdir /reports
+  # Create a directory and any missing parents
+  gabion mkdir -p /projects/atlas/data")]
 pub(crate) struct Mkdir {
-    /// Directories to make
+    /// Directories to create
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Make missing directories above too, and take existing ones as they are
+    /// Create missing parent directories, and do not fail if a directory already exists
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Permission bits
+    /// Permission bits, in octal
     #[arg(short, long, value_name = "OCTAL", default_value = "755", value_parser = octal)]
     pub(crate) mode: u32,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show a file's size, checksum, version and other metadata
+  gabion stat /reports/q3.pdf
+  # Show the metadata of a symlink's target as JSON
+  gabion stat -L -o json /reports/latest.pdf")]
 pub(crate) struct Stat {
-    /// Files and directories
+    /// Files and directories to inspect
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Of symbolic links, show what they lead to
+    /// Follow symlinks and show their targets' metadata
     #[arg(short = 'L', long)]
     pub(crate) dereference: bool,
     #[command(flatten)]
@@ -269,61 +308,90 @@ pub(crate) struct Stat {
 }
 
 #[derive(Debug, Args)]
-#[command(
-    override_usage = "gabion mv [OPTIONS] <SRC>... <DST>",
-    after_help = "\
-SRC and DST are on the cluster. If DST is a directory, it takes each SRC under its own name."
-)]
+#[command(override_usage = "gabion mv [OPTIONS] <SRC>... <DST>")]
+#[command(after_help = "\
+SRC and DST are both on the cluster. If DST is a directory, each SRC is moved into it and keeps its
+name.
+
+Examples:
+  # Rename a file
+  gabion mv /reports/draft.pdf /reports/q3.pdf
+  # Move two files into a directory
+  gabion mv /reports/q1.pdf /reports/q2.pdf /archive/")]
 pub(crate) struct Move {
-    /// What to move; last, where to
+    /// The sources, followed by the destination
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<String>,
-    /// Replace a file that exists
+    /// Replace the destination if it is an existing file
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Leave what exists as it is, and do not call that a failure
+    /// Skip a source whose destination already exists, without reporting an error
     #[arg(short, long, conflicts_with = "force")]
     pub(crate) no_clobber: bool,
-    /// Take DST as the new name, also if it is a directory
+    /// Treat DST as the new name, even if it is a directory
     #[arg(short = 'T', long)]
     pub(crate) no_target_directory: bool,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What is removed stays in the trash for a while: `gabion trash list` shows it, `gabion trash restore PATH` puts it back,
-a tree of any size in one step. It takes space until it goes; --now removes at once and for good.")]
+Removed files and directories stay in the trash for a day by default (the setting cluster.trash),
+and use disk space until then. `gabion trash list` shows them, and `gabion trash restore PATH`
+restores a file or a whole tree in one step.
+
+Examples:
+  # Move a file to the trash
+  gabion rm /reports/draft.pdf
+  # Show which files a pattern would remove
+  gabion rm -n '/logs/*.old'
+  # Delete a directory permanently
+  gabion rm -r --now /scratch")]
 pub(crate) struct Remove {
-    /// Files and directories
+    /// Files and directories to remove
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Remove directories with all they hold
+    /// Remove directories and their contents
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// Take what does not exist as removed
+    /// Ignore paths that do not exist
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Remove for good, past the trash
+    /// Delete permanently, bypassing the trash
     #[arg(long)]
     pub(crate) now: bool,
-    /// Show what would be removed, and remove nothing
+    /// Show what would be removed, without removing anything
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Print a file
+  gabion cat /notes/todo.txt
+  # Search all files that match a pattern
+  gabion cat '/logs/*.log' | grep ERROR")]
 pub(crate) struct Cat {
-    /// Files
+    /// Files to print
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+The checksum is a CRC-32 of the whole file. If a file was partly overwritten, the masters do not
+know its checksum, and you need --deep to compute it.
+
+Examples:
+  # Show the checksum that the masters have recorded
+  gabion checksum /backups/etc.tar
+  # Read the whole file and verify it
+  gabion checksum --deep /backups/etc.tar")]
 pub(crate) struct Checksum {
-    /// Files
+    /// Files whose checksums to show
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Read every byte and compare it too, not only show what the masters hold
+    /// Read each file in full and verify it, instead of only showing the recorded checksum
     #[arg(long)]
     pub(crate) deep: bool,
     #[command(flatten)]
@@ -331,8 +399,12 @@ pub(crate) struct Checksum {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show where a file's replicas are stored
+  gabion chunks /backups/etc.tar")]
 pub(crate) struct Chunks {
-    /// Files
+    /// Files whose chunks to list
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
     #[command(flatten)]
@@ -356,7 +428,7 @@ fn slashed_path(text: &str) -> Result<Slashed, String> {
 
 /// Parses a path on the cluster that stands among local ones. `role` says what it is, `last` what the last argument is.
 pub(crate) fn remote_argument(path: &Path, role: &str, last: &str) -> Result<FsPath, Failure> {
-    let text = path.to_str().ok_or_else(|| "it is not UTF-8".to_owned());
+    let text = path.to_str().ok_or_else(|| "it is not valid UTF-8".to_owned());
     text.and_then(remote_path).map_err(|why| {
         let what = format!("{:?} cannot be {role}: {why}", path.display().to_string());
         Failure::code(ErrorCode::InvalidPath, what, format!("the last argument is the {last}"))
@@ -478,12 +550,15 @@ mod tests {
         for (line, said) in [
             ("gabion", "Usage"),
             ("gabion upload a", "values"),
-            ("gabion list a", "remote paths are absolute, for example /a"),
-            ("gabion list /a/../b", "no . or .."),
+            ("gabion list a", "must start with /, for example /a"),
+            ("gabion list /a/../b", "a . or .. component"),
             ("gabion list -tS", "cannot be used with"),
             ("gabion list -o yaml", "expected table, json or jsonl"),
-            ("gabion upload --chunk-size 1KiB a /b", "a chunk has 1MiB to 256MiB"),
-            ("gabion upload --chunk-size 5 a /b", "a chunk has"),
+            (
+                "gabion upload --chunk-size 1KiB a /b",
+                "must be between 1MiB and 256MiB",
+            ),
+            ("gabion upload --chunk-size 5 a /b", "the chunk size must be"),
             ("gabion upload --replicas 0 a /b", "1..=10"),
             ("gabion upload -j 0 a /b", "1..=64"),
             ("gabion mkdir -m 999 /a", "octal"),
@@ -503,6 +578,26 @@ mod tests {
             let error = parse(line).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{line}");
             assert!(error.to_string().contains(said), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_master_is_given_by_number_or_by_name() {
+        let raft = |words: String| match parse(&format!("gabion admin raft {words}")).unwrap().verb {
+            Verb::Admin(Admin::Raft(raft)) => raft,
+            other => panic!("not a Raft command: {other:?}"),
+        };
+        for id in ["5", "m5", "M5"] {
+            let transfer = raft(format!("transfer-leader --to {id}"));
+            assert!(matches!(transfer, Raft::TransferLeader(transfer) if transfer.to == Some(5)));
+            let remove = raft(format!("remove {id}"));
+            assert!(matches!(remove, Raft::Remove(remove) if remove.id == 5));
+            let add = raft(format!("add {id} --raft h:1 --client h:2 --replaces {id}"));
+            assert!(matches!(add, Raft::Add(add) if add.id == 5 && add.replaces == Some(5)));
+        }
+        for id in ["m", "mm5", "c5", "5m", "m-5"] {
+            let error = parse(&format!("gabion admin raft remove {id}")).unwrap_err();
+            assert!(error.to_string().contains("expected a master ID"), "{id}: {error}");
         }
     }
 

@@ -8,14 +8,14 @@ use crate::args::Arguments;
 
 /// The headings, each with its commands.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Store and fetch", &["upload", "download", "sync", "append"]),
-    ("Use from other programs", &["mount", "umount", "serve"]),
+    ("Transfer files", &["upload", "download", "sync", "append"]),
+    ("Mount and serve", &["mount", "umount", "serve"]),
     (
-        "Look around",
+        "Browse and read",
         &["list", "tree", "find", "stat", "readlink", "cat", "head", "tail"],
     ),
     ("Organise", &["mkdir", "mv", "cp", "ln", "concat", "rm"]),
-    ("Change a file", &["touch", "truncate", "chmod", "chown", "xattr"]),
+    ("Modify files", &["touch", "truncate", "chmod", "chown", "xattr"]),
     ("Protect and recover", &["snapshot", "trash", "setrep"]),
     ("Verify", &["check", "checksum", "chunks"]),
     ("Manage space and the cluster", &["du", "df", "quota", "admin"]),

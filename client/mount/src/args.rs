@@ -13,45 +13,51 @@ const WAIT: Duration = Duration::from_secs(120);
 /// With less, a buffer would not hold the kernel's largest write.
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
 
-/// Shows a directory of a Gabion cluster as a local one, which every program can use.
+/// Mount the cluster, or one of its directories, as a local file system
 #[derive(Debug, Parser)]
 #[command(
     name = "gabion-mount",
     version,
     args_override_self = true,
-    override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>",
-    after_help = "\
-Examples:
-  gabion mount ~/gabion                      the whole cluster
-  gabion mount --read-only /photos ~/photos  one directory
-  gabion umount ~/gabion"
+    override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>"
 )]
+#[command(after_help = "\
+The command returns when the mount is ready, and the mount keeps running in the background. To
+unmount, run `gabion umount MOUNTPOINT`.
+
+Examples:
+  # Mount the whole cluster
+  gabion mount ~/gabion
+  # Mount one directory read-only
+  gabion mount --read-only /photos ~/photos
+  # Mount for all users of this machine, and keep a log
+  gabion mount --allow-other --log /var/log/gabion-mount.log /mnt/gabion")]
 pub(crate) struct Arguments {
-    /// The directory of the cluster [default: /], and the local directory at which it appears
+    /// Directory on the cluster [default: /], followed by the local mount point
     #[arg(value_name = "PATH", required = true, num_args = 1..=2)]
     paths: Vec<PathBuf>,
-    /// Refuse all changes
+    /// Mount read-only
     #[arg(long)]
     pub(crate) read_only: bool,
-    /// Admit other users of this machine, as far as permission bits allow
+    /// Let other users of this machine access the mount, subject to file permissions
     #[arg(long)]
     pub(crate) allow_other: bool,
-    /// How long stat and open files may lag behind changes on other machines
+    /// How long to cache metadata; stat and open files may lag behind other machines by this much
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) cache: Span,
-    /// Most memory for buffered writes and read-ahead
+    /// Memory limit for buffered writes and read-ahead
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
     pub(crate) memory: u64,
-    /// Remove files for good, not into the trash
+    /// Delete removed files permanently, bypassing the trash
     #[arg(long)]
     pub(crate) now: bool,
-    /// Show this user as the owner of everything
+    /// Show all files as owned by this user ID
     #[arg(long, value_name = "N")]
     pub(crate) uid: Option<u32>,
-    /// Show this group as the group of everything
+    /// Show all files as owned by this group ID
     #[arg(long, value_name = "N")]
     pub(crate) gid: Option<u32>,
-    /// Flags for the kernel, as mount(8) describes them
+    /// Mount flags for the kernel, as described in mount(8)
     #[arg(long, value_name = "FLAG,…", value_delimiter = ',')]
     pub(crate) flags: Vec<KernelFlag>,
     /// Stay in the foreground, and log to standard error
@@ -60,16 +66,16 @@ pub(crate) struct Arguments {
     /// Append the log to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) log: Option<PathBuf>,
-    /// Client addresses of masters; one that is up will do [env: GABION_MASTERS]
+    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     masters: Vec<String>,
-    /// File that holds this user's key [env: GABION_KEY_FILE]
+    /// File that contains your key [env: GABION_KEY_FILE]
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// How long programs wait while the cluster is unavailable [env: GABION_WAIT] [default: 2m]
+    /// How long file operations wait for an unavailable cluster before they fail [env: GABION_WAIT] [default: 2m]
     #[arg(long, value_name = "TIME")]
     wait: Option<Span>,
-    /// Say nothing but errors
+    /// Print only errors
     #[arg(short, long)]
     pub(crate) quiet: bool,
     /// Accepted like every common option of gabion; a mount always logs
@@ -98,14 +104,14 @@ impl Arguments {
 
     /// Returns the directory of the cluster, given as `/a/b` or `gabion:/a/b`. Fails if that is no path.
     pub(crate) fn directory(&self) -> Result<FsPath, Failure> {
-        let help = "name a directory of the cluster, then a local one: gabion mount /photos ~/photos";
+        let help = "give the directory on the cluster, then the mount point: gabion mount /photos ~/photos";
         let directory = match self.paths.as_slice() {
             [_] => return Ok(FsPath::root()),
             [directory, _] => directory,
             _ => return Err(Failure::usage("cannot mount more than one directory", help)),
         };
         let wrong = |why: &str| Failure::usage(format!("cannot mount {directory:?}: {why}"), help);
-        let text = directory.to_str().ok_or_else(|| wrong("a path is UTF-8"))?;
+        let text = directory.to_str().ok_or_else(|| wrong("the path is not valid UTF-8"))?;
         FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text)).map_err(|error| wrong(&error.to_string()))
     }
 

@@ -11,18 +11,20 @@ use crate::{keys, memory};
 /// The region that clients assume if they are told none.
 pub(crate) const DEFAULT_REGION: &str = "us-east-1";
 
-const EXAMPLES: &str = "Examples:
-  gabion serve s3                          serve /s3 to this machine, and print settings for clients
-  gabion serve s3 --listen 0.0.0.0:9000    serve other machines too
-  gabion serve s3 keys add reports --bucket sales --read-only
-  eval \"$(gabion serve s3 keys show --env)\"";
-
 /// Serve a directory of the cluster as an S3 endpoint
-///
-/// Each directory in it is a bucket, and each file below that an object. Any number of gateways may serve the same
-/// directory.
 #[derive(Debug, Parser)]
-#[command(name = "gabion-s3", bin_name = "gabion serve s3", version, after_help = EXAMPLES)]
+#[command(name = "gabion-s3", bin_name = "gabion serve s3", version)]
+#[command(after_help = "\
+Each subdirectory of --root is a bucket, and each file in a bucket is an object. You can run any
+number of gateways for the same directory.
+
+Examples:
+  # Serve /s3 to this machine, and print settings for S3 clients
+  gabion serve s3
+  # Accept connections from other machines too
+  gabion serve s3 --listen 0.0.0.0:9000
+  # Serve the buckets in another directory
+  gabion serve s3 --root /projects/buckets")]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
@@ -37,25 +39,25 @@ pub(crate) struct Serve {
     /// Address to listen on
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
     pub(crate) listen: String,
-    /// Also serve each bucket as the host BUCKET.NAME
+    /// Domain for virtual-hosted-style requests, which address a bucket as BUCKET.NAME
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     pub(crate) domain: String,
-    /// Memory for all connections and transfers together
+    /// Memory limit for all connections and transfers together
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory_size)]
     pub(crate) memory: Size,
-    /// Delete objects for good instead of moving them to the trash
+    /// Delete objects permanently instead of moving them to the trash
     #[arg(long)]
     pub(crate) now: bool,
     /// How long a client may stall before it is disconnected
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = at_least_a_second)]
     pub(crate) client_timeout: Span,
-    /// How long a multipart upload is kept after its last part
+    /// How long to keep an unfinished multipart upload after its most recent part
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = at_least_a_second)]
     pub(crate) keep_uploads: Span,
-    /// Smallest part of a multipart upload, other than the last
+    /// Minimum size of each part of a multipart upload, except the last
     #[arg(long, value_name = "SIZE", default_value = "5MiB")]
     pub(crate) min_part_size: Size,
-    /// Print the endpoint only, and no secret: for services, whose output is logged
+    /// Print only the endpoint and no secret key; use this for services, whose output is logged
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }
@@ -63,19 +65,19 @@ pub(crate) struct Serve {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub(crate) struct Common {
-    /// Directory of the cluster that holds the buckets
+    /// Directory on the cluster that contains the buckets
     #[arg(long, global = true, value_name = "DIRECTORY", default_value = "/s3", value_parser = FsPath::parse)]
     pub(crate) root: FsPath,
-    /// The only region for which requests may be signed [default: any]
+    /// Accept only requests that are signed for this region [default: any]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) region: Option<s3s::region::Region>,
-    /// Client addresses of masters; one that is up will do [env: GABION_MASTERS]
+    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     masters: Vec<String>,
-    /// File that holds the gateway's key for the cluster [env: GABION_KEY_FILE]
+    /// File that contains the gateway's key for the cluster [env: GABION_KEY_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// How long to try while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
+    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
     #[arg(long, global = true, value_name = "TIME")]
     wait: Option<Span>,
 }
@@ -98,7 +100,7 @@ impl Common {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make, list and take back the access keys of S3 clients
+    /// Create, list, show and revoke the access keys of S3 clients
     Keys(Keys),
 }
 
@@ -106,16 +108,22 @@ pub(crate) enum Command {
 pub(crate) struct Keys {
     #[command(subcommand)]
     pub(crate) verb: KeysVerb,
-    /// Print JSON
+    /// Print the output as JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysVerb {
-    /// Make an access key, and print it with settings for clients
+    /// Create an access key, and print it together with settings for S3 clients
+    #[command(after_help = "\
+Examples:
+  # Create a key with full access
+  gabion serve s3 keys add backups
+  # Create a key that can only read one bucket
+  gabion serve s3 keys add reports --bucket sales --read-only")]
     Add {
-        /// Name of the key, which is its access key ID
+        /// Name of the key, which is also its access key ID
         #[arg(value_parser = key_name)]
         name: String,
         /// Limit the key to this bucket
@@ -129,8 +137,18 @@ pub(crate) enum KeysVerb {
     },
     /// List the access keys, without their secrets
     #[command(alias = "ls")]
+    #[command(after_help = "\
+Examples:
+  # List all access keys
+  gabion serve s3 keys list")]
     List,
-    /// Print an access key with settings for clients
+    /// Print an access key together with settings for S3 clients
+    #[command(after_help = "\
+Examples:
+  # Print a key with the settings for a remote gateway
+  gabion serve s3 keys show reports --endpoint http://s3.example.net:9000
+  # Set up the current shell for the aws command
+  eval \"$(gabion serve s3 keys show --env)\"")]
     Show {
         /// Name of the key
         #[arg(default_value = keys::FIRST_KEY, value_parser = key_name)]
@@ -138,8 +156,12 @@ pub(crate) enum KeysVerb {
         #[command(flatten)]
         print: Print,
     },
-    /// Take an access key back, and with it all URLs that it has signed
+    /// Revoke an access key, including all presigned URLs that were created with it
     #[command(alias = "rm")]
+    #[command(after_help = "\
+Examples:
+  # Revoke a key
+  gabion serve s3 keys remove reports")]
     Remove {
         /// Name of the key
         #[arg(value_parser = key_name)]
@@ -149,10 +171,10 @@ pub(crate) enum KeysVerb {
 
 #[derive(Debug, Args)]
 pub(crate) struct Print {
-    /// Endpoint to put into the settings
+    /// Endpoint to use in the printed settings
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9000", value_parser = endpoint)]
     pub(crate) endpoint: String,
-    /// Print only the variables for a shell
+    /// Print only the environment variables, as shell commands
     #[arg(long)]
     pub(crate) env: bool,
 }
@@ -171,7 +193,7 @@ fn key_name(text: &str) -> Result<String, &'static str> {
     accept(
         text,
         is_valid,
-        "a name has 1 to 128 letters, digits, hyphens and underscores",
+        "the name must consist of 1 to 128 letters, digits, hyphens or underscores",
     )
 }
 
@@ -186,7 +208,11 @@ fn bucket_name(text: &str) -> Result<String, &'static str> {
 /// Accepts only what needs no escaping in the settings that are printed.
 fn endpoint(text: &str) -> Result<String, &'static str> {
     let is_valid = (text.starts_with("http://") || text.starts_with("https://")) && is_made_of(text, "-_.:/[]");
-    accept(text, is_valid, "an endpoint is http://HOST:PORT or https://HOST")
+    accept(
+        text,
+        is_valid,
+        "expected a URL such as http://HOST:PORT or https://HOST",
+    )
 }
 
 fn memory_size(text: &str) -> Result<Size, String> {

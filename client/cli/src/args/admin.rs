@@ -9,52 +9,57 @@ use super::{Chunk, Disk, Server, balance, config, health, inventory, monitoring,
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
-    /// Show the cluster at a glance: masters, chunkservers, replicas
+    /// Show an overview of the masters, chunkservers and replicas
     Status(Status),
-    /// Say what is wrong, what it means, and what to do; also without a leader
+    /// Report problems in the cluster and how to fix them
     Health(health::Health),
-    /// Show what has happened to the cluster, and who did it
+    /// Show the cluster's event log
     Events(health::Events),
-    /// Look at and change the group of masters
+    /// Show and change the masters' Raft group
     #[command(subcommand)]
     Raft(Raft),
-    /// Look at chunkservers, empty them, leave them alone for a while, remove them
+    /// List, drain and remove chunkservers, or put them into maintenance
     #[command(subcommand)]
     Server(Server),
-    /// Look at the disks of the chunkservers, and empty them
+    /// List and drain the chunkservers' disks
     #[command(subcommand)]
     Disk(Disk),
-    /// Look at single chunks, and have them repaired
+    /// Inspect and repair individual chunks
     #[command(subcommand)]
     Chunk(Chunk),
-    /// Have chunkservers read their replicas again, and see how far they are
+    /// Verify stored replicas against their checksums
     #[command(subcommand)]
     Scrub(Scrub),
-    /// Look how evenly chunkservers are filled, and let replicas be moved or not
+    /// Show, start and stop the rebalancing of chunkservers
     #[command(subcommand)]
     Balance(balance::Balance),
-    /// Compare what chunkservers hold with what the masters know
+    /// Compare the replicas on the chunkservers with the masters' metadata
     #[command(subcommand)]
     Inventory(inventory::Inventory),
-    /// Back up the masters' state: all names, and where their bytes are
+    /// Back up the masters' metadata
     #[command(subcommand)]
     Backup(recovery::Backup),
     /// Check a cluster after `gabion-master restore`, and finish the restore
     #[command(subcommand)]
     Restore(recovery::Restore),
-    /// See how far the change to a newer release is, and finish it
+    /// Carry out a rolling upgrade, step by step
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
-    /// Write the configuration and alert rules for Prometheus, and a dashboard for Grafana
+    /// Generate a Prometheus configuration, alert rules and a Grafana dashboard
     Monitoring(monitoring::Monitoring),
-    /// Rebuild the files that the masters have lost from their chunks; shows the plan, and acts with --apply
+    /// Rebuild files from their chunks after metadata was lost (dry run without --apply)
     Salvage(salvage::Salvage),
-    /// Collect what someone needs to help you, without keys or file names; also without a leader
+    /// Collect a diagnostic report that contains no keys or file names
     #[command(after_help = "\
-The report is one JSON document: findings, recent events, versions, and the state of masters, chunkservers and disks. It names
-machines, disk directories and operators. Exit code 8 means that some sections could not be collected; the rest is there.
+The report is a single JSON document with the health findings, recent events, server versions, and
+the state of the masters, chunkservers and disks. It includes the names of machines, disk
+directories and operators, so read it before you share it.
 
-Example:
+The command also works when there is no leader. Exit code 8 means that some sections could not be
+collected; the report contains the others.
+
+Examples:
+  # Save a report to attach to a request for help
   gabion admin report > report.json")]
     Report,
     /// Show the masters' settings, and change them while the cluster runs
@@ -74,25 +79,47 @@ impl Admin {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scrub {
-    /// Read all replicas again now, as fast as the servers' settings allow; or those of some files, and wait for it
+    /// Start a scrub of all replicas, or scrub the files under a path
     Start(ScrubStart),
-    /// Show how far each server is, and what it found
+    /// Show each chunkserver's scrub progress and the damage that it found
+    #[command(after_help = "\
+Examples:
+  # Show the progress of the current scrub
+  gabion admin scrub status")]
     Status(PrintingSizes),
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+A scrub reads replicas from disk and verifies their checksums. Without PATH, the command starts a
+scrub and returns, and the chunkservers read as fast as their settings allow. With PATH, it waits
+for the result, and exits with code 7 if any replica is damaged.
+
+Examples:
+  # Scrub all chunkservers
+  gabion admin scrub start
+  # Scrub one chunkserver
+  gabion admin scrub start --server c1
+  # Scrub the files in a directory, and wait for the result
+  gabion admin scrub start /photos")]
 pub(crate) struct ScrubStart {
-    /// Only the replicas of the files below PATH; waits until they are read, and exits 7 if some are damaged
+    /// Scrub only the files under PATH, and wait for the result
     #[arg(value_name = "PATH", value_parser = remote_path, conflicts_with = "server")]
     pub(crate) path: Option<FsPath>,
-    /// Only this chunkserver, by name or number; may be repeated
+    /// Scrub only this chunkserver, given by name or number; may be repeated
     #[arg(long, value_name = "ID", action = ArgAction::Append)]
     pub(crate) server: Vec<String>,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show the current state of the cluster
+  gabion admin status
+  # Refresh it every five seconds
+  gabion admin status --watch 5s")]
 pub(crate) struct Status {
-    /// Show it again every so often until interrupted
+    /// Refresh at this interval until interrupted; every 2s if you give no TIME
     #[arg(short, long, value_name = "TIME", num_args = 0..=1, default_missing_value = "2s")]
     pub(crate) watch: Option<Span>,
     #[command(flatten)]
@@ -101,50 +128,90 @@ pub(crate) struct Status {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Raft {
-    /// Show each master: role, term, log index
+    /// Show each master's role, term and log position
+    #[command(after_help = "\
+Examples:
+  # See which master is the leader, and whether the followers are up to date
+  gabion admin raft status")]
     Status(Printing),
-    /// Add a master that was started with `join = true`; shows the plan, and acts with --apply
+    /// Add a master to the cluster (dry run without --apply)
     Add(RaftAdd),
-    /// Remove a master for ever; shows the plan, and acts with --apply
+    /// Remove a master permanently (dry run without --apply)
     Remove(RaftRemove),
-    /// Hand leadership to another master
+    /// Transfer leadership to another master
     TransferLeader(TransferLeader),
-    /// Have the leader build a snapshot now
+    /// Make the leader take a Raft snapshot now
+    #[command(after_help = "\
+A Raft snapshot is a copy of the masters' metadata. It is unrelated to the directory snapshots of
+`gabion snapshot`.
+
+Examples:
+  # Take a Raft snapshot
+  gabion admin raft snapshot")]
     Snapshot,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+First start the new master with an empty directory and `join = true` in its configuration. It copies
+the metadata from the leader, and then becomes a voting member.
+
+Examples:
+  # Show the plan for adding master 4
+  gabion admin raft add m4 --raft m4.example.net:7101 --client m4.example.net:7001
+  # Replace master 2 with master 4
+  gabion admin raft add m4 --raft m4.example.net:7101 --client m4.example.net:7001 --replaces m2 --apply")]
 pub(crate) struct RaftAdd {
-    /// Its id: a number no master ever had
-    #[arg(value_name = "ID")]
+    /// ID of the new master, for example 4 or m4; it must never have been used in this cluster
+    #[arg(value_name = "ID", value_parser = master_id)]
     pub(crate) id: u64,
-    /// Where it listens to masters
+    /// Address at which the other masters reach the new master
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) raft: String,
-    /// Where it listens to clients
+    /// Address at which clients reach the new master
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) client: String,
-    /// The master it takes the place of, which is removed in the same change
-    #[arg(long, value_name = "ID")]
+    /// Remove this master in the same membership change, for example 2 or m2
+    #[arg(long, value_name = "ID", value_parser = master_id)]
     pub(crate) replaces: Option<u64>,
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+The ID of a removed master can never be used again.
+
+Examples:
+  # Show how many voters would remain without master 2
+  gabion admin raft remove m2
+  # Remove it
+  gabion admin raft remove m2 --apply")]
 pub(crate) struct RaftRemove {
-    /// Its id, which is never used again
-    #[arg(value_name = "ID")]
+    /// ID of the master, for example 2 or m2
+    #[arg(value_name = "ID", value_parser = master_id)]
     pub(crate) id: u64,
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Move leadership away from the current leader
+  gabion admin raft transfer-leader
+  # Make master 3 the leader
+  gabion admin raft transfer-leader --to m3")]
 pub(crate) struct TransferLeader {
-    /// To which master [default: the one whose log is longest]
-    #[arg(long, value_name = "ID", action = ArgAction::Set)]
+    /// Master that should become the leader, for example 2 or m2 [default: the most up-to-date follower]
+    #[arg(long, value_name = "ID", action = ArgAction::Set, value_parser = master_id)]
     pub(crate) to: Option<u64>,
+}
+
+/// Parses the id of a master: a number, or the name under which the master is shown, such as `m5`.
+fn master_id(text: &str) -> Result<u64, &'static str> {
+    let number = text.strip_prefix(['m', 'M']).unwrap_or(text);
+    number.parse().map_err(|_| "expected a master ID, for example 2 or m2")
 }

@@ -6,35 +6,46 @@ use gabion_protocol::FsPath;
 use super::common::{Printing, octal, remote_path};
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Make a file readable only by its owner and group
+  gabion chmod 640 /reports/q3.pdf
+  # Change a directory and everything in it
+  gabion chmod -R 750 /projects/atlas")]
 pub(crate) struct ChangeMode {
-    /// Permission bits, in octal
+    /// Permission bits in octal, for example 644
     #[arg(value_name = "MODE", value_parser = octal)]
     pub(crate) mode: u32,
-    /// Files and directories
+    /// Files and directories to change
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Also all that directories hold, but links
+    /// Change directories and their contents recursively, skipping symlinks
     #[arg(short = 'R', long)]
     pub(crate) recursive: bool,
 }
 
 #[derive(Debug, Args)]
-#[command(
-    disable_help_flag = true,
-    after_help = "\
-Owner and group are names, or numbers, as you like: they are kept and shown; nothing is decided by them yet."
-)]
+#[command(disable_help_flag = true)]
+#[command(after_help = "\
+You can give the owner and group as names or as numbers. The cluster stores them but does not use
+them for access control. On a mount, the local kernel does check them.
+
+Examples:
+  # Change the owner and group of a tree
+  gabion chown -R ann:staff /home/ann
+  # Change only the group
+  gabion chown :finance /reports/q3.pdf")]
 pub(crate) struct ChangeOwner {
-    /// Who it shall belong to: USER, USER:GROUP, or :GROUP; an empty word takes the old one away
+    /// New owner: USER, USER:GROUP or :GROUP. USER: also clears the group, and '' clears the owner
     #[arg(value_name = "USER[:GROUP]", value_parser = ownership)]
     pub(crate) owner: Ownership,
-    /// Files and directories
+    /// Files and directories to change
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Also all that directories hold; of links in them, the links themselves
+    /// Change directories and their contents recursively; symlinks inside them are changed, not followed
     #[arg(short = 'R', long)]
     pub(crate) recursive: bool,
-    /// Of a link, change the link itself and not what it leads to
+    /// Change the symlink itself, not its target
     #[arg(short = 'h', long)]
     pub(crate) no_dereference: bool,
     /// Print help
@@ -63,20 +74,32 @@ fn ownership(text: &str) -> Result<Ownership, String> {
 /// Named as the tools of other systems that have one command for it; its verbs are those of `gabion trash`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExtendedAttributes {
-    /// Show the names of a file's attributes and how long their values are
+    /// List the names and sizes of a file's extended attributes
     #[command(visible_alias = "ls")]
     List(AttributeList),
-    /// Write the value of an attribute to standard output, as it is
+    /// Write the raw value of an extended attribute to standard output
+    #[command(after_help = "\
+Examples:
+  # Print the value of an attribute
+  gabion xattr get /photos/beach.jpg user.author")]
     Get(AttributeName),
-    /// Set an attribute; its value is an argument, or what standard input brings if none is given
+    /// Set an extended attribute
     Set(AttributeSet),
-    /// Remove an attribute
+    /// Remove an extended attribute
+    #[command(after_help = "\
+Examples:
+  # Remove an attribute
+  gabion xattr rm /photos/beach.jpg user.author")]
     Rm(AttributeName),
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # List a file's extended attributes
+  gabion xattr list /photos/beach.jpg")]
 pub(crate) struct AttributeList {
-    /// A file or directory
+    /// File or directory on the cluster
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
     #[command(flatten)]
@@ -85,7 +108,7 @@ pub(crate) struct AttributeList {
 
 #[derive(Debug, Args)]
 pub(crate) struct AttributeName {
-    /// A file or directory
+    /// File or directory on the cluster
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
     /// Name of the attribute
@@ -94,34 +117,46 @@ pub(crate) struct AttributeName {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Set an attribute
+  gabion xattr set /photos/beach.jpg user.author ann
+  # Read the value from a local file
+  gabion xattr set /photos/beach.jpg user.caption < caption.txt")]
 pub(crate) struct AttributeSet {
-    /// A file or directory
+    /// File or directory on the cluster
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
     /// Name of the attribute
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
-    /// Its value [default: standard input]
+    /// Value of the attribute [default: read from standard input]
     #[arg(value_name = "VALUE")]
     pub(crate) value: Option<std::ffi::OsString>,
 }
 
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
+#[command(after_help = "\
+Examples:
+  # Create an empty file, or set an existing file's time to now
+  gabion touch /jobs/done
+  # Set a specific modification time
+  gabion touch -d 2026-11-22T13:04:06Z /reports/q3.pdf")]
 pub(crate) struct Touch {
-    /// Files and directories; a file that is missing is made, empty, also where a link leads to
+    /// Files and directories to update; a missing file, or the missing target of a symlink, is created empty
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Change the modification time, as always: there is no other
+    /// Accepted for compatibility with touch(1); the modification time is always changed
     #[arg(short)]
     pub(crate) modification: bool,
-    /// Make no file
+    /// Do not create missing files
     #[arg(short = 'c', long)]
     pub(crate) no_create: bool,
-    /// Of a link, change the link itself and not what it leads to; makes no file
+    /// Change the symlink itself, not its target; implies --no-create
     #[arg(short = 'h', long)]
     pub(crate) no_dereference: bool,
-    /// To which time, for example 2026-11-22T13:04:06Z [default: now]
+    /// Time to set, for example 2026-11-22T13:04:06Z; UTC unless you give an offset [default: now]
     #[arg(short, long, value_name = "TIME", value_parser = time)]
     pub(crate) date: Option<i64>,
     /// Print help

@@ -6,19 +6,36 @@ use super::common::PrintingSizes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Balance {
-    /// Show how full the chunkservers are, and what would be moved between them
+    /// Show each chunkserver's utilisation and how much data rebalancing would move
     Plan(BalancePlan),
-    /// Let replicas be moved from full chunkservers to emptier ones; shows the plan, and acts with --apply
+    /// Turn automatic rebalancing on (dry run without --apply)
+    #[command(after_help = "\
+Examples:
+  # Turn rebalancing back on
+  gabion admin balance start --apply")]
     Start(BalanceSwitch),
-    /// Move no replicas any more, and give up those under way; shows the plan, and acts with --apply
+    /// Turn automatic rebalancing off, and abort the moves in progress (dry run without --apply)
+    #[command(after_help = "\
+Rebalancing stays off until you start it again, even if the leader changes.
+
+Examples:
+  # Turn rebalancing off
+  gabion admin balance stop --apply")]
     Stop(BalanceSwitch),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Replicas are moved by themselves when a server's used share is farther from the mean of all than balance.threshold in the
-masters' settings, until all are within half of it. Servers that are drained, in maintenance, silent or have a failed disk
-take no part.")]
+A chunkserver's utilisation is its used space divided by its capacity. Rebalancing starts
+automatically when a chunkserver's utilisation differs from the cluster's mean by more than the
+setting balance.threshold. It stops when all chunkservers are within half of that threshold.
+
+Rebalancing skips chunkservers that are draining, in maintenance or unresponsive, and those with a
+failed disk.
+
+Examples:
+  # Check how evenly the chunkservers are filled
+  gabion admin balance plan")]
 pub(crate) struct BalancePlan {
     #[command(flatten)]
     pub(crate) printing: PrintingSizes,
@@ -26,7 +43,7 @@ pub(crate) struct BalancePlan {
 
 #[derive(Debug, Args)]
 pub(crate) struct BalanceSwitch {
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }

@@ -10,103 +10,120 @@ use gabion_protocol::limits::REPLICAS_MAX;
 use super::common::remote_path;
 
 #[derive(Debug, Args)]
-#[command(
-    override_usage = "gabion append [OPTIONS] <SRC>... <PATH>",
-    after_help = "\
-SRC is a local file; - is standard input. PATH is a file on the cluster. What several clients append at the same time
-comes to lie one behind another, in pieces of a whole chunk, or of what standard input gave within a second; with
---exclusive nobody else writes meanwhile. Readers see a growing file, each byte only when it is on all its disks. If it ends
-before its time, it says how much of SRC is in PATH, and how to go on.
+#[command(override_usage = "gabion append [OPTIONS] <SRC>... <PATH>")]
+#[command(after_help = "\
+SRC is a local file, or - for standard input. PATH is a file on the cluster.
+
+Several clients can append to the same file at the same time. Their data is interleaved in pieces:
+each piece is a whole chunk, or the data that arrived on standard input within one second. Use
+--exclusive to prevent that. Readers see appended data only once it is on the disks of all its
+replicas.
+
+If the command fails partway, it reports how much of SRC was appended and how to continue.
 
 Examples:
+  # Append a local file
   gabion append today.log /logs/all.log
-  make 2>&1 | gabion append --create - /logs/build"
-)]
+  # Append a program's output, creating the file if necessary
+  make 2>&1 | gabion append --create - /logs/build")]
 pub(crate) struct Append {
-    /// Local files, or - for standard input; last, the remote file
+    /// The local files, or - for standard input, followed by the file on the cluster
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<PathBuf>,
-    /// Make the file, empty, if it is missing; of a link to nothing, what it leads to
+    /// Create the file if it does not exist; if PATH is a dangling symlink, create its target
     #[arg(short, long)]
     pub(crate) create: bool,
-    /// Be the only writer; fails if someone else is
+    /// Lock out other writers while appending; fails if another client holds that lock
     #[arg(long)]
     pub(crate) exclusive: bool,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A file that becomes longer reads as zeros there, which take no space.
+If you extend a file, the new part reads as zeros and uses no disk space.
 
 Examples:
+  # Empty a file
   gabion truncate 0 /logs/all.log
+  # Extend a disk image to 10 GiB
   gabion truncate 10GiB /disk.img")]
 pub(crate) struct Truncate {
-    /// The length the files shall have, for example 0 or 64KiB
+    /// New size of the files, for example 0 or 64KiB
     #[arg(value_name = "SIZE")]
     pub(crate) size: Size,
-    /// Files
+    /// Files to resize
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Replicas are made, and those too many dropped, in the background; what is written from now on has so many at once.
+The cluster creates additional replicas, or deletes surplus ones, in the background. Data that you
+write afterwards gets the new number of replicas immediately.
 
 Examples:
+  # Keep five replicas of a file, and wait until they exist
   gabion setrep 5 /important.db --until-copied
+  # Keep two replicas of every file in a directory
   gabion setrep 2 -R /scratch")]
 pub(crate) struct SetReplicas {
-    /// Replicas of each chunk
+    /// Number of replicas of each chunk
     #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     pub(crate) replicas: u8,
-    /// Files, and directories with -R
+    /// Files to change, or directories if you give -R
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// All files that directories hold
+    /// Change all files in the directories, recursively
     #[arg(short = 'R', long)]
     pub(crate) recursive: bool,
-    /// Wait until no chunk has fewer replicas than wanted
+    /// Wait until every chunk has at least the requested number of replicas
     #[arg(short = 'w', long)]
     pub(crate) until_copied: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Print the first 20 lines
+  gabion head -n 20 /data/sales.csv
+  # Print the first 4 KiB
+  gabion head -c 4KiB /data/sales.csv")]
 pub(crate) struct Head {
-    /// Files
+    /// Files to print
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Lines to show
+    /// Number of lines to print
     #[arg(short = 'n', long, value_name = "N", default_value = "10", conflicts_with = "bytes")]
     pub(crate) lines: u64,
-    /// Bytes to show, for example 64KiB
+    /// Print this many bytes instead of lines, for example 64KiB
     #[arg(short = 'c', long, value_name = "SIZE")]
     pub(crate) bytes: Option<Size>,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-With -f, a file that becomes shorter is shown from its beginning, and so is one that takes its name; both are said on
-standard error.
+With -f, if the file is truncated or replaced, the command reports that on standard error and starts
+again from the beginning of the file.
 
 Examples:
+  # Print the last 100 lines
   gabion tail -n 100 /logs/all.log
+  # Watch a log for errors
   gabion tail -f /logs/all.log | grep ERROR")]
 pub(crate) struct Tail {
-    /// The file
+    /// File to print
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
-    /// Lines to show
+    /// Number of lines to print
     #[arg(short = 'n', long, value_name = "N", default_value = "10", conflicts_with = "bytes")]
     pub(crate) lines: u64,
-    /// Bytes to show, for example 64KiB
+    /// Print this many bytes instead of lines, for example 64KiB
     #[arg(short = 'c', long, value_name = "SIZE")]
     pub(crate) bytes: Option<Size>,
-    /// Go on as the file grows, until interrupted
+    /// Keep printing data as it is appended, until interrupted
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// The same, and wait for a file that is missing
+    /// Like -f, but wait for the file if it does not exist
     #[arg(short = 'F')]
     pub(crate) follow_name: bool,
 }

@@ -8,19 +8,28 @@ use super::common::{Printing, PrintingSizes};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Chunk {
-    /// List the chunks that are not as they should be
+    /// List under-replicated, damaged or missing chunks
     List(ChunkList),
-    /// Show all that is known of a chunk and its replicas
+    /// Show the details of a chunk and its replicas
     Show(ChunkShow),
-    /// Have the servers of a chunk read their replicas again, and repair it before all others; shows the plan, and acts with
-    /// --apply
+    /// Verify a chunk's replicas and repair it with top priority (dry run without --apply)
     Repair(ChunkRepair),
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+States:
+  under     the chunk has fewer intact replicas than it should
+  damaged   one of its replicas was reported as damaged
+  missing   no responsive chunkserver has an intact replica
+
+Examples:
+  # List the under-replicated chunks
+  gabion admin chunk list --state under
+  # List the chunks that cannot be read, as JSON
+  gabion admin chunk list --state missing -o jsonl")]
 pub(crate) struct ChunkList {
-    /// Which: under (fewer good replicas than wanted), damaged (a replica was reported damaged), missing (no good replica on a
-    /// server that answers)
+    /// Which chunks to list: under, damaged or missing
     #[arg(long, value_name = "STATE", value_parser = trouble)]
     pub(crate) state: ChunkProblem,
     #[command(flatten)]
@@ -28,8 +37,12 @@ pub(crate) struct ChunkList {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show where a chunk's replicas are stored, and their states
+  gabion admin chunk show 0-1-7")]
 pub(crate) struct ChunkShow {
-    /// The chunk, as gabion chunks and gabion admin chunk list name it
+    /// Chunk ID, as shown by `gabion chunks` or `gabion admin chunk list`
     #[arg(value_name = "ID")]
     pub(crate) chunk: ChunkId,
     #[command(flatten)]
@@ -38,13 +51,18 @@ pub(crate) struct ChunkShow {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Waits for a minute until the replicas are read and those that are missing are made, and says what was found. Exits 8 if the
-chunk has fewer replicas than wanted then, 7 if it has none that is good.")]
+The command waits up to a minute for the chunkservers to verify their replicas and create any
+missing ones, and then prints the result. It exits with code 8 if the chunk is still
+under-replicated, and with code 7 if it has no intact replica.
+
+Examples:
+  # Verify and repair a chunk
+  gabion admin chunk repair 0-1-7 --apply")]
 pub(crate) struct ChunkRepair {
-    /// The chunk, as gabion chunks and gabion admin chunk list name it
+    /// Chunk ID, as shown by `gabion chunks` or `gabion admin chunk list`
     #[arg(value_name = "ID")]
     pub(crate) chunk: ChunkId,
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
     #[command(flatten)]

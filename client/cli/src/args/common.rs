@@ -7,7 +7,7 @@ use gabion_protocol::FsPath;
 /// How data is printed.
 #[derive(Debug, Args)]
 pub(crate) struct Printing {
-    /// table, json or jsonl (a JSON document per line)
+    /// Output format: table, json, or jsonl (one JSON document per line)
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     pub(crate) output: Format,
 }
@@ -15,10 +15,10 @@ pub(crate) struct Printing {
 /// How data with sizes is printed.
 #[derive(Debug, Args)]
 pub(crate) struct PrintingSizes {
-    /// Sizes in exact bytes
+    /// Print sizes as exact numbers of bytes
     #[arg(long)]
     pub(crate) bytes: bool,
-    /// table, json or jsonl (a JSON document per line)
+    /// Output format: table, json, or jsonl (one JSON document per line)
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     pub(crate) output: Format,
 }
@@ -28,7 +28,7 @@ pub(crate) fn remote_path(text: &str) -> Result<FsPath, String> {
     let path = text.strip_prefix("gabion:").unwrap_or(text);
     FsPath::parse(path).map_err(|error| match error {
         gabion_protocol::path::PathError::Relative => {
-            format!("{error}: remote paths are absolute, for example /{path}")
+            format!("{error}, for example /{path}")
         }
         _ => error.to_string(),
     })

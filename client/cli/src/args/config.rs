@@ -6,25 +6,30 @@ use super::common::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// List the masters' settings, where each value comes from, and how it can be changed
+    /// List the masters' settings, with the source of each value and how to change it
     List(ConfigList),
     /// Print the value of one setting
     Get(ConfigGet),
-    /// Change a setting for the whole cluster; shows the plan, and acts with --apply
+    /// Change a setting for the whole cluster (dry run without --apply)
     Set(ConfigSet),
-    /// Remove a value that was set with this command; shows the plan, and acts with --apply
+    /// Undo `gabion admin config set` for a setting (dry run without --apply)
     Reset(ConfigReset),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The source of a value is one of these:
-  command    an operator set it with gabion admin config set
+Each value has one of these sources:
+  command    an operator set it with `gabion admin config set`
   creation   it was stored when the cluster was created
-  file       it is in the leader's configuration
-  default    the leader's configuration does not mention it
+  file       it is set in the leader's configuration
+  default    it is not set in the leader's configuration
 
-Warnings name values in the masters' configurations that have no effect, or that differ between masters.")]
+The command warns you about values in the masters' configurations that have no effect, or that
+differ between masters.
+
+Examples:
+  # List all settings
+  gabion admin config list")]
 pub(crate) struct ConfigList {
     #[command(flatten)]
     pub(crate) printing: Printing,
@@ -32,10 +37,11 @@ pub(crate) struct ConfigList {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example:
+Examples:
+  # Show how long a chunkserver may be unresponsive before it counts as lost
   gabion admin config get timing.lost")]
 pub(crate) struct ConfigGet {
-    /// The setting, such as timing.lost
+    /// Name of the setting, for example timing.lost
     #[arg(value_name = "KEY")]
     pub(crate) key: String,
     #[command(flatten)]
@@ -44,20 +50,24 @@ pub(crate) struct ConfigGet {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The value takes effect immediately. It is stored in the cluster, and overrides every master's configuration until you reset it.
+The value takes effect immediately. It is stored in the cluster, and overrides every master's
+configuration until you reset it.
 
 Examples:
+  # Wait ten minutes before treating an unresponsive chunkserver as lost
   gabion admin config set timing.lost 10m --apply
+  # Let repair copy more data from each chunkserver at a time
   gabion admin config set repair.source 256MiB --apply
+  # Keep removed files in the trash for a week
   gabion admin config set cluster.trash 7d --apply")]
 pub(crate) struct ConfigSet {
-    /// The setting, such as timing.lost
+    /// Name of the setting, for example timing.lost
     #[arg(value_name = "KEY")]
     pub(crate) key: String,
     /// The new value, written as in a configuration file
     #[arg(value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) value: String,
-    /// Make the change
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
     #[command(flatten)]
@@ -66,15 +76,17 @@ pub(crate) struct ConfigSet {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Afterwards, the masters' configurations apply again. A cluster.* setting returns to the value that the cluster was created with.
+After a reset, the value from the masters' configurations applies again. A cluster.* setting returns
+to the value that the cluster was created with.
 
-Example:
+Examples:
+  # Return to the configured value of timing.lost
   gabion admin config reset timing.lost --apply")]
 pub(crate) struct ConfigReset {
-    /// The setting, such as timing.lost
+    /// Name of the setting, for example timing.lost
     #[arg(value_name = "KEY")]
     pub(crate) key: String,
-    /// Make the change
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
     #[command(flatten)]

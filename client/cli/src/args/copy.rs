@@ -3,55 +3,69 @@
 use clap::Args;
 
 #[derive(Debug, Args)]
-#[command(
-    override_usage = "gabion cp [OPTIONS] <SRC>... <DST>",
-    after_help = "\
-SRC and DST are on the cluster. If DST is a directory, it takes each SRC under its own name. A copy shares the chunks of
-the original and takes no space; later changes to one do not show in the other. Of a link, what it leads to is copied, but
-for -P and -r.
+#[command(override_usage = "gabion cp [OPTIONS] <SRC>... <DST>")]
+#[command(after_help = "\
+SRC and DST are both on the cluster. If DST is a directory, each SRC is copied into it and keeps its
+name. Symlinks are followed unless you give -P or -r.
 
-The copy of a directory is what the directory held at one moment, whoever writes meanwhile. It appears whole, in one step,
-where nothing was before; interrupted, it leaves nothing. Until it is done the original cannot be removed."
-)]
+A copy shares its chunks with the original, so it uses no extra space until one of them changes.
+Changing one does not affect the other.
+
+A directory is copied as it was at a single point in time, even if other clients are writing to it.
+Its destination must not exist yet. The copy appears atomically, and an interrupted copy leaves
+nothing behind. You cannot remove the original while it is being copied.
+
+Examples:
+  # Copy a file
+  gabion cp /reports/q3.pdf /archive/q3.pdf
+  # Copy a directory
+  gabion cp -r /photos /photos-edited
+  # Recover a file from a snapshot
+  gabion cp /photos/.snapshot/monday/beach.jpg /photos/")]
 pub(crate) struct Copy {
-    /// What to copy; last, where to
+    /// The sources, followed by the destination
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<String>,
-    /// Copy directories with all they hold
+    /// Copy directories and their contents
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// Replace a file that exists
+    /// Replace the destination if it is an existing file
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Keep modification times
+    /// Preserve modification times
     #[arg(short, long)]
     pub(crate) preserve: bool,
-    /// Copy links as links
+    /// Copy symlinks themselves, not their targets
     #[arg(short = 'P', long)]
     pub(crate) no_dereference: bool,
-    /// Make missing directories above DST
+    /// Create missing parent directories of DST
     #[arg(long)]
     pub(crate) parents: bool,
-    /// Take DST as the new name, also if it is a directory
+    /// Treat DST as the name of the copy, even if it is a directory
     #[arg(short = 'T', long)]
     pub(crate) no_target_directory: bool,
 }
 
 #[derive(Debug, Args)]
-#[command(
-    override_usage = "gabion concat [OPTIONS] <SRC>... <DST>",
-    after_help = "\
-All on the cluster, and files. DST appears whole, in one step, and may be one of SRC with --force: the old file is then
-replaced by the longer one. The files must have the same number of replicas."
-)]
+#[command(override_usage = "gabion concat [OPTIONS] <SRC>... <DST>")]
+#[command(after_help = "\
+SRC and DST are files on the cluster, and all sources must have the same number of replicas. DST
+appears atomically and shares its chunks with the sources. With --force, DST may also be one of the
+sources, and is then replaced by the joined file.
+
+Examples:
+  # Join two parts into a new file
+  gabion concat /video/part1 /video/part2 /video/full
+  # Add one file to the end of another
+  gabion concat -f /logs/all.log /logs/today.log /logs/all.log")]
 pub(crate) struct Concat {
-    /// What to put one after the other; last, the file to make
+    /// The files to join, followed by the file to create
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<String>,
-    /// Replace a file that exists
+    /// Replace the destination if it is an existing file
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Make missing directories above DST
+    /// Create missing parent directories of DST
     #[arg(long)]
     pub(crate) parents: bool,
 }

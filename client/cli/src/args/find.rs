@@ -7,42 +7,56 @@ use super::common::{Printing, remote_path};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Tests are all to be met; those of find(1) may have one dash: -name, -iname, -path, -type, -size,
--mtime, -empty, -maxdepth, -mindepth.
-SIZE is a number and c (bytes, as without a letter), k, M, G or T; +SIZE is more, -SIZE less, SIZE alone that many units,
-rounded up. DAYS are whole days since the content changed, with + and - alike.")]
+An entry is printed if it passes all the tests that you give. As in find(1), you can write these
+options with a single dash: -name, -iname, -path, -type, -size, -mtime, -empty, -maxdepth, -mindepth
+and -print0.
+
+SIZE is a number with an optional unit: c (bytes, the default), k, M, G or T. +SIZE matches larger
+files, and -SIZE matches smaller ones. Without a sign, a file matches if its size, rounded up to the
+unit, equals SIZE.
+
+DAYS is the number of whole days since the contents last changed. +DAYS matches older entries, and
+-DAYS matches newer ones.
+
+Examples:
+  # Find logs that have not changed for more than 30 days
+  gabion find /logs --name '*.log' --mtime +30
+  # Find files larger than 1 GiB
+  gabion find / --type f --size +1G
+  # Find empty directories
+  gabion find /projects --type d --empty")]
 pub(crate) struct Find {
-    /// Where to look; each PATH is found itself, too
+    /// Where to start searching; each PATH is itself tested too
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Names that match a pattern: * ? [a-z] [!a]
+    /// Match names against a pattern, which may contain * ? [a-z] [!a]
     #[arg(long, value_name = "PATTERN")]
     pub(crate) name: Option<String>,
-    /// The same, large and small letters alike
+    /// Like --name, but case-insensitive
     #[arg(long, value_name = "PATTERN")]
     pub(crate) iname: Option<String>,
-    /// Whole paths that match a pattern, in which * stands for slashes, too
+    /// Match whole paths against a pattern; here * also matches slashes
     #[arg(long, value_name = "PATTERN")]
     pub(crate) path: Option<String>,
-    /// Files of no bytes, and directories that hold nothing
+    /// Match empty files and empty directories
     #[arg(long)]
     pub(crate) empty: bool,
-    /// Files, directories or symbolic links
+    /// Match only files, directories or symlinks
     #[arg(long = "type", value_name = "f|d|l")]
     pub(crate) kind: Option<EntryType>,
-    /// Files of a size
+    /// Match files by size
     #[arg(long, value_name = "[+-]SIZE", allow_hyphen_values = true, value_parser = size)]
     pub(crate) size: Option<Measure>,
-    /// By the age of their content
+    /// Match by the number of days since the last modification
     #[arg(long, value_name = "[+-]DAYS", allow_hyphen_values = true, value_parser = days)]
     pub(crate) mtime: Option<Measure>,
-    /// How many levels below PATH
+    /// Descend at most N levels below PATH
     #[arg(long, value_name = "N")]
     pub(crate) maxdepth: Option<usize>,
-    /// From how many levels below PATH on
+    /// Skip entries that are fewer than N levels below PATH
     #[arg(long, value_name = "N", default_value = "0", hide_default_value = true)]
     pub(crate) mindepth: usize,
-    /// A zero byte after each path instead of a line's end
+    /// End each path with a NUL byte instead of a newline
     #[arg(short = '0', long)]
     pub(crate) print0: bool,
     #[command(flatten)]
@@ -50,14 +64,20 @@ pub(crate) struct Find {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show the top two levels of the cluster
+  gabion tree -L 2
+  # Show only the directories in a project
+  gabion tree -d /projects/atlas")]
 pub(crate) struct Tree {
-    /// A directory
+    /// Directory to show
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) path: FsPath,
-    /// How many levels
+    /// Descend at most N levels
     #[arg(short = 'L', long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) level: Option<u16>,
-    /// Directories only
+    /// Show only directories
     #[arg(short, long)]
     pub(crate) directories: bool,
     #[command(flatten)]
@@ -73,7 +93,7 @@ pub(crate) enum EntryType {
     /// Directories
     #[value(name = "d")]
     Directory,
-    /// Symbolic links
+    /// Symlinks
     #[value(name = "l")]
     Link,
 }
@@ -136,7 +156,8 @@ fn bytes_of_letter(text: &str) -> Option<(&str, u64)> {
 }
 
 fn days(text: &str) -> Result<Measure, String> {
-    Measure::parse(text, |text| Some((text, 1))).ok_or_else(|| "expected days such as +30 or -1".to_owned())
+    Measure::parse(text, |text| Some((text, 1)))
+        .ok_or_else(|| "expected a number of days, such as +30 or -1".to_owned())
 }
 
 /// Long options of `find` may have one dash, as fingers know them.

@@ -8,15 +8,26 @@ use super::common::Printing;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-With --wait TIME it first waits up to that long until all is well and repaired.
-Exit code: 0 if all is well, 8 with warnings; with errors 5 (not available), 7 (data) or 9 (no space).")]
+The command also works when there is no leader. With --wait TIME, it first waits up to that long for
+the cluster to become healthy and for repairs to finish.
+
+The exit code is 0 if the cluster is healthy, and 8 if there are warnings. If there are errors, it
+is 5 (unavailable), 7 (data damaged or missing) or 9 (no space).
+
+Examples:
+  # Check the cluster's health
+  gabion admin health
+  # Wait up to ten minutes for the cluster to recover, for example after a restart
+  gabion admin health --wait 10m
+  # Look up what a finding means
+  gabion admin health --explain SERVER_LOST")]
 pub(crate) struct Health {
     #[command(subcommand)]
     pub(crate) muting: Option<Muting>,
-    /// Name each master, chunkserver and disk concerned, and explain notes too
+    /// List every affected master, chunkserver and disk, and show notes and muted findings in full
     #[arg(long)]
     pub(crate) detail: bool,
-    /// Say what a finding means and what to do; needs no cluster
+    /// Explain a finding and how to fix it, without contacting the cluster
     #[arg(long, value_name = "CODE", value_parser = check, conflicts_with_all = ["detail", "output"])]
     pub(crate) explain: Option<&'static Check>,
     #[arg(from_global)]
@@ -27,32 +38,52 @@ pub(crate) struct Health {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Muting {
-    /// Let a finding not count for a while, or until it gets worse
+    /// Mute a finding for a while, or until it gets worse
+    #[command(after_help = "\
+A muted finding is still listed, but does not affect the cluster's health or the exit code. You can
+only mute a finding that is currently active.
+
+Examples:
+  # Mute the warning about a lost chunkserver for two hours
+  gabion admin health mute SERVER_LOST --for 2h")]
     Mute {
-        /// The finding, for example SERVER_LOST
+        /// Code of the finding, for example SERVER_LOST
         #[arg(value_name = "CODE", value_parser = check)]
         check: &'static Check,
-        /// For how long, at most 30d
+        /// How long to mute the finding, at most 30d
         #[arg(long = "for", value_name = "TIME")]
         span: Span,
     },
-    /// Let a muted finding count again
+    /// Unmute a finding
+    #[command(after_help = "\
+Examples:
+  # End a mute early
+  gabion admin health unmute SERVER_LOST")]
     Unmute {
-        /// The finding
+        /// Code of the finding, for example SERVER_LOST
         #[arg(value_name = "CODE", value_parser = check)]
         check: &'static Check,
     },
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Events include leader elections, chunkserver restarts, health findings, and changes made by
+operators. Times are in UTC.
+
+Examples:
+  # Show the events of the last day
+  gabion admin events --since 1d
+  # Follow new events as JSON
+  gabion admin events -f -o jsonl")]
 pub(crate) struct Events {
-    /// Go on as events happen, until interrupted
+    /// Keep printing new events until interrupted
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// All events of the last TIME, for example 1d
+    /// Show all events from this period, for example 1d for the last day
     #[arg(long, value_name = "TIME", conflicts_with = "lines")]
     pub(crate) since: Option<Span>,
-    /// The newest N events
+    /// Show the N most recent events
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50)]
     pub(crate) lines: u32,
     #[command(flatten)]

@@ -6,18 +6,33 @@ use super::common::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Inventory {
-    /// Show how what each chunkserver holds compares with what the masters know
+    /// Show whether each chunkserver's replicas match the masters' metadata
+    #[command(after_help = "\
+Examples:
+  # Check for missing or unknown replicas
+  gabion admin inventory status")]
     Status(Printing),
-    /// Accept that more of a chunkserver's replicas are unknown to the masters than they believe: the replicas may be removed
+    /// Allow a large number of unknown replicas to be deleted from a chunkserver (dry run without --apply)
     Accept(InventoryAccept),
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+A replica is unknown if the masters have no record of it. Unknown replicas are normally deleted
+after the time set in inventory.keep_unknown. As a safeguard, if more than ten and more than 1% of a
+chunkserver's replicas are unknown, none of them is deleted until you run this command. Accept them
+only if you know the cause, for example that an old disk was reconnected.
+
+Examples:
+  # Show how many replicas on c1 would be deleted
+  gabion admin inventory accept c1
+  # Allow them to be deleted
+  gabion admin inventory accept c1 --apply")]
 pub(crate) struct InventoryAccept {
-    /// The chunkserver, by name or number
+    /// Name or number of the chunkserver
     #[arg(value_name = "ID")]
     pub(crate) server: String,
-    /// Do it; without, only say what would be done
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }

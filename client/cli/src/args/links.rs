@@ -6,40 +6,53 @@ use gabion_protocol::FsPath;
 use super::common::{Printing, remote_path};
 
 #[derive(Debug, Args)]
-#[command(
-    override_usage = "gabion ln -s [OPTIONS] <TARGET>... <PATH>",
-    after_help = "\
-TARGET is kept as it is written, and nothing need be there: absolute, or from the directory that the link is in. If PATH is
-a directory, it takes a link to each TARGET under the last name of that.
-Reading and writing go through a link to what it leads to; rm, mv, ln, readlink and stat are of the link itself."
-)]
+#[command(override_usage = "gabion ln -s [OPTIONS] <TARGET>... <PATH>")]
+#[command(after_help = "\
+TARGET is stored exactly as you write it, and does not have to exist. A relative TARGET is resolved
+from the directory that contains the symlink. If PATH is a directory, a symlink to each TARGET is
+created in it, named after the last component of that TARGET.
+
+Reads and writes follow a symlink to its target. The commands rm, mv, ln, readlink and stat act on
+the symlink itself.
+
+Examples:
+  # Create a symlink to a file in the same directory
+  gabion ln -s q3.pdf /reports/latest.pdf
+  # Point an existing symlink to another directory
+  gabion ln -sfT /releases/v2 /releases/current")]
 pub(crate) struct MakeLinks {
-    /// What the link stands for; last, where it shall be
+    /// The targets, followed by the path of the symlink
     #[arg(value_name = "TARGET", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<String>,
-    /// Make symbolic links: the only ones there are
+    /// Create symlinks; this option is required, because Gabion has no hard links
     #[arg(short, long)]
     pub(crate) symbolic: bool,
-    /// Replace a file or link that exists
+    /// Replace an existing file or symlink
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Make missing directories above PATH
+    /// Create missing parent directories of PATH
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Take PATH as the link's name, also if it is a directory, or a link to one (also -n)
+    /// Treat PATH as the name of the symlink, even if it is a directory or a symlink to one
     #[arg(short = 'T', long, visible_short_alias = 'n')]
     pub(crate) no_target_directory: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Print a symlink's target
+  gabion readlink /reports/latest.pdf
+  # Resolve all symlinks in a path
+  gabion readlink -f /releases/current/app.tar")]
 pub(crate) struct ReadLinks {
-    /// Links
+    /// Symlinks to read
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Show the path without links that each PATH leads to, which need not be a link
+    /// Resolve every symlink in PATH and print the canonical path; PATH need not be a symlink
     #[arg(short = 'f', long)]
     pub(crate) canonicalize: bool,
-    /// No line's end after the last one
+    /// Do not print the final newline
     #[arg(short = 'n', long)]
     pub(crate) no_newline: bool,
     #[command(flatten)]

@@ -6,20 +6,26 @@ use std::path::PathBuf;
 use clap::Args;
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Write the files to the directory ./monitoring
+  gabion admin monitoring --out monitoring
+  # Generate the files for a second cluster whose servers require a token
+  gabion admin monitoring --out monitoring --job gabion-lab --token-file /etc/prometheus/gabion.token")]
 pub(crate) struct Monitoring {
-    /// The local directory for the files; those of an earlier run are replaced
+    /// Local directory to write the files to; files from an earlier run are replaced
     #[arg(long, value_name = "DIR")]
     pub(crate) out: PathBuf,
-    /// The name of Prometheus' job and of the files; give each cluster its own
+    /// Name of the Prometheus job, also used in the file names; use a different one for each cluster
     #[arg(long, value_name = "NAME", default_value = "gabion", value_parser = job)]
     pub(crate) job: String,
-    /// The file in which Prometheus finds the servers' HTTP token; it is not read here
+    /// Path of the servers' HTTP token on the Prometheus machine; this command does not read the file
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// The masters' HTTP port, if it is not 50 above their port for clients
+    /// The masters' HTTP port [default: their client port plus 50]
     #[arg(long, value_name = "PORT")]
     pub(crate) master_port: Option<NonZeroU16>,
-    /// The chunkservers' HTTP port, if it is not 50 above their port for clients
+    /// The chunkservers' HTTP port [default: their client port plus 50]
     #[arg(long, value_name = "PORT")]
     pub(crate) chunkserver_port: Option<NonZeroU16>,
 }
@@ -32,5 +38,5 @@ fn job(text: &str) -> Result<String, &'static str> {
     if is_plain && (1..=40).contains(&text.len()) {
         return Ok(text.to_owned());
     }
-    Err("a name is 1 to 40 letters, digits, dashes or underscores")
+    Err("the name must consist of 1 to 40 letters, digits, dashes or underscores")
 }

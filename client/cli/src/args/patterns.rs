@@ -6,15 +6,21 @@ use crate::tree::Selection;
 use crate::tree::filter::{Filter, Rule};
 use crate::tree::filter_file;
 
-/// Returns the text at the end of the help of a command that takes patterns.
-pub(crate) fn with_patterns(text: &str) -> String {
+/// Returns the end of the help of a command that takes patterns: `text`, the rules for patterns, and `examples`.
+pub(crate) fn with_patterns(text: &str, examples: &str) -> String {
     format!(
         "{text}
 
-Patterns are those of rsync. The first one that matches a name decides, and a name that none matches is included.
-*.o matches at any depth, /build only at the top of the tree, cache/ only directories, and doc/*** a directory with its
-contents. * and ? do not match a slash, but ** does. Nothing in an excluded directory is included. In a file of patterns,
-lines that begin with # or ; are comments, and a + and a space before a pattern include what it matches."
+--include and --exclude use rsync's pattern syntax. The first matching pattern decides, and a name
+that matches no pattern is included. Excluding a directory excludes everything in it.
+  *.o       matches at any depth
+  /build    matches only at the top of the tree
+  cache/    matches only directories
+  doc/***   matches a directory and its contents
+The wildcards * and ? do not match a slash, but ** does. In an --exclude-from file, lines that start
+with # or ; are comments, and a line of the form `+ PATTERN` includes the matching files.
+
+{examples}"
     )
 }
 
@@ -25,13 +31,13 @@ pub(crate) struct Patterns(Vec<Rule>);
 /// How each of the options is written.
 #[derive(Debug, Args)]
 struct Options {
-    /// Leave out files and directories that match
+    /// Exclude files and directories that match PATTERN
     #[arg(long, value_name = "PATTERN", value_parser = excluded)]
     exclude: Vec<Rules>,
-    /// Take files and directories that match, whatever a later pattern excludes
+    /// Include files and directories that match PATTERN, even if a later pattern excludes them
     #[arg(long, value_name = "PATTERN", value_parser = included)]
     include: Vec<Rules>,
-    /// Leave out what matches a line of FILE
+    /// Read exclude patterns from FILE, one per line
     #[arg(long, value_name = "FILE", value_parser = excluded_from)]
     exclude_from: Vec<Rules>,
 }

@@ -8,39 +8,53 @@ use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Quota {
-    /// Limit what a directory may hold with all below it; with an operator's key
+    /// Limit the total size or the number of entries of a directory tree
     Set(QuotaSet),
-    /// Show the quotas that what is written into a directory counts against, and what is left of them
+    /// Show the quotas that apply to a directory, and how much of each is left
     Get(QuotaGet),
-    /// Take the quotas of directories away; with an operator's key
+    /// Remove the quotas from directories
     Clear(QuotaClear),
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-A write that would pass the quota fails, and leaves nothing; so do copies, moves and restorations. Each file counts with its
-own length, without its replicas on several chunkservers and whether or not it shares its chunks with others. What is in the
-trash, or only in a snapshot, does not count. If the directory holds more already, nothing is removed, and nothing can
-grow. A limit that is not named stays as it is.")]
 #[command(group = ArgGroup::new("limit").required(true).multiple(true))]
+#[command(after_help = "\
+You need an operator key. If you give only one of the two limits, the other stays unchanged.
+
+A write, copy, move or restore that would exceed the quota fails and leaves nothing behind. Each
+file counts once with its full size, however many replicas it has and even if it shares chunks with
+other files. Files that exist only in the trash or in a snapshot do not count.
+
+If the directory already exceeds the new quota, nothing is removed, but the directory cannot grow.
+
+Examples:
+  # Limit a directory to 1 TiB
+  gabion quota set /photos --bytes 1TiB
+  # Limit both its size and its number of entries
+  gabion quota set /home/ann --bytes 100GiB --entries 1000000")]
 pub(crate) struct QuotaSet {
-    /// The directory
+    /// Directory to limit
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
-    /// Bytes of all files below it, for example 10GiB
+    /// Maximum total size of all files in the tree, for example 10GiB
     #[arg(long, value_name = "SIZE", group = "limit")]
     pub(crate) bytes: Option<Size>,
-    /// Files and directories below it, itself not counted
+    /// Maximum number of files and directories in the tree, not counting the directory itself
     #[arg(long, value_name = "N", group = "limit")]
     pub(crate) entries: Option<u64>,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Quotas of directories above count, too: the one with the least left binds. RESERVED is what writes under way keep for
-themselves; it is given back when they end, or when their client has not been heard of for a minute.")]
+The quotas of parent directories also apply, so the effective limit is the quota with the least
+left. The RESERVED column shows the amount set aside for writes in progress. It is released when the
+write ends, or when its client has been unresponsive for a minute.
+
+Examples:
+  # Show how much more a directory can store
+  gabion quota get /photos/2026")]
 pub(crate) struct QuotaGet {
-    /// The directory
+    /// Directory whose quotas to show
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) path: FsPath,
     #[command(flatten)]
@@ -48,8 +62,14 @@ pub(crate) struct QuotaGet {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+You need an operator key.
+
+Examples:
+  # Remove a directory's quota
+  gabion quota clear /photos")]
 pub(crate) struct QuotaClear {
-    /// The directories
+    /// Directories whose quotas to remove
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
 }

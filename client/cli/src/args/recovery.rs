@@ -9,19 +9,24 @@ use super::common::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Add a backup to a local directory while the cluster runs, copying only what the directory lacks
-    #[command(
-        after_help = "Examples:\n  gabion admin backup create /var/backups/gabion --keep 14\n  gabion-verify backup /var/backups/gabion"
-    )]
+    /// Back up the masters' metadata to a local directory while the cluster runs
+    #[command(after_help = "\
+A backup contains the namespace and the locations of chunks, but not the contents of files. Backups
+in the same directory share their database files, so only new ones are copied. To check a backup,
+run `gabion-verify backup DIR`.
+
+Examples:
+  # Create a backup, and keep the newest 14
+  gabion admin backup create /var/backups/gabion --keep 14")]
     Create(BackupCreate),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupCreate {
-    /// The local directory that holds the backups of this cluster; it is created if necessary
+    /// Local directory for this cluster's backups; it is created if necessary
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
-    /// Afterwards, remove all but the newest N backups [default: keep all]
+    /// After the backup, delete all but the newest N backups [default: keep all]
     #[arg(long, value_name = "N")]
     pub(crate) keep: Option<NonZeroUsize>,
     #[command(flatten)]
@@ -30,18 +35,23 @@ pub(crate) struct BackupCreate {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Restore {
-    /// List the files that lack chunks, and count the replicas that belong to no file; exits 7 if files are listed
-    #[command(
-        after_help = "Examples:\n  gabion admin restore status --until-compared\n  gabion admin restore status -o jsonl > missing.jsonl"
-    )]
+    /// List the files with missing chunks, and count the replicas that belong to no file
+    #[command(after_help = "\
+The command exits with code 7 if any file has missing chunks.
+
+Examples:
+  # Wait until all chunkservers have been compared, then show the result
+  gabion admin restore status --until-compared
+  # Save the list of affected files
+  gabion admin restore status -o jsonl > missing.jsonl")]
     Status(RestoreStatus),
-    /// Let the cluster delete chunks again, including those that were not salvaged; shows the plan, and acts with --apply
+    /// Finish a restore, which allows the cluster to delete chunks again (dry run without --apply)
     Finish(RestoreFinish),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreStatus {
-    /// Wait until the replicas of all running chunkservers have been compared with the restored state
+    /// Wait until the replicas on all running chunkservers have been compared with the restored metadata
     #[arg(long)]
     pub(crate) until_compared: bool,
     #[command(flatten)]
@@ -49,11 +59,20 @@ pub(crate) struct RestoreStatus {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+After you finish, the cluster also deletes the chunks that belong to no file. If you want to recover
+their data, run `gabion admin salvage` first.
+
+Examples:
+  # Show what finishing would do
+  gabion admin restore finish
+  # Finish the restore
+  gabion admin restore finish --apply")]
 pub(crate) struct RestoreFinish {
-    /// Finish although chunkservers are down, or have not been compared yet
+    /// Finish even if some chunkservers are down or have not been compared yet
     #[arg(long)]
     pub(crate) force: bool,
-    /// Finish the restore
+    /// Finish the restore; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }

@@ -8,24 +8,28 @@ use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Examples:
-  gabion admin salvage --to /salvaged                   list what would come back
-  gabion admin salvage --to /salvaged --apply
-  gabion admin salvage --to /salvaged -o jsonl          the same list with gaps and original paths
+Run this command after you have restored the masters, and before you finish the restore. It does not
+copy data, change existing files or delete replicas. If it is interrupted, run it again. With -o
+json, it prints only the totals.
 
-Use it after the masters were restored, and before you finish the restore. It copies no data, changes no existing file and \
-removes no replica. If it is interrupted, run it again. With -o json it prints only the totals.")]
+Examples:
+  # List the files that can be recovered
+  gabion admin salvage --to /salvaged
+  # List them with their original paths and any gaps
+  gabion admin salvage --to /salvaged -o jsonl
+  # Recover them
+  gabion admin salvage --to /salvaged --apply")]
 pub(crate) struct Salvage {
-    /// The directory for the salvaged files; it is created if necessary
+    /// Directory on the cluster for the salvaged files; it is created if necessary
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: FsPath,
-    /// Create the files; without this, only show what would be created
+    /// Create the files; without this option, only list them
     #[arg(long)]
     pub(crate) apply: bool,
-    /// Continue even if chunkservers or disks do not answer; chunks that only they hold will be missing
+    /// Continue even if some chunkservers or disks are unavailable; chunks stored only there will be missing
     #[arg(long)]
     pub(crate) force: bool,
-    /// About how much memory the list of lost chunks may take; with more chunks, the chunkservers are read several times
+    /// Approximate memory limit for the list of lost chunks; a longer list is processed in several passes
     #[arg(long, value_name = "SIZE", default_value = "256MiB")]
     pub(crate) memory: Size,
     #[command(flatten)]

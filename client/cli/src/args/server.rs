@@ -7,22 +7,30 @@ use super::common::PrintingSizes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Server {
-    /// List the chunkservers and what they are there for
+    /// List the chunkservers with their health, admin state and disk usage
     #[command(visible_alias = "ls")]
+    #[command(after_help = "\
+Examples:
+  # List all chunkservers
+  gabion admin server list")]
     List(PrintingSizes),
-    /// Show what a chunkserver holds, and how far it is from being empty
+    /// Show how many replicas a chunkserver stores, and how many of them are still needed
     Show(ServerShow),
-    /// Have all replicas of a chunkserver made anew elsewhere; shows the plan, and acts with --apply
+    /// Move all replicas off a chunkserver (dry run without --apply)
     Drain(ServerDrain),
-    /// Hold repair back while a chunkserver is away; shows the plan, and acts with --apply
+    /// Put a chunkserver into maintenance, so that stopping it triggers no repair (dry run without --apply)
     Maintenance(ServerMaintenance),
-    /// Remove a chunkserver that was drained, or is lost, for ever; shows the plan, and acts with --apply
+    /// Permanently remove a drained or lost chunkserver (dry run without --apply)
     Remove(ServerRemove),
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Check whether the cluster still needs any replicas on c3
+  gabion admin server show c3")]
 pub(crate) struct ServerShow {
-    /// The server, by name or number
+    /// Name or number of the chunkserver
     #[arg(value_name = "ID")]
     pub(crate) server: String,
     #[command(flatten)]
@@ -31,29 +39,36 @@ pub(crate) struct ServerShow {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A server that is being drained gets no new replicas. Its replicas are copied to other servers and then deleted; clients can read
-them until then. When it is empty, remove it, or put it back into service with --cancel.
+A draining chunkserver gets no new replicas. Its replicas are copied to other chunkservers and then
+deleted; clients can read them until then. When the chunkserver is empty, remove it, or return it to
+service with --cancel.
 
-With --wait, the command shows the progress and returns when the server is empty. It fails with the reason if the drain is blocked
-for 30s (GABION_WAIT). The drain continues if you interrupt the command.
+With --wait, the command shows the progress and returns when the chunkserver is empty. If the drain
+is blocked for 30s (or the time in GABION_WAIT), the command fails and gives the reason. The drain
+continues if you interrupt the command.
 
 Examples:
-  gabion admin server drain c3 --apply --wait    start the drain and wait for it
-  gabion admin server drain c3 --wait            wait for a drain that was started earlier")]
+  # Start a drain and wait for it to finish
+  gabion admin server drain c3 --apply --wait
+  # Wait for a drain that was started earlier
+  gabion admin server drain c3 --wait
+  # Return the chunkserver to service
+  gabion admin server drain c3 --cancel --apply")]
 pub(crate) struct ServerDrain {
-    /// The server, by name or number
+    /// Name or number of the chunkserver
     #[arg(value_name = "ID")]
     pub(crate) server: String,
-    /// Put it back into service
+    /// Cancel the drain and return the chunkserver to service
     #[arg(long, conflicts_with = "force")]
     pub(crate) cancel: bool,
-    /// Also if the others have too little room now, or are too few
+    /// Start the drain even if the other chunkservers are too few or too full
     #[arg(long)]
     pub(crate) force: bool,
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
-    /// Wait until the server is empty. With a TIME, only set how long to try while the cluster is unavailable
+    /// Wait until the chunkserver is empty. If you give a TIME, this only sets how long to keep retrying while the
+    /// cluster is unavailable
     // It replaces the common option of this name, whose meaning with a value is released.
     #[arg(long, value_name = "TIME")]
     wait: Option<Option<Span>>,
@@ -68,13 +83,19 @@ impl ServerDrain {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Until the time is over the server's replicas count although it is silent, and it gets no new ones. After that, a server
-that is still away is lost like any other.")]
+During maintenance, the chunkserver gets no new replicas, and its chunks are not re-replicated while
+it is down. If it is still down when the maintenance ends, the cluster treats it as lost.
+
+Examples:
+  # Allow 30 minutes for a reboot of c2
+  gabion admin server maintenance c2 --for 30m --apply
+  # End the maintenance early
+  gabion admin server maintenance c2 --end --apply")]
 pub(crate) struct ServerMaintenance {
-    /// The server, by name or number
+    /// Name or number of the chunkserver
     #[arg(value_name = "ID")]
     pub(crate) server: String,
-    /// How long, for example 30m
+    /// How long the maintenance lasts, for example 30m
     #[arg(
         long = "for",
         value_name = "TIME",
@@ -82,26 +103,31 @@ pub(crate) struct ServerMaintenance {
         conflicts_with = "end"
     )]
     pub(crate) time: Option<Span>,
-    /// End it now
+    /// End the maintenance now
     #[arg(long)]
     pub(crate) end: bool,
-    /// Also if some files cannot be read meanwhile
+    /// Start the maintenance even if some files will be unreadable while the chunkserver is down
     #[arg(long)]
     pub(crate) force: bool,
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A removed server's number is never used again, and its directory cannot come back: start it with an empty one to have it
-join anew. What holds a replica that is needed is not removed.")]
+You cannot remove a chunkserver while the cluster still needs any of its replicas. After the
+removal, its number is never reused and its data directories are rejected. To add the machine again,
+start the chunkserver with empty directories.
+
+Examples:
+  # Remove a chunkserver after draining it
+  gabion admin server remove c3 --apply")]
 pub(crate) struct ServerRemove {
-    /// The server, by name or number
+    /// Name or number of the chunkserver
     #[arg(value_name = "ID")]
     pub(crate) server: String,
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
 }

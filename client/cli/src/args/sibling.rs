@@ -8,22 +8,28 @@ use clap::{Args, Subcommand};
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Passed {
-    /// Options and arguments, which --help lists
+    /// Options and arguments; run the command with --help to list them
     #[arg(value_name = "ARGS", trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) arguments: Vec<OsString>,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Unmount
+  gabion umount ~/gabion
+  # Unmount while programs are still using the mount
+  gabion umount --lazy ~/gabion")]
 pub(crate) struct Umount {
-    /// The local directory at which Gabion is mounted
+    /// Local directory where Gabion is mounted
     pub(crate) mountpoint: PathBuf,
-    /// Unmount although it is in use; programs keep the files that they have open
+    /// Unmount even if the file system is busy; files that are already open stay usable
     #[arg(short, long)]
     pub(crate) lazy: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Serve {
-    /// Serve directories as the buckets of an S3 endpoint
+    /// Serve a directory of the cluster as an S3 endpoint
     S3(Passed),
 }

@@ -20,33 +20,46 @@ impl std::fmt::Display for SnapshotName {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
-    /// Keep what a directory holds now, at once and taking no space until it changes
+    /// Create a read-only snapshot of a directory
     Create(SnapshotCreate),
-    /// Show the snapshots of a directory, or all
+    /// List the snapshots of one directory, or of all directories
     #[command(visible_alias = "ls")]
     List(SnapshotList),
-    /// Show what was added (+), removed (-) and changed (M) since a snapshot
+    /// Show the entries that were added (+), removed (-) or modified (M) since a snapshot
     Diff(SnapshotDiff),
-    /// Make a directory what it was, by reference: no byte is moved
+    /// Restore a directory from a snapshot, without copying any data
     Restore(SnapshotRestore),
-    /// Remove snapshots; the space that only they took comes back
+    /// Delete snapshots and reclaim the space that only they used
     #[command(visible_alias = "remove")]
     Rm(SnapshotRemove),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What the snapshot shows is read at PATH/.snapshot/NAME, by every command that reads; `gabion cp` takes files back from
-there, `gabion snapshot restore` all. A directory that has snapshots can be renamed and not removed.")]
+A snapshot is created instantly, and uses no extra space until the directory changes. Any command
+that reads files can read it at PATH/.snapshot/NAME. Use `gabion cp` to recover individual files
+from there, or `gabion snapshot restore` to recover all of them.
+
+You can rename a directory that has snapshots, but you cannot remove it.
+
+Examples:
+  # Take a snapshot of /photos named monday
+  gabion snapshot create /photos@monday")]
 pub(crate) struct SnapshotCreate {
-    /// The directory, and the snapshot's name
+    /// Directory to snapshot, and a name for the snapshot
     #[arg(value_name = "PATH@NAME", value_parser = snapshot_name)]
     pub(crate) of: SnapshotName,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # List all snapshots
+  gabion snapshot list
+  # List the snapshots of one directory
+  gabion snapshot list /photos")]
 pub(crate) struct SnapshotList {
-    /// The directory [default: all that have snapshots]
+    /// Directory whose snapshots to list [default: all directories]
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: Option<FsPath>,
     #[command(flatten)]
@@ -54,28 +67,42 @@ pub(crate) struct SnapshotList {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Delete a snapshot
+  gabion snapshot rm /photos@monday")]
 pub(crate) struct SnapshotRemove {
-    /// The snapshots
+    /// Snapshots to delete
     #[arg(value_name = "PATH@NAME", required = true, value_parser = snapshot_name)]
     pub(crate) snapshots: Vec<SnapshotName>,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Files that are missing or changed come back one by one, each whole; run it again if it was interrupted. What a changed file
-holds now goes into the trash. What is newer stays, unless it is in the way of something older, or with --delete; it then goes
-into the trash, too.")]
+Missing and modified files are restored one at a time, each atomically. If the command is
+interrupted, run it again. The current version of each modified file is moved to the trash.
+
+Entries that were added after the snapshot are kept. If such an entry is in the way of a restored
+one, or if you give --delete, it is moved to the trash.
+
+Examples:
+  # Show what would be restored
+  gabion snapshot restore /photos@monday --dry-run
+  # Return the directory to exactly the state of the snapshot
+  gabion snapshot restore /photos@monday --delete
+  # Restore into a different directory
+  gabion snapshot restore /photos@monday --to /photos-monday")]
 pub(crate) struct SnapshotRestore {
-    /// The snapshot
+    /// Snapshot to restore
     #[arg(value_name = "PATH@NAME", value_parser = snapshot_name)]
     pub(crate) of: SnapshotName,
-    /// Into another directory, which is made if it is missing
+    /// Restore into this directory instead; it is created if necessary
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: Option<FsPath>,
-    /// Remove what the snapshot does not show, too, into the trash
+    /// Also move entries that are not in the snapshot to the trash
     #[arg(long)]
     pub(crate) delete: bool,
-    /// Only say what would be done
+    /// Show what would be restored or removed, without changing anything
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,
 }
@@ -89,13 +116,19 @@ pub(crate) enum SnapshotState {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Paths are shown relative to the directory. A directory that is new or gone is shown without what it holds. A renamed file
-is removed in one place and added in another.")]
+Paths are relative to the snapshot's directory. An added or removed directory is listed without its
+contents. A renamed file appears as removed under its old name and added under its new name.
+
+Examples:
+  # Show the changes since a snapshot
+  gabion snapshot diff /photos@monday
+  # Compare two snapshots
+  gabion snapshot diff /photos@monday /photos@friday")]
 pub(crate) struct SnapshotDiff {
-    /// The older state
+    /// The older snapshot
     #[arg(value_name = "PATH@A", value_parser = snapshot_name)]
     pub(crate) from: SnapshotName,
-    /// The newer one: another snapshot, or now
+    /// A newer snapshot, or `now` for the directory's current contents [default: now]
     #[arg(value_name = "PATH@B|now", value_parser = snapshot_state)]
     pub(crate) to: Option<SnapshotState>,
     #[command(flatten)]
@@ -104,10 +137,10 @@ pub(crate) struct SnapshotDiff {
 
 fn snapshot_name(text: &str) -> Result<SnapshotName, String> {
     let Some((path, name)) = text.rsplit_once('@') else {
-        return Err("a snapshot is named PATH@NAME, for example /photos@monday".to_owned());
+        return Err("expected PATH@NAME, for example /photos@monday".to_owned());
     };
     if name.is_empty() || name.contains('/') {
-        return Err("a snapshot's name has no slash and is not empty".to_owned());
+        return Err("a snapshot name must not be empty or contain a slash".to_owned());
     }
     Ok(SnapshotName {
         directory: remote_path(path)?,

@@ -13,14 +13,14 @@ use super::patterns::{Patterns, with_patterns};
 /// What is moved with the files, and how fast.
 #[derive(Debug, Args)]
 pub(crate) struct Moving {
-    /// Take what links lead to in their place, instead of links as links
+    /// Follow symlinks and transfer their targets, instead of the symlinks themselves
     #[arg(short = 'L', long)]
     pub(crate) dereference: bool,
-    /// Keep mode, owner, group, times and the extended attributes of users, also of directories; what cannot be kept is
-    /// told, and exits 8
+    /// Preserve the mode, owner, group, times and user.* extended attributes of files and directories. If any cannot be
+    /// preserved, report it and exit with code 8
     #[arg(long)]
     pub(crate) preserve: bool,
-    /// Most bytes per second, for example 10M or 500k
+    /// Limit the bandwidth to RATE bytes per second, for example 10M or 500k
     #[arg(long, value_name = "RATE", value_parser = rate, default_value = "0", hide_default_value = true)]
     pub(crate) bwlimit: Size,
 }
@@ -28,43 +28,58 @@ pub(crate) struct Moving {
 /// How many files are on their way.
 #[derive(Debug, Args)]
 pub(crate) struct Parallel {
-    /// Files at the same time [default: 64 of up to 128 KiB, 8 larger ones]
+    /// Number of files to process in parallel [default: 64 files of up to 128 KiB, or 8 larger files]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub(crate) jobs: Option<u8>,
 }
 
 #[derive(Debug, Args)]
-#[command(
-    override_usage = "gabion upload [OPTIONS] <SRC>... <DST>",
-    after_help = with_patterns("\
-SRC is a local file or, with -r, a directory; - is standard input. DST is on the cluster, for example /a/b.
-If DST is a directory or ends in /, it takes each SRC under its own name. DIR/. stands for what DIR holds.
-A file appears whole or not at all. Where a link is at DST, --force replaces what it leads to. Links in a tree are stored as
-links, after all else; one that is named itself is followed.")
-)]
+#[command(override_usage = "gabion upload [OPTIONS] <SRC>... <DST>")]
+#[command(after_help = with_patterns("\
+SRC is a local file, a directory (with -r), or - for standard input. DST is a path on the cluster.
+If DST is a directory or ends in a slash, each SRC is uploaded into it and keeps its name. To upload
+only the contents of a directory, write DIR/. as the source.
+
+Each file appears atomically when its upload is complete. If DST is a symlink, --force replaces the
+symlink's target. A symlink that you name as SRC is followed. Symlinks inside a directory are
+uploaded as symlinks, after all other files.
+
+With --resume, data that was already uploaded is verified by checksum instead of being sent again.
+You must use the same key as before, and resume within a day. Uploads from a pipe cannot be resumed.", "\
+Examples:
+  # Upload a file into a directory
+  gabion upload report.pdf /reports/
+  # Upload a directory as /photos, without its temporary files
+  gabion upload -r --exclude '*.tmp' photos /
+  # Upload the output of a program
+  tar c data | gabion upload - /backup.tar
+  # Continue an interrupted upload
+  gabion upload --resume disk.img /images/"))]
 pub(crate) struct Upload {
-    /// Local files, or - for standard input; last, the remote target
+    /// The local files, or - for standard input, followed by the destination on the cluster
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<PathBuf>,
-    /// Store directories with all they hold; devices and pipes inside are skipped with a note
+    /// Upload directories and their contents; devices and named pipes in them are reported and skipped
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// Replace files that exist
+    /// Replace existing files
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Store one file only if nothing is at its target when it is complete; otherwise exit 4, PRECONDITION_FAILED
+    /// Upload a single file only if the destination does not exist when the upload completes; otherwise fail with
+    /// PRECONDITION_FAILED (exit code 4)
     #[arg(long, conflicts_with_all = ["force", "recursive", "resume", "if_version"])]
     pub(crate) if_absent: bool,
-    /// Replace one file only if it still has this version, which gabion stat shows; otherwise exit 4, PRECONDITION_FAILED
+    /// Replace a single file only if it still has this version, as shown by `gabion stat`; otherwise fail with
+    /// PRECONDITION_FAILED (exit code 4)
     #[arg(long, value_name = "VERSION", conflicts_with_all = ["force", "recursive", "resume"])]
     pub(crate) if_version: Option<gabion_client::FileVersion>,
-    /// Make missing directories above the target
+    /// Create missing parent directories of DST
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Replicas of each chunk [default: the cluster's]
+    /// Number of replicas of each chunk [default: the cluster's setting]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     pub(crate) replicas: Option<u8>,
-    /// Size of a chunk, for example 64MiB [default: the cluster's]
+    /// Chunk size, for example 64MiB [default: the cluster's setting]
     #[arg(long, value_name = "SIZE", value_parser = chunk_size)]
     pub(crate) chunk_size: Option<Size>,
     #[command(flatten)]
@@ -73,11 +88,10 @@ pub(crate) struct Upload {
     pub(crate) moving: Moving,
     #[command(flatten)]
     pub(crate) parallel: Parallel,
-    /// Go on where an earlier upload of the same files with the same key was interrupted: what is stored already is not
-    /// sent again, but compared by checksum. What is stored of a file is kept for a day. Not for pipes
+    /// Resume an interrupted upload of the same files
     #[arg(long)]
     pub(crate) resume: bool,
-    /// Show what would be stored, and store nothing
+    /// Show what would be uploaded, without uploading anything
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -88,29 +102,41 @@ pub(crate) struct Upload {
 #[derive(Debug, Args)]
 #[command(
     mut_arg("preserve", |preserve| preserve.short('p')),
-    override_usage = "gabion download [OPTIONS] <SRC>... <DST>",
-    after_help = with_patterns("\
-SRC is on the cluster: a file or, with -r, a directory. DST is local; - is standard output.
-If DST is a directory or ends in /, it takes each SRC under its own name. DIR/. stands for what DIR holds.
-A file appears under its name when all its bytes are there and verified. Where a link is at DST, --force replaces what it leads
-to; a pipe or device there takes the bytes as they come. Links in a tree come as links, after all else, and nothing is written
-through a link below DST, whoever made it.")
+    override_usage = "gabion download [OPTIONS] <SRC>... <DST>"
 )]
+#[command(after_help = with_patterns("\
+SRC is a file on the cluster, or a directory (with -r). DST is a local path, or - for standard
+output. If DST is a directory or ends in a slash, each SRC is downloaded into it and keeps its name.
+To download only the contents of a directory, write DIR/. as the source.
+
+A file gets its final name only when it is complete and verified. If DST is a symlink, --force
+replaces the symlink's target. If DST is a pipe or a device, data is written to it as it arrives.
+Symlinks inside a directory are downloaded as symlinks, after all other files. The command never
+writes through a symlink below DST.
+
+With --resume, data that was already downloaded is verified instead of being transferred again. If a
+download with --resume fails, the partial file is kept for the next attempt.", "\
+Examples:
+  # Download a file into the current directory
+  gabion download /reports/report.pdf .
+  # Download a directory, preserving modes, owners and times
+  gabion download -rp /photos .
+  # Extract an archive without saving it first
+  gabion download /backup.tar - | tar x"))]
 pub(crate) struct Download {
-    /// Remote files; last, the local target, or - for standard output
+    /// The files on the cluster, followed by the local destination, or - for standard output
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<PathBuf>,
-    /// Fetch directories with all they hold
+    /// Download directories and their contents
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// Replace local files that exist
+    /// Replace existing local files
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Sync each file to the local disk before it appears under its name
+    /// Flush each file to the local disk (fsync) before giving it its final name
     #[arg(long)]
     pub(crate) sync: bool,
-    /// Go on where an earlier download of the same files was interrupted: what is here already is read and compared,
-    /// not fetched again. What fails is kept for the next time
+    /// Resume an interrupted download of the same files
     #[arg(long)]
     pub(crate) resume: bool,
     #[command(flatten)]
@@ -119,7 +145,7 @@ pub(crate) struct Download {
     pub(crate) moving: Moving,
     #[command(flatten)]
     pub(crate) parallel: Parallel,
-    /// Show what would be fetched, and fetch nothing
+    /// Show what would be downloaded, without downloading anything
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -129,30 +155,40 @@ pub(crate) struct Download {
 #[derive(Debug, Args)]
 #[command(mut_arg("preserve", |preserve| preserve.short('p')))]
 #[command(after_help = with_patterns("\
-SRC and DST are directories; the one on the cluster is written gabion:/path. DST becomes like SRC: what SRC holds is in
-DST afterwards, not in a directory SRC below it. Files are equal if size and checksum are: the local one is read, of the
-one on the cluster the masters hold the checksum. What replaces a file on the cluster keeps no older version.
+SRC and DST are directories. Write the one on the cluster as gabion:/path. The contents of SRC are
+copied directly into DST, not into a subdirectory of it.
 
-With --delete, what only DST has is removed: on the cluster into the trash, locally for good. Nothing is removed if
-anything could not be listed, compared or moved before. Symbolic links are made like those of SRC; devices and pipes are
-left alone. What is excluded is neither sent, fetched, compared nor removed."))]
+Only files that differ in size or checksum are transferred. To compare them, the command reads the
+local file and gets the other checksum from the masters. When a file on the cluster is replaced, its
+old version does not go to the trash. Symlinks are copied as symlinks. Devices, pipes and excluded
+files are never transferred, compared or removed.
+
+--delete moves entries on the cluster to the trash, but deletes local entries permanently. If any
+file could not be listed, compared or transferred, nothing is removed.", "\
+Examples:
+  # Upload new and changed files
+  gabion sync photos gabion:/photos
+  # Download new and changed files
+  gabion sync gabion:/photos photos
+  # Show what it would take to make the cluster's copy an exact mirror
+  gabion sync --delete --dry-run photos gabion:/photos"))]
 pub(crate) struct Sync {
-    /// What to make the other like: a local directory, or gabion:/path
+    /// Source: a local directory, or gabion:/path
     #[arg(value_name = "SRC")]
     pub(crate) source: PathBuf,
-    /// What is made like it: gabion:/path, or a local directory
+    /// Destination: gabion:/path, or a local directory
     #[arg(value_name = "DST")]
     pub(crate) target: PathBuf,
-    /// Remove what only DST has
+    /// Remove entries from DST that do not exist in SRC
     #[arg(long)]
     pub(crate) delete: bool,
-    /// Let --delete empty DST even if SRC has no files, apart from system files such as those in lost+found
+    /// Allow --delete to empty DST when SRC contains no files, or only system files such as those in lost+found
     #[arg(short, long, requires = "delete")]
     pub(crate) force: bool,
-    /// Take files of equal size and modification time as equal, without reading them
+    /// Assume that files with the same size and modification time are equal, without reading them
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Show what would be done, and do nothing
+    /// Show what would be transferred or removed, without changing anything
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -167,18 +203,26 @@ pub(crate) struct Sync {
 
 #[derive(Debug, Args)]
 #[command(after_help = with_patterns("\
-Local files are read; of those on the cluster the masters hold size and checksum. Only a file whose checksum nobody knows,
-as after an overwrite, is fetched. Links are equal if they stand for the same. To compare byte by byte: gabion-verify tree.
+The command reads the local files and compares them with the sizes and checksums that the masters
+have recorded. It downloads a file only if its checksum is unknown, for example after a partial
+overwrite. Two symlinks are equal if they have the same target. To compare byte by byte, use
+`gabion-verify tree`.
 
-Exit codes: 0 no difference, 8 differences, or some file could not be compared."))]
+The exit code is 0 if there are no differences. It is 8 if there are differences, or if some files
+could not be compared.", "\
+Examples:
+  # Check that a directory was uploaded completely
+  gabion check photos /photos
+  # Ignore temporary files, and print the result as JSON
+  gabion check --exclude '*.tmp' -o json photos /photos"))]
 pub(crate) struct Check {
-    /// A local file or directory
+    /// Local file or directory
     #[arg(value_name = "LOCAL")]
     pub(crate) local: PathBuf,
-    /// A file or directory on the cluster
+    /// File or directory on the cluster
     #[arg(value_name = "REMOTE", value_parser = remote_path)]
     pub(crate) remote: FsPath,
-    /// Compare what links lead to, instead of what they stand for
+    /// Follow symlinks and compare the files that they point to
     #[arg(short = 'L', long)]
     pub(crate) dereference: bool,
     #[command(flatten)]
@@ -203,7 +247,7 @@ fn chunk_size(text: &str) -> Result<Size, String> {
     let size: Size = text.parse()?;
     let (least, most) = (Size(CHUNK_BYTES_MIN), Size(CHUNK_BYTES_MAX));
     if !(least..=most).contains(&size) {
-        return Err(format!("a chunk has {least} to {most}"));
+        return Err(format!("the chunk size must be between {least} and {most}"));
     }
     Ok(size)
 }

@@ -8,18 +8,24 @@ use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Trash {
-    /// Show what was removed and can be restored, what goes first in front
+    /// List the contents of the trash, soonest to expire first
     #[command(visible_alias = "ls")]
     List(TrashList),
-    /// Put files and whole trees back where they were
+    /// Restore files and directories from the trash
     Restore(TrashRestore),
-    /// Remove all of the trash, or what is named, for good
+    /// Permanently delete everything in the trash, or only the given entries
     Empty(TrashEmpty),
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # See what you can restore
+  gabion trash list
+  # Include the removal and expiry times
+  gabion trash list -l")]
 pub(crate) struct TrashList {
-    /// Show also how many files, when it was removed, and when it goes
+    /// Also show each entry's number of files, when it was removed and when it expires
     #[arg(short, long)]
     pub(crate) long: bool,
     #[command(flatten)]
@@ -28,29 +34,47 @@ pub(crate) struct TrashList {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-WHAT is a number of `gabion trash list`, or the path it was removed from, where the newest removal counts.
-A tree comes back whole, in one step. In a mount, programs remove a tree file by file: -r brings those back.")]
+WHAT is a number from `gabion trash list`, or the path from which the entry was removed. If the same
+path was removed several times, the most recent entry is restored.
+
+A directory that was removed with `gabion rm -r` is restored in one step. Programs that remove a
+directory through a mount do so file by file, so you need -r to restore it.
+
+Examples:
+  # Restore a file or directory to its original path
+  gabion trash restore /photos
+  # Restore entry 12 under another name
+  gabion trash restore 12 --to /photos-old
+  # Undo an `rm -r` on a mount
+  gabion trash restore -r /photos")]
 pub(crate) struct TrashRestore {
-    /// Numbers or paths
+    /// Entries to restore, given by number or by original path
     #[arg(value_name = "WHAT", required = true, value_parser = trash_ref)]
     pub(crate) what: Vec<TrashRef>,
-    /// Restore to this path; into it, if it is a directory
+    /// Restore to this path instead; if it is a directory, restore into it
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: Option<FsPath>,
-    /// Make the directories above that are missing
+    /// Create missing parent directories
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Restore all that was removed at or below a path, the newest of each name; implies --parents
+    /// Restore everything that was removed at or below the path, using the newest entry for each name; implies
+    /// --parents
     #[arg(short, long, conflicts_with = "to")]
     pub(crate) recursive: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Empty the trash, after asking for confirmation
+  gabion trash empty
+  # Delete two entries without confirmation
+  gabion trash empty -f 12 13")]
 pub(crate) struct TrashEmpty {
-    /// Numbers or paths [default: all of it]
+    /// Entries to delete, given by number or by original path [default: all entries]
     #[arg(value_name = "WHAT", value_parser = trash_ref)]
     pub(crate) what: Vec<TrashRef>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long, visible_alias = "yes")]
     pub(crate) force: bool,
 }
@@ -62,5 +86,5 @@ fn trash_ref(text: &str) -> Result<TrashRef, String> {
     }
     remote_path(text)
         .map(TrashRef::Path)
-        .map_err(|why| format!("neither a number of `gabion trash list` nor a path: {why}"))
+        .map_err(|why| format!("this is neither a number from `gabion trash list` nor a valid path: {why}"))
 }

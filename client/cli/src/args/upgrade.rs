@@ -7,19 +7,25 @@ use super::common::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {
-    /// Show the cluster's feature level, which ones its servers know, and what to do next
+    /// Show the cluster's feature level, the levels that each server supports, and the next step
     Status(UpgradeStatus),
-    /// Name the one server that may be restarted now, or say what the upgrade waits for
+    /// Show which server to upgrade next, or why you need to wait
     Next(UpgradeNext),
-    /// Let the cluster use what the newer release brought, when all servers run it; shows the plan, and acts with --apply
+    /// Raise the feature level once all servers run the new release (dry run without --apply)
     Finish(UpgradeFinish),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Servers of two releases work together, so you can upgrade them one at a time. The cluster keeps its feature level meanwhile,
-and every server can go back to the previous release. When all masters and chunkservers run the newer one, raise the level with
-gabion admin upgrade finish. A new cluster does that by itself, unless cluster.level in the masters' settings is lower.")]
+Servers of the old and the new release work together, so you can upgrade them one at a time. During
+the upgrade the cluster keeps its feature level, and you can roll any server back. When all masters
+and chunkservers run the new release, raise the level with `gabion admin upgrade finish`.
+
+A new cluster raises its level automatically, up to the limit in the setting cluster.level.
+
+Examples:
+  # Check how far an upgrade has progressed
+  gabion admin upgrade status")]
 pub(crate) struct UpgradeStatus {
     #[command(flatten)]
     pub(crate) printing: Printing,
@@ -27,13 +33,15 @@ pub(crate) struct UpgradeStatus {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run it with the gabion of the new release, do what it says, and repeat. It changes nothing itself. Masters come first, with the
-leader last, then the chunkservers, then gabion admin upgrade finish.
+Run this command with the `gabion` of the new release, follow its instructions, and repeat. The
+command itself changes nothing. It names the followers first, then the leader, then the
+chunkservers, and finally tells you to run `gabion admin upgrade finish`.
 
-It exits with 5 while a server is down or catching up, or while replicas are missing. With --wait TIME it first waits up to that
-long for a safe step.
+It exits with code 5 while a server is down or catching up, or while replicas are missing. With
+--wait TIME, it first waits up to that long for the next step to become safe.
 
-Example:
+Examples:
+  # Wait up to ten minutes until the next server can be restarted safely
   gabion admin upgrade next --wait 10m")]
 pub(crate) struct UpgradeNext {
     #[arg(from_global)]
@@ -44,9 +52,16 @@ pub(crate) struct UpgradeNext {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The level never goes back: from then on no master or chunkserver can run the previous release.")]
+This enables the features of the new release and cannot be undone. Afterwards, no master or
+chunkserver can run the previous release.
+
+Examples:
+  # Show what finishing would do
+  gabion admin upgrade finish
+  # Finish the upgrade
+  gabion admin upgrade finish --apply")]
 pub(crate) struct UpgradeFinish {
-    /// Do it
+    /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
     #[command(flatten)]

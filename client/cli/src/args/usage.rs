@@ -6,23 +6,27 @@ use gabion_protocol::FsPath;
 use super::common::{Printing, remote_path};
 
 #[derive(Debug, Args)]
-#[command(
-    disable_help_flag = true,
-    after_help = "\
-Sizes are those of the files, without their replicas. The masters keep them for every directory, so that no tree is walked,
-however large. What is in the trash does not count."
-)]
+#[command(disable_help_flag = true)]
+#[command(after_help = "\
+Each file counts once, however many replicas it has. Files in the trash do not count. The masters
+keep a running total for every directory, so the command is fast even for very large trees.
+
+Examples:
+  # Show the size of each entry in a directory
+  gabion du /projects
+  # Show only the totals of two directories
+  gabion du -s /photos /videos")]
 pub(crate) struct Usage {
-    /// Files and directories
+    /// Files and directories to measure
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Only what each PATH holds in all, not what its entries hold
+    /// Show only the total for each PATH, not the size of each entry in it
     #[arg(short, long)]
     pub(crate) summarize: bool,
-    /// Sizes as people read them, which is the default
+    /// Print sizes in units such as MiB and GiB (the default)
     #[arg(short, long, conflicts_with = "bytes")]
     pub(crate) human_readable: bool,
-    /// Sizes in exact bytes
+    /// Print sizes as exact numbers of bytes
     #[arg(long)]
     pub(crate) bytes: bool,
     /// Print help
@@ -33,21 +37,27 @@ pub(crate) struct Usage {
 }
 
 #[derive(Debug, Args)]
-#[command(
-    disable_help_flag = true,
-    after_help = "\
-Size and free space are of the chunkservers' disks as of their last heartbeats, less what they keep in reserve; every replica of
-a chunk takes its space. A server that sends no heartbeats is not counted. Space of removed and replaced files comes back within a
-minute, and within seconds where it is short; until then it counts as used, and a line tells how much it is."
-)]
+#[command(disable_help_flag = true)]
+#[command(after_help = "\
+The figures are raw disk space, so every replica counts. They come from each chunkserver's latest
+heartbeat and exclude its reserve. Chunkservers that are not sending heartbeats are not included.
+
+The space of deleted and replaced files is reclaimed within a minute, or within seconds if space is
+low. Until then it counts as used, and a separate line shows the amount.
+
+Examples:
+  # Show the totals for the cluster
+  gabion df
+  # Include each chunkserver
+  gabion df -l")]
 pub(crate) struct Space {
-    /// Show also each chunkserver
+    /// Also show the space on each chunkserver
     #[arg(short, long)]
     pub(crate) long: bool,
-    /// Sizes as people read them, which is the default
+    /// Print sizes in units such as MiB and GiB (the default)
     #[arg(short, long, conflicts_with = "bytes")]
     pub(crate) human_readable: bool,
-    /// Sizes in exact bytes
+    /// Print sizes as exact numbers of bytes
     #[arg(long)]
     pub(crate) bytes: bool,
     /// Print help
