@@ -19,7 +19,7 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
     compared.unwrap_or_else(|error| {
         let dir = config.dir.display();
         vec![format!(
-            "the configuration was not compared with the cluster, because {dir} cannot be read: {error:#}"
+            "cannot compare the configuration with the cluster's settings, because {dir} cannot be read: {error:#}"
         )]
     })
 }

@@ -116,7 +116,7 @@ pub enum SettingsError {
     #[error(transparent)]
     Load(#[from] ConfigError),
     /// They make no sense.
-    #[error("the configuration is wrong: {0}")]
+    #[error("invalid configuration: {0}")]
     Check(#[from] CheckError),
     /// The key cannot be used.
     #[error(transparent)]

@@ -69,25 +69,28 @@ fn who_chooses_how_many_entries_stay_gets_no_more() {
 fn mistakes_name_their_key() {
     for (flags, named) in [
         (&["id=0"][..], "id must be"),
-        (&["id=3"], "members does not name this master (id = 3)"),
-        (&["insecure=true"], "exclude each other"),
+        (&["id=3"], "members list does not include this master (id = 3)"),
+        (&["insecure=true"], "cannot be used together"),
         (&["raft_listen=7101"], "raft_listen"),
         (&["client_listen=h:0"], "client_listen"),
         (&["client_listen=0.0.0.0:7101"], "its own port"),
         (&["raft_advertise=0.0.0.0:7101"], "raft_advertise"),
-        (&["client_advertise=elsewhere:1"], "members gives master 1"),
+        (&["client_advertise=elsewhere:1"], "for master 1, but client_advertise"),
         (&["cluster.replicas=0"], "cluster.replicas"),
         (&["cluster.replicas=11"], "cluster.replicas"),
         (&["cluster.chunk_size=1000000"], "cluster.chunk_size"),
         (&["cluster.level=0"], "cluster.level"),
-        (&["cluster.level=99"], "cluster.level = 99 is out of range: 1 to"),
+        (
+            &["cluster.level=99"],
+            "cluster.level = 99 is out of range: it must be from 1 to",
+        ),
         (&["timing.suspect=1s"], "timing.suspect"),
         (&["timing.lost=1500ms"], "timing.lost"),
         (&["timing.tick=1m"], "timing.tick"),
         (&["raft.snapshot_every=0"], "raft.snapshot_every"),
         (
             &["raft.heartbeat=50ms"],
-            "raft.heartbeat = 50ms is out of range: 75ms to 500ms",
+            "raft.heartbeat = 50ms is out of range: it must be from 75ms to 500ms",
         ),
         (&["raft.heartbeat=1s"], "raft.heartbeat"),
         (&["timing.suspekt=3s"], "suspekt"),
@@ -103,7 +106,7 @@ fn mistakes_name_their_key() {
 #[test]
 fn without_a_key_only_loopback_and_only_when_told() {
     let open = EXAMPLE.replace("key_file = \"root.key\"", "");
-    assert!(load(&open, &[]).unwrap_err().contains("key_file is missing"));
+    assert!(load(&open, &[]).unwrap_err().contains("key_file is not set"));
     let insecure = ["insecure=true"];
     assert!(load(&open, &insecure).unwrap_err().contains("raft_listen"));
     let raft_only = open.replace("\"0.0.0.0:7101\"", "\"127.0.0.1:7101\"");

@@ -9,24 +9,34 @@ use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 /// What to do with keys.
 #[derive(Debug, Clone, Subcommand)]
 pub enum KeysCommand {
-    /// Create a new cluster's root key. Only the masters need it; keep it secret from all others.
+    /// Create the root key for a new cluster. Only the masters need this key, so keep it secret.
+    #[command(after_help = "\
+Copy the key to every master, and keep a copy in a safe place: you cannot restore a backup without it.
+
+Example:
+  gabion-master keys new --out root.key")]
     New {
-        /// The file to create; an existing file is never replaced.
+        /// The key file to create. An existing file is never overwritten.
         #[arg(long)]
         out: PathBuf,
     },
-    /// Issue a key from the root key.
+    /// Issue a key for a client, an operator or a chunkserver.
+    #[command(after_help = "\
+Examples:
+  gabion-master keys issue --root root.key --role client --id ann --out ann.key
+  gabion-master keys issue --root root.key --role operator --id admin --out admin.key
+  gabion-master keys issue --root root.key --role chunkserver --id c4 --out c4.key")]
     Issue {
-        /// The file of the root key.
+        /// The cluster's root key file.
         #[arg(long)]
         root: PathBuf,
-        /// What the holder of the key may do.
+        /// The key's role, which determines its permissions.
         #[arg(long)]
         role: IssuedRole,
-        /// The holder's name; for a chunkserver, the name in its configuration.
+        /// The name of the key's holder. For a chunkserver, it must match `name` in the chunkserver's configuration.
         #[arg(long)]
         id: String,
-        /// The file to create; an existing file is never replaced.
+        /// The key file to create. An existing file is never overwritten.
         #[arg(long)]
         out: PathBuf,
     },
@@ -35,11 +45,11 @@ pub enum KeysCommand {
 /// The roles that keys are issued for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum IssuedRole {
-    /// Uses files.
+    /// Can read and write files.
     Client,
-    /// Uses files and administers the cluster.
+    /// Can read and write files, and administer the cluster.
     Operator,
-    /// Stores chunks.
+    /// Can join the cluster as a chunkserver.
     Chunkserver,
 }
 
@@ -63,7 +73,7 @@ pub enum KeysError {
     #[error(transparent)]
     File(#[from] KeyFileError),
     /// `--id` is empty, too long, or has characters that are not allowed.
-    #[error("--id {0:?} is no name: use 1 to {ID_BYTES_MAX} letters, digits, dots, dashes or underscores")]
+    #[error("--id {0:?} is not a valid name: use 1 to {ID_BYTES_MAX} letters, digits, dots, dashes or underscores")]
     Id(String),
 }
 
@@ -78,7 +88,7 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
             let root = KeyFile::new_root();
             root.create(out)?;
             Ok(format!(
-                "made the root key of cluster {} in {}",
+                "created the root key for cluster {} in {}",
                 root.cluster,
                 out.display()
             ))
@@ -94,7 +104,7 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
             };
             let issued = KeyFile::load_for(root, &KeyOwner::Root)?.issue(identity);
             issued.create(out)?;
-            Ok(format!("issued the key of {} in {}", issued.holder, out.display()))
+            Ok(format!("issued a key for {} in {}", issued.holder, out.display()))
         }
     }
 }

@@ -18,9 +18,40 @@ use crate::recovery::command::RestoreArguments;
 use crate::state::rows::says_newer;
 use crate::{check_directory, recovery, server};
 
-/// Keeps the names of a Gabion cluster, together with the other masters.
+const EXAMPLES: &str = "\
+Without a subcommand, this runs a master. Use `gabion-master COMMAND --help` for more examples.
+
+Examples:
+  gabion-master --config /etc/gabion/master.toml
+  gabion-master --config /etc/gabion/master.toml --check-config
+  gabion-master keys new --out root.key";
+
+const RUN_EXAMPLES: &str = "\
+Settings are read from the configuration file, then from environment variables such as GABION_MASTER_TIMING__LOST,
+then from --set. If a setting appears more than once, the last value is used.
+
+Examples:
+  gabion-master run --config /etc/gabion/master.toml
+  gabion-master run --config /etc/gabion/master.toml --set timing.lost=30s
+  gabion-master run --config /etc/gabion/master.toml --print-config";
+
+const KEYS_EXAMPLES: &str = "\
+These commands work on local files, so no master needs to be running.
+
+Examples:
+  gabion-master keys new --out root.key
+  gabion-master keys issue --root root.key --role client --id ann --out ann.key";
+
+const CLUSTER_EXAMPLES: &str = "\
+These commands only write local files. To install them on the machines, run the generated deploy.sh.
+
+Examples:
+  gabion-master cluster new --out cluster --masters node1,node2,node3 --chunkservers node1,node2,node3
+  gabion-master cluster add --dir cluster --chunkservers node4";
+
+/// Run a Gabion master. The masters store the cluster's metadata and replicate it with Raft.
 #[derive(Debug, Parser)]
-#[command(name = "gabion-master", version, args_conflicts_with_subcommands = true)]
+#[command(name = "gabion-master", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
@@ -30,33 +61,34 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a master (what happens without a subcommand too).
+    /// Run a master (the default if you give no subcommand).
+    #[command(after_help = RUN_EXAMPLES)]
     Run(RunArguments),
-    /// Make and issue keys.
-    #[command(subcommand)]
+    /// Create a cluster's root key, or issue keys for clients, operators and chunkservers.
+    #[command(subcommand, after_help = KEYS_EXAMPLES)]
     Keys(KeysCommand),
-    /// Rebuild a cluster that has lost most of its masters, from a surviving master's directory or from a backup.
+    /// Restore a cluster that has lost a majority of its masters, from a surviving master or from a backup.
     Restore(RestoreArguments),
-    /// Write the keys and settings for the machines of a cluster.
-    #[command(subcommand)]
+    /// Generate the keys and configuration files for the machines of a cluster.
+    #[command(subcommand, after_help = CLUSTER_EXAMPLES)]
     Cluster(ClusterCommand),
 }
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
-    /// The configuration file. Settings may also come from GABION_MASTER_KEY variables, and from --set.
+    /// The configuration file. Environment variables that start with GABION_MASTER_ override it, and so does --set.
     #[arg(long, env = config::FILE_VARIABLE)]
     config: Option<PathBuf>,
-    /// Change a setting: KEY=VALUE, dots between tables, for example timing.lost=30s.
+    /// Override a setting, for example timing.lost=30s. You can repeat this option.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
     set: Vec<Override>,
-    /// Check the configuration and the key, warn of settings that have no effect on the existing cluster, and end.
+    /// Check the configuration and the key, then exit. Warns about settings that the existing cluster ignores.
     #[arg(long)]
     check_config: bool,
-    /// Print the effective configuration, and end.
+    /// Print the effective configuration, then exit.
     #[arg(long)]
     print_config: bool,
-    /// Ask the running master with this configuration whether it is ready; exit 0 if so, else 1.
+    /// Check whether the master that runs with this configuration is ready. Exits with 0 if it is, and 1 if not.
     #[arg(long)]
     probe: bool,
 }
@@ -124,8 +156,10 @@ fn load(file: Option<&Path>, changes: &[Override]) -> Result<Config, WireError> 
             SettingsError::Key(_) => ErrorCode::WrongKey,
             _ => ErrorCode::InvalidArgument,
         };
-        WireError::new(code, error.to_string().trim_end())
-            .help("see the example that gabion-local writes; --print-config shows all settings")
+        WireError::new(code, error.to_string().trim_end()).help(
+            "see the configuration page of the manual for all settings; `gabion-master cluster new` generates working \
+             configuration files",
+        )
     })
 }
 
@@ -172,7 +206,7 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
     let stop = tokio::spawn(process::stop_requested());
     let running = server::start(config).await.map_err(|error| error.to_wire())?;
     tracing::info!(
-        "master m{} ready, clients at {}, masters at {}",
+        "master m{} ready, client address {}, raft address {}",
         config.id,
         config.client_address(),
         config.raft_address()
@@ -180,7 +214,7 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
     service::notify_ready();
     tokio::select! {
         stopped = stop => {
-            stopped.context("the watch for signals has ended")?.context("cannot watch for signals")?;
+            stopped.context("the signal handler has stopped")?.context("cannot install the signal handlers")?;
             tracing::info!("stopping");
             running.stop().await;
             tracing::info!("stopped");
@@ -189,20 +223,23 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
         why = running.failed() => {
             let is_log_damaged = running.is_log_damaged();
             running.abort().await;
-            let message = format!("master m{} cannot go on: {why}", config.id);
+            let message = format!("master m{} cannot continue: {why}", config.id);
             let error = if process::is_disk_full_message(&why) {
+                let dir = config.dir.display();
                 WireError::new(ErrorCode::NoSpace, message)
-                    .help(format!("make room on the disk of {}, then start it again", config.dir.display()))
+                    .help(format!("free up space on the disk that holds {dir}, then restart this master"))
             } else if is_log_damaged {
                 WireError::new(ErrorCode::Corrupt, message)
             } else if says_replaced(&why) {
                 WireError::new(ErrorCode::StaleDirectory, message).help(REPLACED_HELP)
             } else if says_newer(&why) {
                 WireError::new(ErrorCode::WrongVersion, message)
-                    .help("start the release that the other masters run; its directory is as it was")
+                    .help("start this master with the release that the other masters run; its directory is unchanged")
             } else {
-                WireError::new(ErrorCode::Internal, message)
-                    .help("if its disk is well, restart it; else replace it under a new id")
+                WireError::new(ErrorCode::Internal, message).help(
+                    "if the disk is healthy, restart this master; otherwise replace it with an empty one that has a \
+                     new id (see `gabion admin raft add --help`)",
+                )
             };
             Err(error.into())
         }

@@ -345,7 +345,7 @@ fn decoded<K: Key>(key: &[u8], value: &[u8]) -> Result<(K, K::Value), RowsError>
 fn malformed(key: &[u8]) -> RowsError {
     RowsError::Corrupt {
         key: gabion_protocol::keys::hex(key),
-        why: "it does not decode".to_owned(),
+        why: "it is malformed".to_owned(),
     }
 }
 

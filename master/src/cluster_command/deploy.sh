@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Copies each machine's keys and settings to it over ssh, and runs install.sh there. It is safe to run again.
 #   deploy.sh [--user USER] [HOST...]
-# It logs in as root, or as USER, who needs sudo without a password. Without a HOST it goes through all machines.
+# It logs in as root, or as USER, who needs passwordless sudo. If you give no HOST, it deploys to all machines.
 set -euo pipefail
 shopt -s nullglob
 
@@ -20,7 +20,7 @@ if [ ${#hosts[@]} = 0 ]; then
   for machine in machines/*/; do hosts+=("$(basename "$machine")"); done
 fi
 for host in "${hosts[@]}"; do
-  [ -d "machines/$host" ] || { echo "error: $PWD/machines has no machine $host" >&2; exit 3; }
+  [ -d "machines/$host" ] || { echo "error: there is no machine $host in $PWD/machines" >&2; exit 3; }
 done
 
 # The keys are unpacked into a private directory, which is deleted afterwards.

@@ -72,8 +72,10 @@ impl Directory {
         create_dir(path)?;
         if path.read_dir().map_err(cannot("read", path))?.next().is_some() {
             let message = format!("{} is not empty, and may hold the keys of a cluster", path.display());
-            return Err(WireError::new(ErrorCode::Exists, message)
-                .help("choose another --out; to add chunkservers to that cluster, use gabion-master cluster add"));
+            return Err(WireError::new(ErrorCode::Exists, message).help(
+                "choose another directory for --out; to add chunkservers to an existing cluster, use `gabion-master \
+                 cluster add`",
+            ));
         }
         std::fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(cannot("protect", path))?;
         let directory = Self {
@@ -122,7 +124,7 @@ impl Directory {
         parsed.ok_or_else(|| {
             let file = self.path.join(OPERATOR).join(CLIENT_SETTINGS);
             let message = format!("{} does not list the masters as host:port", file.display());
-            WireError::new(ErrorCode::InvalidArgument, message).help("correct its setting `masters`")
+            WireError::new(ErrorCode::InvalidArgument, message).help("correct the `masters` setting in that file")
         })
     }
 
@@ -136,7 +138,7 @@ impl Directory {
         let Some(file) = files.iter().find(|file| file.exists()) else {
             return Ok(());
         };
-        let message = format!("{host} has a chunkserver already: {} exists", file.display());
+        let message = format!("{host} already has a chunkserver: {} exists", file.display());
         Err(WireError::new(ErrorCode::Exists, message).help(format!("to install it again, run {DEPLOY} {host}")))
     }
 

@@ -22,10 +22,13 @@ impl Host {
         let refuse = |problem: &str, help: &str| {
             Err(WireError::new(ErrorCode::InvalidArgument, format!("{text:?} {problem}")).help(help))
         };
-        let help = "name each machine as the other machines know it, for example a.example.net,10.0.0.2,fd00::3";
+        let help = "use the name or address at which the other machines reach each host, for example \
+            a.example.net,10.0.0.2,fd00::3";
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         match bare.unwrap_or(text).parse::<IpAddr>() {
-            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => return refuse("is not one machine's address", help),
+            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => {
+                return refuse("is not the address of a single machine", help);
+            }
             Ok(ip) => return Ok(Self::Ip(ip)),
             Err(_) => {}
         }
@@ -33,7 +36,10 @@ impl Host {
             .rsplit_once(':')
             .is_some_and(|(_, port)| port.parse::<u16>().is_ok())
         {
-            return refuse("includes a port", "leave it out; --base-port chooses the ports");
+            return refuse(
+                "includes a port",
+                "omit the port, and use --base-port to choose the ports",
+            );
         }
         let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
         let is_label = |label: &str| {

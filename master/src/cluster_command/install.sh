@@ -18,10 +18,10 @@ servers=() files=() disks=()
 for server in "${servers[@]}"; do
   command -v "gabion-$server" >/dev/null || fail "gabion-$server is not installed; install the Gabion package first"
 done
-group=$(id -g "$owner" 2>/dev/null) || fail "there is no user $owner; systemd-sysusers creates it"
+group=$(id -g "$owner" 2>/dev/null) || fail "there is no user $owner; run systemd-sysusers to create it"
 for file in "${files[@]}"; do
   if [ -e "$config/$file" ] && [ "$(sha256sum <"$from/$file")" != "$(sha256sum <"$config/$file")" ]; then
-    fail "$config/$file exists with other content; move it away if you no longer need it"
+    fail "$config/$file exists with other content; move it elsewhere if you no longer need it"
   fi
 done
 if [ -f "$from/chunkserver.toml" ]; then
@@ -31,7 +31,7 @@ fi
 for disk in "${disks[@]}"; do
   [ -d "$(dirname "$disk")" ] || fail "$(dirname "$disk") does not exist; mount the disk for $disk first"
   if [ -e "$disk" ] && [ -n "$(find -H "$disk" -maxdepth 1 ! -name lost+found ! -user "$owner" ! -samefile "$disk")" ]; then
-    fail "$disk holds files that are not Gabion's; name an empty directory in chunkserver.toml"
+    fail "$disk contains files that do not belong to Gabion; set an empty directory in chunkserver.toml"
   fi
 done
 

@@ -26,32 +26,32 @@ const UNUSABLE_DIRS: [&str; 7] = ["/boot", "/etc", "/home", "/root", "/tmp", "/u
 /// What to set up.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Write the keys and settings for every machine of a new cluster, and a script that installs them.
+    /// Generate the keys and configuration files for a new cluster, and a script that installs them.
     New(New),
-    /// Write the keys and settings for more chunkservers.
+    /// Generate the keys and configuration files for additional chunkservers.
     Add(Add),
 }
 
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "\
-A machine may be both a master and a chunkserver. Nothing is started, and no existing file is replaced.
+A machine can run both a master and a chunkserver. This command starts no servers and never overwrites a file.
 
 Example:
   gabion-master cluster new --out cluster --masters a.example.net,b.example.net,c.example.net \\
       --chunkservers a.example.net,b.example.net,c.example.net --disks /disk1/gabion,/disk2/gabion")]
 pub(crate) struct New {
-    /// The directory to create. It will hold the root key, so keep it private.
+    /// The directory to create. It will contain the root key, so keep it private.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// The machines that run a master, as names or IP addresses; usually three.
+    /// The host names or IP addresses of the machines that will run a master. Most clusters have three.
     #[arg(long, value_name = "HOST,…", required = true)]
     masters: Vec<String>,
     #[command(flatten)]
     chunkservers: Chunkservers,
-    /// The number of replicas of new files [default: 3, or one for each chunkserver if there are fewer].
+    /// The number of replicas for new files [default: 3, or the number of chunkservers if that is lower].
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=i64::from(REPLICAS_MAX)))]
     replicas: Option<u16>,
-    /// Masters listen on PORT+1 and PORT+101, and chunkservers on PORT+201.
+    /// The base for all port numbers. Masters listen on PORT+1 and PORT+101, and chunkservers on PORT+201.
     #[arg(long, value_name = "PORT", default_value_t = 7000, value_parser = value_parser!(u16).range(1024..=65_000))]
     base_port: u16,
 }
@@ -70,13 +70,13 @@ pub(crate) struct Add {
 
 #[derive(Debug, Clone, Args)]
 struct Chunkservers {
-    /// The machines that run a chunkserver. Write HOST=RACK to spread replicas over racks.
+    /// The machines that will run a chunkserver. Use HOST=RACK to spread replicas across racks.
     #[arg(long = "chunkservers", value_name = "HOST[=RACK],…", required = true)]
     machines: Vec<String>,
-    /// The directories in which each of these chunkservers stores data, one for each disk.
+    /// The data directories on each of these chunkservers, one per disk.
     #[arg(long, value_name = "DIR,…", default_value = "/var/lib/gabion-chunkserver")]
     disks: Vec<String>,
-    /// Listen on IPv6 as well as IPv4. Use it if the machines' names resolve to IPv6 addresses.
+    /// Listen on IPv6 as well as IPv4. Use this if the machines' names resolve to IPv6 addresses.
     #[arg(long)]
     ipv6: bool,
 }
@@ -98,8 +98,8 @@ fn new(arguments: &New) -> Result<String, WireError> {
     check_distinct("--masters", masters.iter())?;
     if masters.len() > MASTERS_MAX {
         return Err(invalid(
-            format!("--masters names more than {MASTERS_MAX} machines"),
-            "name three or five",
+            format!("--masters lists more than {MASTERS_MAX} machines"),
+            "list fewer machines; three or five masters are usual",
         ));
     }
     let port = |distance| arguments.base_port + distance + 1;
@@ -110,8 +110,8 @@ fn new(arguments: &New) -> Result<String, WireError> {
     let replicas = arguments.replicas.unwrap_or_else(|| most.min(REPLICAS_DEFAULT.into()));
     if replicas > most {
         return Err(invalid(
-            format!("--replicas {replicas} needs {replicas} chunkservers, and --chunkservers names {most}"),
-            "name more chunkservers, or ask for fewer replicas",
+            format!("--replicas {replicas} needs {replicas} chunkservers, but --chunkservers lists only {most}"),
+            "list more chunkservers, or lower --replicas",
         ));
     }
 
@@ -140,10 +140,11 @@ fn new(arguments: &New) -> Result<String, WireError> {
     }
     Ok(format!(
         "{text}\n\
-         next, install Gabion on these machines. Then copy their files and start the servers, over ssh:\n    {}\n\
-         then point your own commands at the cluster, and check it:\n    \
+         next, install Gabion on these machines. Then run this script, which copies the files and starts the \
+         servers over ssh:\n    {}\n\
+         then configure your own client, and check the cluster's health:\n    \
          mkdir -p ~/.config/gabion\n    cp -ip {}/* ~/.config/gabion\n    gabion admin health --wait 1m\n\
-         keep a copy of {} in a safe place: no backup can be restored without it",
+         keep a copy of {} in a safe place: you cannot restore a backup without it",
         word(out, directory::DEPLOY),
         word(out, directory::OPERATOR),
         word(out, directory::ROOT_KEY),
@@ -167,7 +168,8 @@ fn add(arguments: &Add) -> Result<String, WireError> {
         deploy += &format!(" {}", server.host);
     }
     Ok(format!(
-        "{}\nnext, install Gabion there. Then copy the files and start the servers, over ssh:\n    {deploy}",
+        "{}\nnext, install Gabion on these machines. Then run this script, which copies the files and starts the \
+         servers over ssh:\n    {deploy}",
         describe(&arguments.dir, &machines)
     ))
 }
@@ -210,7 +212,7 @@ fn parse_disks(lists: &[String]) -> Result<Vec<PathBuf>, WireError> {
             // install.sh reads the directories from the settings, and does not know TOML's escapes.
             "contains a double quote, a backslash or a control character".to_owned()
         } else if let Some(dir) = UNUSABLE_DIRS.iter().find(|dir| disk.starts_with(dir)) {
-            format!("is in {dir}, where the chunkserver's systemd unit cannot keep data")
+            format!("is under {dir}, where the systemd unit does not allow the chunkserver to store data")
         } else {
             let master = PathBuf::from(directory::MASTER_DIR);
             let overlaps = |other: &&PathBuf| other.starts_with(&disk) || disk.starts_with(other);
@@ -222,12 +224,12 @@ fn parse_disks(lists: &[String]) -> Result<Vec<PathBuf>, WireError> {
             format!("overlaps with {}", other.display())
         };
         return Err(invalid(
-            format!("--disks names {text:?}, which {problem}"),
-            "name one directory on each disk, for example /disk1/gabion,/disk2/gabion",
+            format!("--disks lists {text:?}, which {problem}"),
+            "list one directory per disk, for example /disk1/gabion,/disk2/gabion",
         ));
     }
     if disks.is_empty() {
-        return Err(invalid("--disks names no directory", "name one for each disk"));
+        return Err(invalid("--disks is empty", "list one directory per disk"));
     }
     Ok(disks)
 }
@@ -237,12 +239,12 @@ fn check_distinct<'a>(option: &str, mut hosts: impl Iterator<Item = &'a Host>) -
     let mut seen = BTreeSet::new();
     if let Some(host) = hosts.find(|host| !seen.insert(*host)) {
         return Err(invalid(
-            format!("{option} names {host} twice"),
-            "name each machine once; for a whole cluster on one machine, use gabion-local",
+            format!("{option} lists {host} twice"),
+            "list each machine once; to run a whole cluster on one machine, use gabion-local",
         ));
     }
     if seen.is_empty() {
-        return Err(invalid(format!("{option} names no machine"), "name at least one"));
+        return Err(invalid(format!("{option} is empty"), "list at least one machine"));
     }
     Ok(())
 }
@@ -252,7 +254,7 @@ fn check_reachable<'a>(hosts: impl Iterator<Item = &'a Host>) -> Result<(), Wire
     match (local.first(), remote.first()) {
         (Some(local), Some(remote)) => Err(invalid(
             format!("{remote} cannot reach {local}, which is a loopback address"),
-            "name each machine as the other machines know it",
+            "use the name or address at which the other machines reach each host",
         )),
         _ => Ok(()),
     }
@@ -263,7 +265,7 @@ fn check_racks(has_rack: impl Iterator<Item = bool>) -> Result<(), WireError> {
     if has_rack.collect::<BTreeSet<_>>().len() > 1 {
         return Err(invalid(
             "some chunkservers have a rack and others do not",
-            "write every chunkserver as HOST=RACK",
+            "specify every chunkserver as HOST=RACK",
         ));
     }
     Ok(())

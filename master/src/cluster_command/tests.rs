@@ -112,11 +112,11 @@ fn mistakes_are_named_before_anything_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("cluster");
     for (options, cause) in [
-        ("--masters a,A", "names a twice"),
-        ("--masters ,", "names no machine"),
+        ("--masters a,A", "lists a twice"),
+        ("--masters ,", "--masters is empty"),
         ("--masters a:7001", "includes a port"),
         ("--masters [::1]:7001", "includes a port"),
-        ("--masters 0.0.0.0", "not one machine's address"),
+        ("--masters 0.0.0.0", "not the address of a single machine"),
         ("--masters 10.0.0.256", "neither a host name"),
         ("--masters ../a", "neither a host name"),
         ("--masters a;b", "neither a host name"),
@@ -127,7 +127,7 @@ fn mistakes_are_named_before_anything_is_written() {
         ("--masters a --disks data", "not an absolute path"),
         ("--masters a --disks /d,/d/", "overlaps with /d"),
         ("--masters a --disks /", "overlaps with /var/lib/gabion-master"),
-        ("--masters a --disks /home/ann/data", "is in /home"),
+        ("--masters a --disks /home/ann/data", "is under /home"),
         ("--masters a --disks /a\"b", "double quote"),
     ] {
         let error = cluster(&out, &format!("new --chunkservers c {options}")).unwrap_err();

@@ -16,19 +16,21 @@ use crate::state::{LEVEL_FIRST, LEVEL_KNOWN};
 #[non_exhaustive]
 pub enum CheckError {
     /// The id is 0.
-    #[error("id must be 1 or more")]
+    #[error("id must be at least 1")]
     Id,
     /// No key, and not said to run without one.
     #[error(
-        "key_file is missing: make one with `gabion-master keys new --out root.key`, or set insecure = true to try a cluster out on loopback"
+        "key_file is not set: create a root key with `gabion-master keys new --out root.key`, or set insecure = true \
+         to run a test cluster on loopback addresses"
     )]
     NoKey,
     /// A key and `insecure` exclude each other.
-    #[error("key_file and insecure exclude each other: remove one")]
+    #[error("key_file and insecure = true cannot be used together: remove one of them")]
     KeyAndInsecure,
     /// Without a key only loopback is safe.
     #[error(
-        "{key} = {address:?} is not a loopback address: without a key a master listens on loopback only; set key_file"
+        "{key} = {address:?} is not a loopback address: a master without a key may only listen on loopback; set \
+         key_file and remove insecure"
     )]
     InsecureAddress {
         /// Which setting.
@@ -37,7 +39,7 @@ pub enum CheckError {
         address: String,
     },
     /// Not `host:port`.
-    #[error("{key} = {address:?} is not host:port with a port from 1 to 65535")]
+    #[error("{key} = {address:?} must have the form host:port, with a port from 1 to 65535")]
     Address {
         /// Which setting.
         key: String,
@@ -45,7 +47,10 @@ pub enum CheckError {
         address: String,
     },
     /// Nobody can connect to the unspecified address.
-    #[error("{key} = {address:?} is no address others can reach: set it to this machine's host name or address")]
+    #[error(
+        "{key} = {address:?} is not an address that other machines can reach: set it to this machine's host name or IP \
+         address"
+    )]
     Unspecified {
         /// Which setting.
         key: &'static str,
@@ -56,21 +61,22 @@ pub enum CheckError {
     #[error("raft_listen and client_listen are both {0:?}: give each its own port")]
     SameAddress(String),
     /// Named twice in the member list.
-    #[error("members names {what} twice")]
+    #[error("the members list contains {what} twice")]
     Duplicate {
         /// Which id or address.
         what: String,
     },
     /// The list does not name this master.
     #[error(
-        "members does not name this master (id = {id}): add it, or set join = true if it is to be added to a running cluster"
+        "the members list does not include this master (id = {id}): add it to the list, or set join = true if you are \
+         adding this master to a running cluster"
     )]
     NotMember {
         /// Its id.
         id: u64,
     },
     /// The list and the settings disagree.
-    #[error("members gives master {id} the address {listed:?}, but {key} = {own:?}")]
+    #[error("the members list has the address {listed:?} for master {id}, but {key} = {own:?}")]
     OtherAddress {
         /// Its id.
         id: u64,
@@ -82,7 +88,7 @@ pub enum CheckError {
         own: String,
     },
     /// Out of range.
-    #[error("{key} = {value} is out of range: {range}")]
+    #[error("{key} = {value} is out of range: it must be {range}")]
     Range {
         /// Which setting.
         key: &'static str,
@@ -153,8 +159,11 @@ impl Config {
     fn check_members(&self) -> Result<(), CheckError> {
         let mut seen = BTreeSet::new();
         for member in &self.members {
-            check_address(&format!("members of master {}: raft", member.id), &member.raft)?;
-            check_address(&format!("members of master {}: client", member.id), &member.client)?;
+            check_address(&format!("members entry for master {}: raft", member.id), &member.raft)?;
+            check_address(
+                &format!("members entry for master {}: client", member.id),
+                &member.client,
+            )?;
             for what in [format!("id {}", member.id), member.raft.clone(), member.client.clone()] {
                 if !seen.insert(what.clone()) {
                     return Err(CheckError::Duplicate { what });
@@ -191,7 +200,7 @@ impl Config {
         let (min, max) = (Size(limits::CHUNK_BYTES_MIN), Size(limits::CHUNK_BYTES_MAX));
         let block = Size(limits::BLOCK_BYTES as u64);
         if !(min.0..=max.0).contains(&size.0) || !size.0.is_multiple_of(block.0) {
-            let range = format!("a multiple of {block}, {min} to {max}");
+            let range = format!("a multiple of {block} from {min} to {max}");
             return out_of_range("cluster.chunk_size", &size, &range);
         }
         if let Some(level) = self.cluster.level {
@@ -237,7 +246,7 @@ impl Config {
             return out_of_range("raft.snapshot_every", &self.raft.snapshot_every, "at least 1");
         }
         if timing.lost < timing.suspect {
-            let range = format!("at least timing.suspect, {}", timing.suspect);
+            let range = format!("at least timing.suspect, which is {}", timing.suspect);
             return out_of_range("timing.lost", &timing.lost, &range);
         }
         Ok(())
@@ -247,7 +256,7 @@ impl Config {
 /// Refuses the setting `key` unless its `value` is from `least` to `most`.
 fn within<T: PartialOrd + Display>(key: &'static str, value: T, least: T, most: T) -> Result<(), CheckError> {
     if value < least || value > most {
-        return out_of_range(key, &value, &format!("{least} to {most}"));
+        return out_of_range(key, &value, &format!("from {least} to {most}"));
     }
     Ok(())
 }

@@ -130,13 +130,15 @@ pub fn decide(
         // Also if that replica was made: the other replicas of the inputs are worth more than one that may never come
         // back.
         if is_lost(replica.server) {
-            return CompactionDecision::GiveUp("a server with a replica is lost");
+            return CompactionDecision::GiveUp("a chunkserver that holds a replica of the new chunk is lost");
         }
         match result_of(replica.number) {
-            Some(ReplicaResult::Failed) => return CompactionDecision::GiveUp("a replica could not be made"),
+            Some(ReplicaResult::Failed) => {
+                return CompactionDecision::GiveUp("a replica of the new chunk could not be written");
+            }
             Some(ReplicaResult::Made { length, crc }) => {
                 if agreed.is_some_and(|other| other != (length, crc)) {
-                    return CompactionDecision::GiveUp("its replicas differ");
+                    return CompactionDecision::GiveUp("the replicas of the new chunk differ");
                 }
                 agreed = Some((length, crc));
             }
@@ -147,7 +149,7 @@ pub fn decide(
         return CompactionDecision::Wait;
     };
     if length != row.length() || row.crc().is_some_and(|known| known != crc) {
-        return CompactionDecision::GiveUp("its replicas are not what its pieces make");
+        return CompactionDecision::GiveUp("the length or CRC of the new chunk does not match the source data");
     }
     CompactionDecision::Exchange(Seal {
         chunk: id,

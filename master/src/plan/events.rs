@@ -109,7 +109,7 @@ impl EventPlanner {
         for (code, mute) in &log.mutes {
             let finding = overview.findings.iter().find(|finding| finding.code == *code);
             let why = match finding.filter(|_| self.seen.contains_key(code)) {
-                _ if mute.until <= overview.now => "its time is over",
+                _ if mute.until <= overview.now => "the mute has expired",
                 Some(finding) if !covers(mute, finding) => "the finding got worse",
                 None if has_ended(code) => "the finding has ended",
                 _ => continue,

@@ -15,7 +15,8 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminState, Health};
 
 /// Why an unconfirmed server gets no chunk with a single replica.
-const UNCONFIRMED: &str = "started with empty directories: it gets single replicas once its former number is removed";
+const UNCONFIRMED: &str =
+    "started with empty directories: it cannot store single-replica files until you remove its previous server number";
 
 /// A chunkserver as the planner sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,15 +93,19 @@ impl PlacementFailure {
     pub fn to_wire(&self, cannot: &str) -> WireError {
         let Self { usable, needed, .. } = self;
         let error = if self.lacks_space {
-            let message = format!("{cannot}: {usable} chunkservers have room for a chunk, {needed} are needed");
+            let message = format!(
+                "{cannot}: not enough chunkservers have free space for a chunk ({usable} available, {needed} required)"
+            );
             WireError::new(ErrorCode::NoSpace, message)
-                .why("the servers that are well are full")
-                .help("remove files, or add chunkservers")
+                .why("the healthy chunkservers are full")
+                .help("delete files and empty the trash, or add chunkservers")
         } else {
-            let message = format!("{cannot}: {usable} chunkservers can take a replica, {needed} are needed");
+            let message = format!(
+                "{cannot}: not enough chunkservers can store a replica ({usable} available, {needed} required)"
+            );
             WireError::new(ErrorCode::TooFewServers, message)
-                .why("a write is acknowledged only when enough servers hold it")
-                .help("start more chunkservers, or ask for fewer replicas")
+                .why("a write is acknowledged only after enough chunkservers have stored it")
+                .help("start more chunkservers, or request fewer replicas")
         };
         let passed_over = self.passed_over.iter();
         passed_over.fold(error, |error, (name, why)| error.tried(name, why))
@@ -190,12 +195,12 @@ fn usable<'a>(request: &Placement, candidates: &'a [Candidate]) -> Vec<Choice<'a
 fn obstacle(request: &Placement, candidate: &Candidate) -> Option<String> {
     let (free, needed) = (candidate.bytes_free, request.chunk_bytes);
     Some(match candidate.health {
-        _ if candidate.retired => "an empty directory took its name over".to_owned(),
+        _ if candidate.retired => "replaced by a chunkserver with the same name and empty directories".to_owned(),
         _ if candidate.condition != AdminState::InService => condition(candidate.condition).to_owned(),
         Health::Suspect => "suspect: has missed heartbeats".to_owned(),
-        Health::Lost => "lost: has sent no heartbeat for long, or never".to_owned(),
-        Health::Alive if candidate.disks_ok == 0 => "none of its disks serves".to_owned(),
-        Health::Alive if free < needed => format!("full: {free} bytes free, a chunk may take {needed}"),
+        Health::Lost => "lost: has sent no heartbeat for a long time, or has never sent one".to_owned(),
+        Health::Alive if candidate.disks_ok == 0 => "none of its disks is in service".to_owned(),
+        Health::Alive if free < needed => format!("full: {free} bytes free, but a chunk needs up to {needed}"),
         Health::Alive => return None,
     })
 }
@@ -401,7 +406,7 @@ mod tests {
         assert_eq!(error.code, ErrorCode::TooFewServers);
         assert_eq!(
             error.message,
-            "cannot upload to /a: 1 chunkservers can take a replica, 2 are needed"
+            "cannot upload to /a: not enough chunkservers can store a replica (1 available, 2 required)"
         );
         assert_eq!(error.tried[0].what, "c2 (number 2)");
         assert!(

@@ -64,9 +64,9 @@ impl AckedStates {
 /// acknowledged. Returns a description of what the directory lacks, or `None` if it lacks nothing.
 pub(crate) fn missing_state(known: &AckedState, voted: Option<CommittedLeader>, last: Option<LogId>) -> Option<String> {
     if let Some(known) = known.voted.filter(|known| Some(*known) > voted) {
-        let own = voted.map_or_else(|| "none".to_owned(), |own| format!("one of term {}", own.term));
+        let own = voted.map_or_else(|| "none".to_owned(), |own| format!("one from term {}", own.term));
         return Some(format!(
-            "a vote it gave in term {} is remembered, its directory holds {own}",
+            "this master voted in term {}, but the last vote in its directory is {own}",
             known.term
         ));
     }
@@ -76,7 +76,7 @@ pub(crate) fn missing_state(known: &AckedState, voted: Option<CommittedLeader>, 
     }
     let own = last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at entry {}", last.index));
     Some(format!(
-        "log entry {} of it is remembered, the log in its directory {own}",
+        "this master acknowledged log entry {}, but the log in its directory {own}",
         matched.index
     ))
 }

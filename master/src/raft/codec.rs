@@ -33,7 +33,7 @@ const KIND_MEMBERSHIP: u8 = 2;
 #[non_exhaustive]
 pub enum CodecError {
     /// The value is too short or too long.
-    #[error("{what} has {got} bytes, which is no valid length")]
+    #[error("{what} has an invalid length of {got} bytes")]
     Length {
         /// What was to be decoded.
         what: &'static str,
@@ -41,7 +41,7 @@ pub enum CodecError {
         got: usize,
     },
     /// The bytes have changed since they were written.
-    #[error("{what} is damaged: its CRC is {computed:08x}, stored is {stored:08x}")]
+    #[error("{what} is damaged: its CRC is {computed:08x}, but the stored CRC is {stored:08x}")]
     Crc {
         /// What was to be decoded.
         what: &'static str,
@@ -51,7 +51,10 @@ pub enum CodecError {
         stored: u32,
     },
     /// The value was written by a newer version of this program.
-    #[error("{what} has version {got}, this program reads version {VERSION}; it was written by a newer version")]
+    #[error(
+        "{what} was written by a newer version of Gabion: it has format version {got}, but this release reads version \
+         {VERSION}"
+    )]
     Version {
         /// What was to be decoded.
         what: &'static str,
@@ -59,7 +62,7 @@ pub enum CodecError {
         got: u8,
     },
     /// The bytes are intact, but this program does not write such a value.
-    #[error("{what} does not decode: {why}")]
+    #[error("cannot decode {what}: {why}")]
     Malformed {
         /// What was to be decoded.
         what: &'static str,
@@ -100,7 +103,7 @@ fn open<'a>(what: &'static str, bytes: &'a [u8], body_min: usize) -> Result<&'a 
 /// Decodes the byte of the boolean `name` in the value `what`.
 fn flag(what: &'static str, name: &str, byte: u8) -> Result<bool, CodecError> {
     if byte > 1 {
-        return Err(malformed(what, format!("{name} is {byte}")));
+        return Err(malformed(what, format!("{name} has the invalid value {byte}")));
     }
     Ok(byte == 1)
 }
@@ -123,7 +126,7 @@ fn membership_from(body: &[u8]) -> Result<Membership, CodecError> {
     let stored = postcard::take_from_bytes::<StoredMembers>(body);
     let ((configs, nodes), rest) = stored.map_err(|error| malformed(error.to_string()))?;
     if !rest.is_empty() {
-        return Err(malformed(format!("{} bytes are left over", rest.len())));
+        return Err(malformed(format!("{} unexpected trailing bytes", rest.len())));
     }
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
@@ -148,7 +151,7 @@ pub(crate) fn payload_from(kind: u8, body: Bytes) -> Result<Payload, CodecError>
         KIND_MEMBERSHIP => Ok(EntryPayload::Membership(membership_from(&body)?)),
         other => Err(CodecError::Malformed {
             what: "log entry",
-            why: format!("no payload of kind {other} with {} bytes exists", body.len()),
+            why: format!("invalid payload of kind {other} and {} bytes", body.len()),
         }),
     }
 }

@@ -175,7 +175,12 @@ impl PeerConnections {
             }
             result
         });
-        let ended = |error: tokio::task::JoinError| WireError::new(ErrorCode::Internal, format!("dial ended: {error}"));
+        let ended = |error: tokio::task::JoinError| {
+            WireError::new(
+                ErrorCode::Internal,
+                format!("the connection attempt was aborted: {error}"),
+            )
+        };
         async move { task.await.map_err(ended)? }.boxed().shared()
     }
 
@@ -203,14 +208,15 @@ impl PeerConnections {
         let messages: Vec<_> = errors.values().map(|error| error.message.as_str()).collect();
         self.reports.lock().insert(target, messages.join("; "));
         let first = errors.into_values().next();
-        Err(first.unwrap_or_else(|| WireError::new(ErrorCode::Internal, "no address was tried")))
+        Err(first.unwrap_or_else(|| WireError::new(ErrorCode::Internal, "there is no address to connect to")))
     }
 
     /// Remembers durably the start of a peer that was dialed. A peer with a stale directory is refused.
     async fn admit(&self, target: u64, dialed: Result<Connection, WireError>) -> Result<Connection, WireError> {
         let connection = dialed.inspect_err(|error| {
             if error.code == ErrorCode::StaleDirectory {
-                tracing::error!(target, %error, "a peer refuses this master");
+                tracing::error!(target, %error, "this master's directory is stale, so another master rejected the \
+                    connection");
                 *self.refused.lock() = Some(error.message.clone());
             }
         })?;
@@ -221,7 +227,7 @@ impl PeerConnections {
         let remembered = blocking(move || peers.remember(&from)).await;
         let remembered = remembered.map_err(|error| WireError::new(ErrorCode::Internal, error.to_string()))?;
         if let Err(error) = remembered {
-            tracing::error!(target, %error, "a peer is refused");
+            tracing::error!(target, %error, "rejected the connection to another master");
             connection.close();
             return Err(error);
         }
@@ -299,7 +305,7 @@ impl PeerConnections {
             (Response::Program(program), _) => Ok(program),
             _ => Err(WireError::new(
                 ErrorCode::Protocol,
-                format!("master {id} did not describe its program"),
+                format!("master {id} did not report its version"),
             )),
         }
     }
@@ -333,7 +339,7 @@ impl PeerConnections {
             let answered = connection.call(Kind::RaftRequest, request, payload, deadline).await;
             answered.map(|(response, _)| (connection, response))
         };
-        let timeout = || WireError::new(ErrorCode::Timeout, format!("no answer from master {target}"));
+        let timeout = || WireError::new(ErrorCode::Timeout, format!("no response from master {target}"));
         let answered = tokio::time::timeout(deadline, exchange).await;
         answered.unwrap_or_else(|_| Err(timeout()))
     }

@@ -29,7 +29,7 @@ pub(super) const COMPLETE: &str = "complete";
 #[non_exhaustive]
 pub enum DirectoryError {
     /// Another process uses it.
-    #[error("{path} is in use by process {pid}; stop it first, or give this master another directory")]
+    #[error("{path} is in use by process {pid}; stop that process, or configure another directory for this master")]
     InUse {
         /// The directory.
         path: PathBuf,
@@ -37,7 +37,7 @@ pub enum DirectoryError {
         pid: String,
     },
     /// It belongs to another master or to another cluster.
-    #[error("{path} belongs to {found}, this is {expected}; check the configured directory, cluster and id")]
+    #[error("{path} belongs to {found}, but this process is {expected}; check the dir, key_file and id settings")]
     NotOurs {
         /// The directory.
         path: PathBuf,
@@ -47,7 +47,10 @@ pub enum DirectoryError {
         expected: String,
     },
     /// A part of it is missing.
-    #[error("{path} is incomplete: {missing} is missing; replace this master under a new id")]
+    #[error(
+        "{path} is incomplete: {missing} is missing; replace this master with an empty one that has a new id (see \
+         `gabion admin raft add --help`)"
+    )]
     Incomplete {
         /// The directory.
         path: PathBuf,
@@ -90,7 +93,7 @@ impl Directory {
         let (identity_path, boot_path) = (path.join("identity"), path.join("boot"));
         let (boot, life) = match durable::read_file(&identity_path)? {
             Some(found) if found == identity.as_bytes() => (
-                read_value(path, "boot", "no number", |text| text.parse::<u64>().ok())?,
+                read_value(path, "boot", "not a number", |text| text.parse::<u64>().ok())?,
                 read_value(path, "life", "not 16 hexadecimal digits", unhex)?,
             ),
             Some(found) => {

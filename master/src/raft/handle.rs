@@ -160,9 +160,9 @@ impl RaftHandle {
     pub(super) fn write_error(&self, error: ClientWriteError<TypeConfig>) -> ProposeError {
         match error {
             ClientWriteError::ForwardToLeader(forward) => self.forward(forward),
-            ClientWriteError::LogEntryDiscarded(_) => {
-                ProposeError::OutcomeUnknown("the leader changed before it was on a majority".to_owned())
-            }
+            ClientWriteError::LogEntryDiscarded(_) => ProposeError::OutcomeUnknown(
+                "the leader changed before the command was replicated to a majority".to_owned(),
+            ),
             ClientWriteError::ChangeMembershipError(error) => ProposeError::RetrySoon(error.to_string()),
             ClientWriteError::PreconditionFailed(error) => ProposeError::RetrySoon(error.to_string()),
         }
@@ -179,7 +179,7 @@ impl RaftHandle {
     fn forward(&self, forward: ForwardToLeader<TypeConfig>) -> ProposeError {
         match forward.reason {
             ForwardReason::LeaseExpired => {
-                ProposeError::RetrySoon("the leader waits for a majority to answer".to_owned())
+                ProposeError::RetrySoon("the leader is waiting for a majority of the masters to respond".to_owned())
             }
             ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
                 let leader = forward.leader_id.filter(|id| *id != self.id()).zip(forward.leader_node);
@@ -239,7 +239,7 @@ impl RaftHandle {
             }
             let left = until.saturating_duration_since(Instant::now());
             let Ok(view) = timeout(left, self.0.machine.view()).await else {
-                return Err(ProposeError::RetrySoon("the disk of this master is slow".to_owned()));
+                return Err(ProposeError::RetrySoon("this master's disk is slow".to_owned()));
             };
             // A process that was paused between proof and answer must not answer as the leader that it was.
             let limit = if age.is_zero() { timeout_max } else { Timings::TRUSTED };
@@ -272,7 +272,9 @@ impl RaftHandle {
         match timeout(left, self.0.raft.ensure_linearizable(option)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(self.read_error(error)),
-            Err(_) => Err(ProposeError::RetrySoon("no majority has answered".to_owned())),
+            Err(_) => Err(ProposeError::RetrySoon(
+                "the leader could not reach a majority of the masters".to_owned(),
+            )),
         }
     }
 
@@ -280,7 +282,7 @@ impl RaftHandle {
         match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => self.forward(forward),
             RaftError::APIError(LinearizableReadError::QuorumNotEnough(error)) => {
-                ProposeError::RetrySoon(format!("no majority has answered: {error}"))
+                ProposeError::RetrySoon(format!("the leader could not reach a majority of the masters: {error}"))
             }
             RaftError::Fatal(fatal) => stopped(&fatal),
         }
@@ -349,7 +351,7 @@ impl RaftHandle {
     pub async fn check_disk_space(&self) {
         let space = Arc::clone(&self.0.space);
         if let Err(error) = blocking(move || space.check_disk()).await {
-            tracing::error!(%error, "cannot look at the room on this master's disk");
+            tracing::error!(%error, "cannot check the free space on this master's disk");
         }
     }
 
@@ -493,7 +495,7 @@ impl RaftHandle {
         tokio::select! {
             biased;
             why = ended.wait_for(Option::is_some) => {
-                why.ok().and_then(|why| why.clone()).unwrap_or_else(|| "raft has ended".to_owned())
+                why.ok().and_then(|why| why.clone()).unwrap_or_else(|| "raft has stopped".to_owned())
             }
             why = self.0.machine.failed() => why,
         }
@@ -526,17 +528,19 @@ impl RaftHandle {
                 tracing::warn!(%error, "raft did not stop cleanly");
             }
             if let Err(error) = parts.log.barrier().await {
-                tracing::warn!(%error, "the log was not synced at the end");
+                tracing::warn!(%error, "cannot sync the raft log during shutdown");
             }
             if let Err(error) = self.0.machine.write_staged().await {
-                tracing::warn!(%error, "state rows were not written; the log will be applied again");
+                tracing::warn!(%error, "cannot write the metadata during shutdown; the raft log will be replayed at \
+                    the next start");
             }
         }
         let machine = Arc::clone(&self.0.machine);
         // Ending a runtime blocks, which an async task must not.
         let ended = blocking(move || {
             if flush && let Err(error) = machine.states.current().flush() {
-                tracing::warn!(%error, "state rows were not flushed; the log will be applied again");
+                tracing::warn!(%error, "cannot flush the metadata during shutdown; the raft log will be replayed at \
+                    the next start");
             }
             runtime.shutdown_timeout(STOP_TIMEOUT);
             machine.end();
@@ -545,7 +549,7 @@ impl RaftHandle {
             drop(parts.directory);
         });
         if let Err(error) = ended.await {
-            tracing::error!(%error, "raft did not end cleanly");
+            tracing::error!(%error, "raft did not shut down cleanly");
         }
     }
 }

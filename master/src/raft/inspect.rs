@@ -43,7 +43,7 @@ pub(crate) fn inspect(dir: &Path, mut select: impl FnMut(&[u8]) -> bool) -> anyh
     let path = dir.join(LOG_DIR);
     let mut options = Options::default();
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-    let log = DB::open_for_read_only(&options, &path, false).context("cannot open the log")?;
+    let log = DB::open_for_read_only(&options, &path, false).context("cannot open the raft log")?;
     let mut commands = Vec::new();
     // The scan skips older entries only if its first one exists, which the last applied one does unless it was purged.
     log_scan::scan(&log, &path, from.saturating_sub(1), &mut |entry| {

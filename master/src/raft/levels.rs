@@ -92,7 +92,7 @@ impl RaftHandle {
                 Err(why) if began.elapsed() + PAUSE >= deadline || is_final(why.code) => {
                     return Err(MembershipError::Refused { id, why });
                 }
-                Err(error) => tracing::debug!(id, %error, "a master that is to be added does not answer"),
+                Err(error) => tracing::debug!(id, %error, "the master being added is not responding"),
             }
             tokio::time::sleep(PAUSE).await;
         }

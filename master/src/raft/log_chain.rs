@@ -14,7 +14,10 @@ use super::types::LogId;
 #[non_exhaustive]
 pub enum LogError {
     /// RocksDB failed.
-    #[error("cannot use the raft log in {path}: {source}; if the disk is healthy, replace this master under a new id")]
+    #[error(
+        "cannot use the raft log in {path}: {source}; if the disk is healthy, replace this master with an empty one \
+         that has a new id (see `gabion admin raft add --help`)"
+    )]
     Database {
         /// The log's directory.
         path: PathBuf,
@@ -22,7 +25,10 @@ pub enum LogError {
         source: rocksdb::Error,
     },
     /// A stored value does not decode.
-    #[error("the raft log in {path} is damaged at {place}: {source}; replace this master under a new id")]
+    #[error(
+        "the raft log in {path} is damaged at {place}: {source}; replace this master with an empty one that has a new \
+         id (see `gabion admin raft add --help`)"
+    )]
     Damaged {
         /// The log's directory.
         path: PathBuf,
@@ -32,7 +38,10 @@ pub enum LogError {
         source: CodecError,
     },
     /// Entries are missing, or do not follow each other.
-    #[error("the raft log in {path} has a hole: {why}; replace this master under a new id")]
+    #[error(
+        "the raft log in {path} has a gap: {why}; replace this master with an empty one that has a new id (see `gabion \
+         admin raft add --help`)"
+    )]
     Hole {
         /// The log's directory.
         path: PathBuf,
@@ -101,9 +110,12 @@ impl<'a> Chain<'a> {
     pub(crate) fn next(&mut self, key: &[u8], bytes: Bytes) -> Result<StoredEntry, LogError> {
         let hole = LogError::hole(self.path);
         let next = self.next;
-        let index = log_keys::entry_index(key).ok_or_else(|| hole(format!("key {key:02x?} is no entry's")))?;
+        let index =
+            log_keys::entry_index(key).ok_or_else(|| hole(format!("key {key:02x?} is not a valid entry key")))?;
         if index != next {
-            return Err(hole(format!("entry {next} is missing, {index} is there")));
+            return Err(hole(format!(
+                "entry {next} is missing; the next entry found is {index}"
+            )));
         }
         let stored = codec::decode_entry(&bytes).map_err(|source| LogError::Damaged {
             path: self.path.to_owned(),
@@ -119,14 +131,16 @@ impl<'a> Chain<'a> {
     pub(crate) fn link(&mut self, stored: &StoredEntry) -> Result<(), String> {
         let id = stored.entry.log_id;
         if id.index != self.next {
-            return Err(format!("where entry {} belongs lies {id}", self.next));
+            return Err(format!("expected entry {}, but found {id}", self.next));
         }
         if self.before.is_some_and(|before| before.leader_id > id.leader_id) {
-            return Err(format!("entry {id} is of an older term than the one before"));
+            return Err(format!("entry {id} has an older term than the previous entry"));
         }
         let linked = stored.previous == 0 || self.crc.is_none_or(|crc| crc == stored.previous);
         if !linked {
-            return Err(format!("entry {id} does not follow the entry that lies before it"));
+            return Err(format!(
+                "entry {id} does not follow the previous entry in the checksum chain"
+            ));
         }
         self.next += 1;
         self.before = Some(id);

@@ -117,7 +117,7 @@ impl Writer {
     /// panicked.
     pub(crate) fn join(self) {
         if self.0.join().is_err() {
-            tracing::error!("the raft log's writer panicked; the process stops");
+            tracing::error!("the raft log writer panicked; aborting the process");
             std::process::abort();
         }
     }
@@ -144,7 +144,10 @@ impl LogStore {
                 let Ok(Some(cut)) = wal_tail::trim_zero_tail(path) else {
                     return Err(database(source));
                 };
-                tracing::warn!(?cut, "the log ended in zeros after a power cut; opening it again");
+                tracing::warn!(
+                    ?cut,
+                    "truncated trailing zeros in the raft log, probably left by a power failure; reopening the log"
+                );
                 DB::open(options, path)
             }
             opened => opened,
@@ -239,7 +242,7 @@ impl LogStore {
     }
 
     async fn enqueue(&self, operation: Operation) -> io::Result<()> {
-        let stopped = |_| io::Error::other("the raft log's writer has stopped");
+        let stopped = |_| io::Error::other("the raft log writer has stopped");
         self.queue.send(operation).await.map_err(stopped)
     }
 
@@ -346,7 +349,7 @@ impl Shared {
             return;
         };
         if let Err(error) = self.db.put(log_keys::COMMITTED, value) {
-            tracing::warn!(%error, path = %self.path.display(), "the committed log id is not stored");
+            tracing::warn!(%error, path = %self.path.display(), "cannot store the committed log id");
         }
     }
 

@@ -188,7 +188,7 @@ impl Pending {
             for flushed in self.flushed {
                 flushed.io_completed(Err(io::Error::other(why.clone())));
             }
-            tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; the process stops");
+            tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
             std::process::abort();
         }
         if self.needs_sync {

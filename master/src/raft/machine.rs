@@ -165,7 +165,7 @@ impl Inner {
         let (done, result) = oneshot::channel();
         // A job that cannot be sent is dropped, which the future reports.
         let _ = self.jobs.send(Job { work, done });
-        let ended = |_| io::Error::other("the thread that applies entries has ended");
+        let ended = |_| io::Error::other("the thread that applies log entries has stopped");
         async move { result.await.map_err(ended)? }
     }
 
@@ -263,7 +263,7 @@ impl Inner {
         }
         let applied = self.applied();
         let watched = self.machine.before_write(write, applied.last.map_or(0, |id| id.index));
-        watched.map_err(|error| io::Error::other(format!("cannot keep account of rows: {error}")))?;
+        watched.map_err(|error| io::Error::other(format!("cannot update the replica digests: {error}")))?;
         self.with_relief(|| write.store(&applied))?;
         self.writes.send_modify(|writes| writes.stored = answered);
         Ok(())
@@ -386,7 +386,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Arc<SnapshotDir>) -> Result<(), io::Error> {
         if snapshot.meta() != *meta {
             return Err(io::Error::other(format!(
-                "the snapshot in {} covers {:?}, announced was {:?}",
+                "the snapshot in {} ends at {:?}, but the leader announced {:?}",
                 snapshot.path().display(),
                 snapshot.applied().last,
                 meta.last_log_id

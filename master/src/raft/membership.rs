@@ -24,18 +24,21 @@ use crate::timer::every;
 #[non_exhaustive]
 pub enum MembershipError {
     /// The id was a member before, and must not be used again.
-    #[error("master id {0} was a member before; ids are never used again: take a new one, with an empty directory")]
+    #[error(
+        "master id {0} was used before, and ids cannot be reused; start the new master with an unused id and an empty \
+         directory"
+    )]
     IdReused(u64),
     /// The id is a member already.
-    #[error("master {0} is a member already")]
+    #[error("master {0} is already a member of the cluster")]
     Member(u64),
     /// The id is not a member.
-    #[error("master {0} is not a member")]
+    #[error("master {0} is not a member of the cluster")]
     NotMember(u64),
     /// The new member's program does not know the cluster's feature level, so it could not apply all entries.
     #[error(
-        "master {id} runs an older release, which knows feature level {known} and not {level}, the cluster's; install the \
-         release that the other masters run, then repeat"
+        "master {id} runs an older release, which supports feature level {known}, but the cluster is at level {level}; \
+         install the release that the other masters run, then try again"
     )]
     Old {
         /// Id of the new member.
@@ -46,7 +49,8 @@ pub enum MembershipError {
         level: u32,
     },
     /// The new member did not catch up in time.
-    #[error("master {id} has not caught up within {} s; check that it runs and can be reached, then repeat", waited.as_secs())]
+    #[error("master {id} did not catch up within {} s; check that it is running and reachable, then try \
+        again", waited.as_secs())]
     Slow {
         /// Id of the new member.
         id: u64,
@@ -64,13 +68,13 @@ pub enum MembershipError {
     /// Too few of the remaining voters can be reached to form a majority: they could commit nothing, not even a change that
     /// adds a member again.
     #[error(
-        "of the masters that would vote, {} cannot be reached from the leader: without a majority the cluster would stop for \
-         good; start them first, or replace them",
+        "the leader cannot reach {}, so the change would leave the cluster permanently without a majority; start or \
+         replace the unreachable masters first",
         list(.0)
     )]
     Minority(Vec<u64>),
     /// The only voter cannot be removed.
-    #[error("master {0} is the only voter; add another one first")]
+    #[error("master {0} is the only voting master; add another master first")]
     Last(u64),
     /// The change could not be proposed, or is in doubt; as for any command.
     #[error(transparent)]
@@ -218,7 +222,7 @@ impl RaftHandle {
             Ok(Ok(Ok(_))) => Ok(()),
             Ok(Ok(Err(error))) => Err(self.raft_write_error(error).into()),
             Ok(Err(_)) | Err(_) => {
-                Err(ProposeError::OutcomeUnknown("the change was not agreed in time".to_owned()).into())
+                Err(ProposeError::OutcomeUnknown("the membership change was not committed in time".to_owned()).into())
             }
         }
     }
@@ -243,8 +247,8 @@ impl RaftHandle {
         }
         let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
         match self.0.raft.change_membership(nobody, false).await {
-            Ok(_) => tracing::info!(voters = ?self.voters(), "a change of masters that was left half done is done"),
-            Err(error) => tracing::debug!(%error, "a change of masters is half done"),
+            Ok(_) => tracing::info!(voters = ?self.voters(), "completed an interrupted membership change"),
+            Err(error) => tracing::debug!(%error, "cannot complete an interrupted membership change yet"),
         }
     }
 
@@ -269,8 +273,8 @@ impl RaftHandle {
         );
         match followed.await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(ProposeError::Fatal("raft has ended".to_owned()).into()),
-            Err(_) => Err(ProposeError::RetrySoon(format!("master {to} has not taken over")).into()),
+            Ok(Err(_)) => Err(ProposeError::Fatal("raft has stopped".to_owned()).into()),
+            Err(_) => Err(ProposeError::RetrySoon(format!("master {to} did not take over as leader in time")).into()),
         }
     }
 
@@ -293,7 +297,8 @@ impl RaftHandle {
             if stalled >= STALL_MAX && is_behind && self.is_established_leader() {
                 tracing::error!(
                     ?stalled,
-                    "the disk of this master's log does not answer; another master shall lead"
+                    "writes to the raft log have stalled on this master's disk; transferring leadership to another \
+                     master"
                 );
                 self.step_down().await;
             }
@@ -306,7 +311,7 @@ impl RaftHandle {
             && let Some(successor) = self.best_successor()
             && let Err(error) = self.transfer_leader(successor).await
         {
-            tracing::warn!(successor, %error, "leadership was not handed over; an election follows");
+            tracing::warn!(successor, %error, "leadership transfer failed; the masters will elect a new leader");
         }
     }
 

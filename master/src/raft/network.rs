@@ -89,7 +89,7 @@ fn as_rpc_error(error: &WireError) -> RpcError {
 }
 
 fn unexpected(response: &Response) -> RpcError {
-    RPCError::Unreachable(Unreachable::from_string(format!("unexpected answer {response:?}")))
+    RPCError::Unreachable(Unreachable::from_string(format!("unexpected response {response:?}")))
 }
 
 impl Client {
@@ -140,8 +140,8 @@ impl Client {
             Ok(last) => self.links.acked_states.matched(self.target, vote, *last),
             Err(StreamAppendError::Conflict(id)) if self.links.acked_states.is_loss(self.target, vote, id.index) => {
                 let why = format!(
-                    "master {} has lost log entry {}, which it had acknowledged: remove it and add it again under a \
-                     new id with an empty directory",
+                    "master {} has lost log entry {}, which it had acknowledged; remove that master, then add it again \
+                     with a new id and an empty directory",
                     self.target, id.index
                 );
                 tracing::error!("{why}");
@@ -251,7 +251,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
-                    tracing::warn!(target = self.target, %error, "a snapshot transfer broke; it will be resumed");
+                    tracing::warn!(target = self.target, %error, "snapshot transfer interrupted; it will be resumed");
                     self.links.give_up(self.target, Purpose::Snapshot);
                     Err(StreamingError::Unreachable(Unreachable::from_string(error)))
                 }

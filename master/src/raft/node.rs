@@ -189,13 +189,13 @@ pub enum StartError {
     #[error(transparent)]
     Rows(#[from] RowsError),
     /// openraft does not accept the settings.
-    #[error("the raft settings are not usable: {0}")]
+    #[error("invalid raft settings: {0}")]
     Tuning(String),
     /// The operating system refuses something, such as a thread or a socket.
     #[error("cannot start raft: {0}")]
     System(#[from] std::io::Error),
     /// The directory holds less than this master has acknowledged to a peer.
-    #[error("this master's directory is not the one its peers know: master {peer} says that {what}")]
+    #[error("this master's directory is stale: master {peer} reports that {what}")]
     Forgotten {
         /// Id of that peer.
         peer: u64,
@@ -206,7 +206,10 @@ pub enum StartError {
     #[error("{0}")]
     Replaced(String),
     /// openraft does not accept what is on disk.
-    #[error("raft cannot start from what is on disk: {0}; replace this master under a new id")]
+    #[error(
+        "raft cannot start from the data on disk: {0}; replace this master with an empty one that has a new id (see \
+         `gabion admin raft add --help`)"
+    )]
     Raft(String),
 }
 
@@ -448,7 +451,7 @@ async fn watch_leadership(
             let stored = blocking(move || peers.enforce().map_err(|error| error.to_string())).await;
             match stored.unwrap_or_else(|error| Err(error.to_string())) {
                 Ok(()) => enforced = true,
-                Err(error) => tracing::error!(%error, "cannot store what is known of the other masters"),
+                Err(error) => tracing::error!(%error, "cannot save the list of known masters"),
             }
         }
         // Each log entry changes the metrics several times, and each change would wake this task. Only a leader that is not
@@ -461,7 +464,7 @@ async fn watch_leadership(
             }
         };
         if timeout(wait, heard).await == Ok(false) && metrics.borrow_and_update().running_state.is_ok() {
-            return "raft has ended".to_owned();
+            return "raft has stopped".to_owned();
         }
     }
 }
@@ -478,16 +481,16 @@ async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, membe
         match ask_whether_new(&links, &members).await {
             Everyone::New if !forms => return,
             Everyone::New => match raft.initialize(members.clone()).await {
-                Ok(()) => return tracing::info!(members = ?members.keys(), "the cluster begins"),
+                Ok(()) => return tracing::info!(members = ?members.keys(), "bootstrapped a new cluster"),
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => return,
-                Err(error) => tracing::error!(%error, "cannot form the first membership"),
+                Err(error) => tracing::error!(%error, "cannot initialise the raft membership"),
             },
             Everyone::Exists(other) => {
-                return tracing::info!(other, "the cluster exists; waiting for its leader");
+                return tracing::info!(other, "the cluster already exists; waiting for its leader");
             }
             // Masters that are started together need a moment, which is not worth a warning.
             Everyone::Silent(why) if pause == BOOTSTRAP_PAUSE && logged.as_ref() != Some(&why) => {
-                tracing::warn!(%why, "the cluster begins when all listed masters answer");
+                tracing::warn!(%why, "cannot bootstrap the cluster until all masters in the members list respond");
                 logged = Some(why);
             }
             Everyone::Silent(why) => {
@@ -497,8 +500,9 @@ async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, membe
         if let Some(why) = links.refused.lock().clone() {
             return tracing::error!(
                 why,
-                "this master takes no part: its directory is older than its peers remember, or empty; \
-                 give it an empty directory and an unused id with join = true, and run gabion admin raft add"
+                "this master cannot rejoin the cluster, because its directory is empty or older than the other masters \
+                 expect; restart it with an empty directory, an unused id and join = true, then run `gabion admin raft \
+                 add`"
             );
         }
         tokio::time::sleep(pause).await;
@@ -521,7 +525,7 @@ async fn ask_whether_new(links: &Arc<PeerConnections>, members: &BTreeMap<u64, M
         match asked.await {
             Ok(Response::Status { pristine: true, .. }) => {}
             Ok(Response::Status { pristine: false, .. }) => return Everyone::Exists(*other),
-            Ok(unexpected) => silent = Some(format!("master {other} answered {unexpected:?}")),
+            Ok(unexpected) => silent = Some(format!("unexpected response from master {other}: {unexpected:?}")),
             Err(error) => silent = Some(format!("master {other}: {error}")),
         }
     }

@@ -49,7 +49,7 @@ impl RaftHandle {
             Response::Overview(overview) => Ok(*overview),
             _ => Err(WireError::new(
                 ErrorCode::Protocol,
-                format!("master {id} sent no overview"),
+                format!("master {id} did not return a cluster overview"),
             )),
         }
     }

@@ -22,10 +22,11 @@ use crate::store::{StoreError, durable};
 const FIRST_LINE: &str = "gabion peers 2";
 
 /// Why a directory may be older than the one that the peers know.
-pub(crate) const STALE_WHY: &str = "the directory was emptied, restored from a copy, or is used by two processes";
+pub(crate) const STALE_WHY: &str =
+    "the directory was emptied or restored from a copy, or two processes are running with the same id";
 /// What an operator should do about it.
-pub(crate) const STALE_HELP: &str = "if its disk is not mounted, mount it and restart this master; otherwise \
-    remove this master and add it again under a new id with an empty directory";
+pub(crate) const STALE_HELP: &str = "if this master's disk is not mounted, mount it and restart the master; otherwise \
+    remove this master, then add it again with a new id and an empty directory";
 
 type Seen = BTreeMap<u64, (u64, Incarnation)>;
 
@@ -50,9 +51,12 @@ pub(crate) fn master_id(from: &PeerInfo) -> Result<u64, WireError> {
     let refused = || {
         WireError::new(
             ErrorCode::WrongRole,
-            format!("{} may not speak Raft, only masters may", from.identity),
+            format!(
+                "{} connected to a raft address, which only masters may use",
+                from.identity
+            ),
         )
-        .help("dial the masters' client address instead")
+        .help("connect to the masters' client addresses instead")
     };
     if from.identity.role != Role::Master {
         return Err(refused());
@@ -68,7 +72,7 @@ impl Peers {
             let text = String::from_utf8_lossy(&bytes).into_owned();
             state.seen = parse(&text).ok_or_else(|| StoreError::Damaged {
                 path: path.clone(),
-                why: "it is no list of peers".to_owned(),
+                why: "it is not a valid list of peers".to_owned(),
             })?;
             state.enforced = true;
         }
@@ -138,8 +142,8 @@ fn judge(state: &State, from: &PeerInfo) -> Result<u64, WireError> {
             Err(WireError::new(
                 ErrorCode::StaleDirectory,
                 format!(
-                    "master {id}'s directory is not the one its peers know: it says start number {}, \
-                         they remember number {boot}",
+                    "the directory of master {id} is stale: it does not match what the other masters last saw (start \
+                     counter {}, last seen {boot})",
                     from.boot
                 ),
             )

@@ -193,7 +193,7 @@ fn no_progress(exchange: &Exchange) -> WireError {
     let millis = PROGRESS_TIMEOUT.as_millis();
     WireError::new(
         ErrorCode::Unreachable,
-        format!("{peer} has not answered an append for {millis} ms"),
+        format!("{peer} has not responded to an append request for {millis} ms"),
     )
 }
 
@@ -210,11 +210,15 @@ fn read_answer(exchange: &Exchange, frame: Option<Frame>) -> Result<AppendAnswer
     let Some(frame) = frame else {
         return Err(WireError::new(
             ErrorCode::Unreachable,
-            format!("the connection to {peer} has ended"),
+            format!("the connection to {peer} was closed"),
         ));
     };
-    let answer: Answer<AppendAnswer> = decode(&frame.message)
-        .map_err(|error| WireError::new(ErrorCode::Protocol, format!("cannot read {peer}'s answer: {error}")))?;
+    let answer: Answer<AppendAnswer> = decode(&frame.message).map_err(|error| {
+        WireError::new(
+            ErrorCode::Protocol,
+            format!("cannot decode the response from {peer}: {error}"),
+        )
+    })?;
     answer
 }
 

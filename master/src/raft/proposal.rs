@@ -55,7 +55,7 @@ pub(super) fn check_size(command: &[u8]) -> Result<(), ProposeError> {
 
 /// Returns the error for a command that Raft has got, and has not answered.
 pub(super) fn unanswered() -> ProposeError {
-    ProposeError::OutcomeUnknown("no majority has answered in time".to_owned())
+    ProposeError::OutcomeUnknown("a majority of the masters did not respond in time".to_owned())
 }
 
 impl Proposal {
@@ -99,7 +99,9 @@ impl Receipt {
             return proposed;
         }
         Err(match self.command.lock().take() {
-            Some(_) => ProposeError::RetrySoon("commands before it wait for a majority".to_owned()),
+            Some(_) => {
+                ProposeError::RetrySoon("earlier commands are still waiting for a majority of the masters".to_owned())
+            }
             None => unanswered(),
         })
     }

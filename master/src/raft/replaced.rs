@@ -18,7 +18,8 @@ use super::types::Vote;
 const REPLACED: &str = "a restore has replaced this master";
 
 /// What an operator should do about a replaced master.
-pub(crate) const REPLACED_HELP: &str = "leave it stopped; to use this machine again, give it an empty directory, an unused id and join = true, and run gabion admin raft add";
+pub(crate) const REPLACED_HELP: &str = "leave the replaced master stopped; to reuse its machine, start it with an \
+    empty directory, an unused id and join = true, then run `gabion admin raft add`";
 
 /// Returns whether `text` says that a restore has replaced this master.
 pub(crate) fn says_replaced(text: &str) -> bool {
@@ -35,10 +36,10 @@ pub(super) fn check_vote(log: &LogStore, vote: &Vote) -> Result<(), WireError> {
     let theirs = Timeline::of_number(vote.leader_id.term);
     match own_timeline(log) {
         Some(own) if own != theirs => {
-            let message = format!("a master of timeline {own} cannot work with one of timeline {theirs}");
+            let message = format!("a master on timeline {own} cannot work with a master on timeline {theirs}");
             let error = WireError::new(ErrorCode::StaleDirectory, message);
             Err(error
-                .why("a restore has replaced the master with the lower timeline")
+                .why("the cluster was restored, which replaced the master on the older timeline")
                 .help(REPLACED_HELP))
         }
         _ => Ok(()),

@@ -74,7 +74,7 @@ impl Survivor {
         }
         let newest = copies.into_iter().max_by_key(|(last, _)| *last);
         let (applied, rows) =
-            newest.ok_or_else(|| StoreError::damaged(&root, "it holds no rows, and there is no snapshot"))?;
+            newest.ok_or_else(|| StoreError::damaged(&root, "it contains no metadata, and there is no snapshot"))?;
         let log_path = path.join(LOG_DIR);
         Ok(Self {
             id: directory::owner(path)?,

@@ -51,7 +51,7 @@ pub(crate) struct Service {
 
 /// Raft itself has stopped on this master: the process is about to end.
 fn stopped(error: impl std::fmt::Display) -> WireError {
-    WireError::new(ErrorCode::Internal, format!("raft has stopped here: {error}"))
+    WireError::new(ErrorCode::Internal, format!("raft has stopped on this master: {error}"))
 }
 
 /// Returns the error for a request that breaks the protocol.
@@ -66,7 +66,7 @@ impl Service {
         let peers = Arc::clone(&self.links.peers);
         let admit = move |hello: &Hello| -> Result<Key, WireError> {
             peers.check(&hello.from).inspect_err(|error| {
-                tracing::error!(peer = %hello.from.identity, %error, "a master is turned away");
+                tracing::error!(peer = %hello.from.identity, %error, "rejected a connection from another master");
             })?;
             Ok(root.identity_key(cluster, &hello.from.identity))
         };
@@ -91,7 +91,7 @@ impl Service {
             tokio::spawn(async move {
                 match accepting.await {
                     Ok((connection, incoming, _permit)) => service.serve(connection, incoming).await,
-                    Err(error) => tracing::debug!(%error, "a handshake failed"),
+                    Err(error) => tracing::debug!(%error, "handshake failed"),
                 }
             });
         }
@@ -109,7 +109,7 @@ impl Service {
         // Durable before the first request of the peer is handled.
         let remembered = blocking(move || peers.remember(&from)).await;
         if let Ok(Err(error)) = remembered {
-            tracing::error!(peer = %connection.peer(), %error, "a master is turned away");
+            tracing::error!(peer = %connection.peer(), %error, "rejected a connection from another master");
             connection.close();
             return;
         }
@@ -129,7 +129,7 @@ impl Service {
                 }
                 Kind::RaftDown => {
                     if let Err(error) = self.append(&connection, &mut appends, frame).await {
-                        tracing::warn!(peer = %connection.peer(), %error, "an append is refused");
+                        tracing::warn!(peer = %connection.peer(), %error, "rejected a raft append request");
                         break;
                     }
                 }
@@ -214,7 +214,7 @@ impl Service {
             .answer(Kind::RaftResponse, stream, &answer, Bytes::new())
             .await
         {
-            tracing::debug!(peer = %connection.peer(), %error, "an answer was not sent");
+            tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
         }
     }
 
@@ -254,7 +254,9 @@ impl Service {
                 let last = request.entries.last().map(|entry| entry.log_id).or(previous);
                 let response = self.raft.append_entries(request).await.map_err(stopped)?;
                 if response.is_conflict() && previous.is_none() {
-                    return Err(malformed("nothing can conflict with an empty log"));
+                    return Err(malformed(
+                        "an append request without a previous entry cannot conflict with the log",
+                    ));
                 }
                 let result: StreamAppendResult<TypeConfig> = response.into_stream_result(previous, last);
                 Ok(Response::Append(result.into()))
@@ -295,7 +297,12 @@ impl Service {
 
     /// Passes a request for the overview on to the layer that makes it, and returns its answer.
     async fn overview(&self) -> Result<Response, WireError> {
-        let busy = || WireError::new(ErrorCode::Busy, "this master gives no overview at the moment");
+        let busy = || {
+            WireError::new(
+                ErrorCode::Busy,
+                "this master cannot provide a cluster overview at the moment",
+            )
+        };
         let requests = self.links.overview_requests.lock().clone().ok_or_else(busy)?;
         let (reply, answer) = oneshot::channel();
         requests.try_send(reply).map_err(|_| busy())?;

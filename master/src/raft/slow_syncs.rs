@@ -60,16 +60,17 @@ impl Slow {
                 count,
                 ?slowest,
                 ?sync_max,
-                "the disk of this master's log syncs too slowly for raft.heartbeat = {heartbeat:?}, and writes may be refused \
-                 now and then: give the log a faster disk, or set raft.heartbeat of all masters to {needed:?} or more"
+                "raft log syncs are too slow for raft.heartbeat = {heartbeat:?}, so writes may occasionally be \
+                 rejected; move this master's directory to a faster disk, or set raft.heartbeat to at least {needed:?} \
+                 on all masters"
             );
         } else {
             tracing::warn!(
                 count,
                 ?slowest,
                 ?sync_max,
-                "the disk of this master's log syncs too slowly for any times of Raft, and writes may be refused now and \
-                 then: give the log a faster disk"
+                "raft log syncs are too slow for any value of raft.heartbeat, so writes may occasionally be rejected; \
+                 move this master's directory to a faster disk"
             );
         }
     }

@@ -55,7 +55,7 @@ impl SnapshotReceiver {
     /// of its first bytes are here already.
     pub(crate) fn offer(&mut self, last: Option<LogId>, files: Vec<SnapshotFile>) -> Result<Vec<u64>, WireError> {
         if files.len() > FILES_MAX || !files.iter().all(|file| is_plain_name(&file.name)) {
-            return Err(refused("the snapshot's list of files makes no sense"));
+            return Err(refused("the snapshot's file list is invalid"));
         }
         self.transfer = None;
         durable::create_dir(&self.dir).map_err(disk)?;
@@ -98,7 +98,7 @@ impl SnapshotReceiver {
     /// Appends `part` to the file with the index `index`, whose length must be `offset`. `crc` is the part's CRC.
     pub(crate) fn store(&mut self, index: u32, offset: u64, crc: u32, part: &[u8]) -> Result<(), WireError> {
         let Some(transfer) = &mut self.transfer else {
-            return Err(refused("no snapshot was offered on this side; offer it again"));
+            return Err(refused("no snapshot transfer is in progress; restart the transfer"));
         };
         let index = index as usize;
         let Some(file) = transfer.files.get(index) else {
@@ -107,7 +107,7 @@ impl SnapshotReceiver {
         if crc32fast::hash(part) != crc {
             return Err(WireError::new(
                 ErrorCode::ChecksumMismatch,
-                format!("a part of {} changed on the way", file.name),
+                format!("part of {} was corrupted in transit", file.name),
             ));
         }
         let (_, open) = match &mut transfer.open {
@@ -120,7 +120,8 @@ impl SnapshotReceiver {
         let length = open.metadata().map_err(disk)?.len();
         if offset != length || part.len() as u64 > file.bytes.saturating_sub(offset) {
             return Err(refused(format!(
-                "a part of {} bytes at {offset} does not follow the {length} bytes of {} that are here",
+                "received {} bytes for offset {offset}, which do not fit after the {length} bytes of {} received so \
+                 far",
                 part.len(),
                 file.name
             )));
@@ -135,7 +136,7 @@ impl SnapshotReceiver {
     /// snapshot was offered meanwhile.
     pub(crate) fn finish(&mut self, last: Option<LogId>, snapshots: &Snapshots) -> Result<Arc<SnapshotDir>, WireError> {
         let Some(transfer) = self.transfer.take().filter(|transfer| transfer.last == last) else {
-            return Err(refused("another snapshot was offered meanwhile; offer it again"));
+            return Err(refused("another snapshot transfer has started; restart the transfer"));
         };
         for file in &transfer.files {
             let path = self.dir.join(&file.name);
@@ -144,7 +145,7 @@ impl SnapshotReceiver {
                 std::fs::remove_file(&path).map_err(disk)?;
                 return Err(WireError::new(
                     ErrorCode::ChecksumMismatch,
-                    format!("{} arrived damaged", file.name),
+                    format!("{} was corrupted in transit", file.name),
                 ));
             }
             durable::sync_file(&path).map_err(disk)?;
@@ -155,7 +156,7 @@ impl SnapshotReceiver {
             return Err(WireError::new(
                 ErrorCode::Corrupt,
                 format!(
-                    "the snapshot covers {:?}, announced was {last:?}",
+                    "the snapshot ends at {:?}, but the leader announced {last:?}",
                     snapshot.applied().last
                 ),
             ));

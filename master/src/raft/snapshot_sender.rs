@@ -26,7 +26,7 @@ const PART_TIMEOUT: Duration = Duration::from_secs(10);
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn unexpected(response: &Response) -> WireError {
-    WireError::new(ErrorCode::Protocol, format!("unexpected answer {response:?}"))
+    WireError::new(ErrorCode::Protocol, format!("unexpected response {response:?}"))
 }
 
 fn local(error: impl std::fmt::Display) -> WireError {

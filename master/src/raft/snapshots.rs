@@ -46,7 +46,7 @@ impl Drop for SnapshotDir {
             && let Err(error) = durable::remove_dir(&self.path)
         {
             // Harmless: the next start removes it.
-            tracing::warn!(%error, "cannot remove a replaced snapshot");
+            tracing::warn!(%error, "cannot remove an obsolete raft snapshot");
         }
     }
 }

@@ -47,12 +47,13 @@ pub(crate) async fn check(
                 Some((*id, AckedState { voted, matched }))
             }
             Ok(unexpected) => {
-                tracing::warn!(peer = id, ?unexpected, "unexpected answer");
+                tracing::warn!(peer = id, ?unexpected, "unexpected response");
                 None
             }
             Err(error) if error.code == ErrorCode::StaleDirectory => None,
             Err(error) => {
-                tracing::debug!(peer = id, %error, "cannot ask a peer what it remembers of this master");
+                tracing::debug!(peer = id, %error, "cannot ask another master which votes and log entries this master \
+                    has acknowledged");
                 None
             }
         }

@@ -38,7 +38,7 @@ impl StateHashes {
                             hashes.pop_first();
                         }
                     }
-                    Err(error) => tracing::error!(index, %error, "cannot hash the state"),
+                    Err(error) => tracing::error!(index, %error, "cannot compute the state hash"),
                 }
             }
         };
@@ -58,10 +58,13 @@ impl StateHashes {
         match self.to_hash.try_send((index, view)) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
-                tracing::warn!(index, "state hash skipped, earlier ones are still being computed");
+                tracing::warn!(
+                    index,
+                    "skipped a state hash because earlier hashes are still being computed"
+                );
             }
             Err(TrySendError::Disconnected(_)) => {
-                tracing::error!(index, "state hash skipped, its thread has ended")
+                tracing::error!(index, "skipped a state hash because the hashing thread has stopped")
             }
         }
     }

@@ -72,7 +72,7 @@ pub type KnownLeader = (u64, MasterNode);
 #[non_exhaustive]
 pub enum ProposeError {
     /// This master does not lead: send the command to the leader. It was certainly not logged.
-    #[error("this master is not the leader of term {term}; {}", describe_leader(leader))]
+    #[error("this master is not the leader in term {term}; {}", describe_leader(leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<KnownLeader>,
@@ -80,10 +80,10 @@ pub enum ProposeError {
         term: u64,
     },
     /// The masters cannot take the command at the moment: send it again in 10–50 ms. It was certainly not logged.
-    #[error("the masters cannot take this now: {0}; retry")]
+    #[error("the masters cannot accept this command at the moment: {0}; try again")]
     RetrySoon(String),
     /// The command is larger than a log entry may be: split it.
-    #[error("a command of {bytes} bytes is over the limit of {max}; split it")]
+    #[error("the command has {bytes} bytes, which exceeds the limit of {max}; split it into smaller commands")]
     TooLarge {
         /// Size of the command in bytes.
         bytes: usize,
@@ -91,16 +91,16 @@ pub enum ProposeError {
         max: usize,
     },
     /// The command is in doubt, it may or may not be carried out: send it again under the same request id.
-    #[error("the outcome of the command is unknown: {0}; repeat it under the same request id")]
+    #[error("the outcome of the command is unknown: {0}; retry it with the same request id")]
     OutcomeUnknown(String),
     /// Raft has stopped on this master: its process must end.
-    #[error("this master's raft has stopped: {0}; see its log and restart it")]
+    #[error("raft has stopped on this master: {0}; check the master's log and restart it")]
     Fatal(String),
 }
 
 fn describe_leader(leader: &Option<KnownLeader>) -> String {
     match leader {
-        Some((id, node)) => format!("ask master {id} at {}", node.client_address),
-        None => "no leader is known, retry soon".to_owned(),
+        Some((id, node)) => format!("the leader is master {id} at {}", node.client_address),
+        None => "no leader is known; try again shortly".to_owned(),
     }
 }

@@ -30,7 +30,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
 Stop all masters first, and run the command as the user that the master runs as. Without --apply, it checks the source and shows
-what it would do. Whatever the master's directory holds is kept in a subdirectory.
+what it would do. The current contents of the master's directory are kept in a subdirectory.
 
 Examples:
   gabion-master restore --config master.toml --from /var/lib/gabion-master --apply
@@ -41,28 +41,29 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct RestoreArguments {
-    /// The configuration file of the master that is to run on the restored state.
+    /// The configuration file of the master that will run with the restored metadata.
     #[arg(long, env = config::FILE_VARIABLE)]
     pub(crate) config: Option<PathBuf>,
-    /// Change a setting: KEY=VALUE, with dots between tables.
+    /// Override a setting, for example dir=/var/lib/gabion-master. You can repeat this option.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
     pub(crate) set: Vec<Override>,
-    /// The directory of a surviving master, which may be this master's own, or a directory with backups.
+    /// The source: a backup directory, or the directory of a surviving master (which can be this master).
     #[arg(long, value_name = "DIR", required_unless_present = "empty")]
     from: Option<PathBuf>,
     /// The number of the backup to restore [default: the newest].
     #[arg(long, value_name = "N", conflicts_with = "empty")]
     number: Option<u64>,
-    /// Start without any files, because neither a master nor a backup is left. The files can then be salvaged.
+    /// Start with an empty namespace. Use this if no master and no backup is left, then salvage the files.
     #[arg(long, conflicts_with = "from")]
     empty: bool,
-    /// Begin a timeline above this one. Only needed if health reports MASTERS_BEHIND after a restore, because of a wrong clock.
+    /// Start a timeline with a number higher than N. You only need this if a wrong clock causes `gabion admin health`
+    /// to report MASTERS_BEHIND after a restore.
     #[arg(long, value_name = "N")]
     after_timeline: Option<u32>,
-    /// Restore although something listens at the address of another master.
+    /// Restore even if a process is listening on another master's address.
     #[arg(long)]
     force: bool,
-    /// Carry out the restore.
+    /// Perform the restore. Without this option, the command only shows the plan.
     #[arg(long)]
     apply: bool,
 }
@@ -83,7 +84,8 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     check_user(&config.dir)?;
     // Mounting the disk later would hide the restored state, and everything that the master has acknowledged since.
     mounts::require_mounted(&config.dir).map_err(|missing| {
-        WireError::new(ErrorCode::InvalidArgument, missing.to_string()).help("mount it, then run the command again")
+        WireError::new(ErrorCode::InvalidArgument, missing.to_string())
+            .help("mount the disk, then run the command again")
     })?;
     let memory = Memory::new(MemoryLimits::default());
     // Without --apply nothing is created, but a directory that exists is locked, so that a running master is noticed.
@@ -93,22 +95,24 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let (cluster, old_timeline) = source.origin.unwrap_or((key.cluster, Timeline::FIRST));
     if cluster != key.cluster {
         let message = format!(
-            "the source belongs to cluster {cluster}, but the root key to cluster {}",
+            "the source belongs to cluster {cluster}, but the root key belongs to cluster {}",
             key.cluster
         );
         let error = WireError::new(ErrorCode::WrongCluster, message);
-        return Err(error.help("set key_file to that cluster's original root key").into());
+        return Err(error
+            .help("set key_file to the original root key of the cluster that you are restoring")
+            .into());
     }
     if target
         .as_ref()
         .is_some_and(|target| target.is_of_another_cluster(cluster))
     {
         let message = format!(
-            "{} belongs to a master of another cluster than the root key",
+            "{} belongs to a master of another cluster, which does not match the root key",
             config.dir.display()
         );
         let error = WireError::new(ErrorCode::WrongCluster, message);
-        return Err(error.help("check the settings dir and key_file").into());
+        return Err(error.help("check the dir and key_file settings").into());
     }
     if !arguments.force {
         check_others_are_stopped(config, &source)?;
@@ -122,7 +126,8 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let timeline = after.next_at(wall_ms());
     if timeline == after.next_at(0) {
         output::note(format_args!(
-            "Warning: this machine's clock is behind timeline {after}. Correct it if it is wrong. Otherwise, pass --after-timeline {timeline} to any later restore on another machine."
+            "Warning: this machine's clock is behind timeline {after}. If the clock is wrong, correct it. Otherwise, \
+             pass --after-timeline {timeline} to any later restore on another machine."
         ));
     }
     let aside = format!("before-restore-{timeline}");
@@ -147,7 +152,8 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         std::thread::sleep(Duration::from_millis(50));
     }
     output::note(format_args!(
-        "Restored {} with {} in timeline {timeline}.\nNext, start this master and all chunkservers, and run: gabion admin restore status --until-compared",
+        "Restored {} ({}) on timeline {timeline}.\nNext, start this master and all chunkservers, and run: gabion admin \
+         restore status --until-compared",
         count(total.files, "file"),
         size(total.bytes),
     ));
@@ -161,18 +167,18 @@ fn open_source(arguments: &RestoreArguments, own: &Path, memory: &Memory) -> Res
     let identify = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino()));
     let found = identify(from).map_err(|error| {
         let message = format!("cannot read {}: {error}", from.display());
-        WireError::new(ErrorCode::NotFound, message).help("name a master's directory, or a directory with backups")
+        WireError::new(ErrorCode::NotFound, message).help("set --from to a master's directory or to a backup directory")
     })?;
     match (Survivor::is_at(from), arguments.number) {
         (false, number) => Source::backup(from, number, memory),
         (true, None) => Source::survivor(from, identify(own).is_ok_and(|own| own == found), memory),
         (true, Some(_)) => {
             let message = format!(
-                "--number chooses a backup, but {} is a master's directory",
+                "--number selects a backup, but {} is a master's directory",
                 from.display()
             );
             Err(WireError::new(ErrorCode::InvalidArgument, message)
-                .help("leave --number out")
+                .help("omit --number")
                 .into())
         }
     }
@@ -222,26 +228,47 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
     );
     let mut lines = match &source.kind {
         Kind::Backup { number, manifest, .. } => vec![
-            format!("Backup {number} is intact. It was made at {time}, at log index {}.", manifest.source.index),
-            "All changes since then are lost: files that were written must be salvaged, and files that were deleted are listed as missing.".to_owned(),
+            format!(
+                "Backup {number} is intact. It was created at {time}, at log index {}.",
+                manifest.source.index
+            ),
+            "All later changes are lost. You will have to salvage files that were written since then, and files that \
+             were deleted since then will be listed as missing."
+                .to_owned(),
         ],
         Kind::Survivor { survivor, end, .. } => {
-            let master = survivor.id.map_or_else(|| "the master".to_owned(), |id| format!("master {id}"));
+            let master = survivor
+                .id
+                .map_or_else(|| "the master".to_owned(), |id| format!("master {id}"));
             let risk = match end.leader {
                 _ if !survivor.has_log() => "Its log is missing, so all changes after that time are lost.",
-                Some(leader) if Some(leader) == survivor.id => "It was the leader, so it lacks at most the changes of its last moment, and those of any leader after it.",
-                _ => "It was not the leader. The other masters may have acknowledged changes after that time, which are lost.",
+                Some(leader) if Some(leader) == survivor.id => {
+                    "It was the leader, so it can only be missing its very last changes, and any changes made under a \
+                     later leader."
+                }
+                _ => "It was not the leader. Any changes that the other masters acknowledged after that time are lost.",
             };
             vec![
-                format!("The directory of {master} is intact. Its log ends in term {} at index {}, and its last change was made at {time}.", end.last.0, end.last.1),
+                format!(
+                    "The directory of {master} is intact. Its log ends in term {} at index {}, and its last change was \
+                     made at {time}.",
+                    end.last.0, end.last.1
+                ),
                 risk.to_owned(),
-                "If several masters have survived, restore from the one with the highest term, and among those the highest index.".to_owned(),
+                "If several masters have survived, restore from the one with the highest term. If the terms are equal, \
+                 choose the highest index."
+                .to_owned(),
             ]
         }
-        Kind::Empty => vec!["The cluster will have no files. Their contents stay on the chunkservers, and can be salvaged.".to_owned()],
+        Kind::Empty => vec![
+            "The cluster will start with no files. The file contents remain on the chunkservers, and you can salvage \
+             them."
+                .to_owned(),
+        ],
     };
     lines.push(format!(
-        "Master {} will be the only master, at {} for masters and {} for clients. All other masters will be refused.",
+        "Master {} will be the only master, with raft address {} and client address {}. All other masters will be \
+         rejected.",
         config.id,
         config.raft_address(),
         config.client_address()
@@ -251,7 +278,7 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
     ));
     if Survivor::is_at(&config.dir) {
         lines.push(format!(
-            "The present state of this master will be kept in {}.",
+            "The current state of this master will be kept in {}.",
             config.dir.join(aside).display()
         ));
     }
@@ -268,7 +295,7 @@ fn begin_timeline(
     let (restored_ms, level) = (wall_ms(), read::level(staged.rows())?.max(LEVEL_RECOVERY));
     let event = note(
         "RESTORED",
-        &format!("m{} was restored, and began timeline {timeline}", config.id),
+        &format!("m{} was restored and started timeline {timeline}", config.id),
         restored_ms,
     );
     let commands = [

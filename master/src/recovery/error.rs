@@ -17,7 +17,10 @@ impl From<StartError> for Failed {
     fn from(error: StartError) -> Self {
         // The advice for a running cluster does not apply here.
         let text = error.to_string().replace("if the disk is healthy, ", "");
-        let text = text.replace("; replace this master under a new id", "");
+        let text = text.replace(
+            "; replace this master with an empty one that has a new id (see `gabion admin raft add --help`)",
+            "",
+        );
         let (code, help) = match &error {
             StartError::Directory(DirectoryError::InUse { path, pid }) => {
                 let message = format!("a master is running on {} as process {pid}", path.display());
@@ -25,12 +28,13 @@ impl From<StartError> for Failed {
             }
             _ if is_full(&error) => (
                 ErrorCode::NoSpace,
-                "free space on that disk, then run the command again",
+                "free up space on that disk, then run the command again",
             ),
             _ if says_newer(&text) => (ErrorCode::WrongVersion, "use the release that the cluster last ran"),
             _ if error.is_damage() => (
                 ErrorCode::Corrupt,
-                "use another master or a backup; as a last resort, move the damaged `raft` or `state` out of the master's directory",
+                "restore from another master or from a backup; as a last resort, move the damaged `raft` or `state` \
+                 subdirectory out of the master's directory",
             ),
             _ => (
                 ErrorCode::DiskFailed,

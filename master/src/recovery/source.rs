@@ -110,7 +110,7 @@ impl Source {
         })?;
         if origin.is_none() {
             let message = format!(
-                "{} belongs to a master that never received the cluster's state",
+                "{} belongs to a master that never received the cluster's metadata",
                 path.display()
             );
             let error = WireError::new(ErrorCode::NotFound, message);

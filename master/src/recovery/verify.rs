@@ -65,7 +65,7 @@ impl OpenBackup {
             directory.check(file)?;
             let link =
                 |stored: &Path| std::os::unix::fs::symlink(std::path::absolute(stored)?, names.path().join(&file.name));
-            link(&directory.file_path(file)).map_err(StoreError::file("create a link in", names.path()))?;
+            link(&directory.file_path(file)).map_err(StoreError::file("create a symlink in", names.path()))?;
         }
         Ok(Self {
             db: Arc::new(StateDb::open_read_only(names.path(), memory)?),
@@ -111,7 +111,7 @@ fn check_row(rows: &dyn Rows, servers: &BTreeSet<ServerId>, key: &[u8], value: &
                 .kept()
                 .all(|replica| servers.contains(&replica.server)) =>
         {
-            return Err("it names a chunkserver that is not registered".to_owned());
+            return Err("it refers to a chunkserver that is not registered".to_owned());
         }
         _ => Ok(()),
     };

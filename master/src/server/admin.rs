@@ -62,7 +62,7 @@ impl Master {
             Admin::TransferLeader { to } => self.transfer_leader(to).await,
             Admin::Snapshot => {
                 let built = self.raft.build_snapshot().await;
-                built.map_err(|error| self.propose_error("cannot build a snapshot", error))?;
+                built.map_err(|error| self.propose_error("cannot build a raft snapshot", error))?;
                 Ok(Response::Done)
             }
             Admin::StartScrub { request, servers } => self.start_scrub(request, servers).await,
@@ -109,7 +109,7 @@ impl Master {
         let Some(successor) = successor else {
             return Err(WireError::new(
                 ErrorCode::Conflict,
-                "cannot hand leadership over: no other master votes",
+                "cannot transfer leadership: there is no other voting master",
             )
             .action(Action::GiveUp));
         };

@@ -62,7 +62,7 @@ impl Master {
         if !self.raft.applied_all(APPLY_MAX).await {
             return Err(WireError::new(
                 ErrorCode::Busy,
-                "the masters are applying earlier commands",
+                "the masters are still applying earlier commands",
             ));
         }
         self.check_replacement(peer, asked).await.map(|()| Some(guard))
@@ -98,9 +98,10 @@ impl Master {
             let message = format!("cannot register {name}: a copy of this chunkserver is running at {address}");
             let error = WireError::new(ErrorCode::StaleDirectory, message)
                 .action(Action::GiveUp)
-                .why("both have the same directories, as after cloning a machine")
+                .why("both processes use copies of the same directories, which happens when a machine is cloned")
                 .help(
-                    "run only the original; to keep the clone, give it its own name and key, and empty its directories",
+                    "run only the original; to keep the clone as a separate chunkserver, give it its own name and key, \
+                     and empty its directories",
                 );
             return Err(self.refuse(peer, asked, error));
         }
@@ -134,10 +135,12 @@ impl Master {
             return Ok(());
         }
         let (identity, address) = (&peer.identity, &row.address);
-        let message = format!("cannot register {identity}: c{holder} at {address} serves under this name");
+        let message = format!(
+            "cannot register {identity}: this name is already in use by chunkserver number {holder} at {address}"
+        );
         let error = WireError::new(ErrorCode::Conflict, message)
             .action(Action::Retry { after_ms: 1000 })
-            .help("stop one of them, or give it a name and a key of its own");
+            .help("stop one of the two chunkservers, or give one of them its own name and key");
         // Until then the holder may be a process that has just ended.
         if heard.is_some_and(|heard| heard >= since + OVERLAP) {
             return Err(self.refuse(peer, asked, error));
@@ -152,16 +155,16 @@ impl Master {
         let reason = match replacements.obstacle(name, asked.server) {
             None => return Ok(()),
             Some(Obstacle::OnlyServer) => "it is the only chunkserver".to_owned(),
-            Some(Obstacle::OtherReplacement(other)) => format!("so has {other}"),
+            Some(Obstacle::OtherReplacement(other)) => format!("the same is true of {other}"),
         };
         let predecessors = replacements.predecessors(name, asked.server);
         let removal = |number| format!("`gabion admin server remove {number} --apply`");
         let removals: Vec<_> = predecessors.iter().map(removal).collect();
-        let message = format!("{name} has started without its former disks, and {reason}");
+        let message = format!("{name} has started without its previous disks, and {reason}");
         let error = WireError::new(ErrorCode::Conflict, message)
             .action(Action::Retry { after_ms: 1000 })
             .help(format!(
-                "mount its disks and restart it; if they are gone permanently, run {}",
+                "mount its disks and restart it; if the disks are permanently lost, run {}",
                 removals.join(" and ")
             ));
         self.memory
@@ -182,7 +185,7 @@ impl Master {
         let mut processes = self.memory.processes.lock();
         let attempt = processes.attempt(peer.incarnation, monotonic());
         if attempt.refusal != refusal {
-            tracing::warn!(address = asked.address, %error, help, "chunkserver refused");
+            tracing::warn!(address = asked.address, %error, help, "rejected a chunkserver registration");
             attempt.refusal = refusal;
         }
         error
@@ -219,7 +222,7 @@ impl Master {
         let message = format!("another process has registered as {}", peer.identity);
         WireError::new(ErrorCode::Conflict, message)
             .action(Action::Refresh)
-            .help("stop the copy of this chunkserver")
+            .help("stop the duplicate chunkserver process")
     }
 
     /// Returns whether a connected process that was last heard at `heard` counts as running.

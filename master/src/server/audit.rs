@@ -77,7 +77,7 @@ impl Master {
             Request::Admin(Admin::FinishUpgrade { .. }) => settings.push(Setting::Level),
             // After these two, this master can log nothing any more.
             Request::Admin(Admin::TransferLeader { to }) if *to != Some(self.id) => {
-                let text = format!("asked m{} to hand its leadership over", self.id);
+                let text = format!("asked m{} to transfer leadership", self.id);
                 self.log_note(CODE, &text, Some(operator)).await;
             }
             Request::Admin(Admin::RemoveMaster { id } | Admin::AddMaster { replaces: Some(id), .. })
@@ -132,7 +132,12 @@ impl Master {
 
 /// Says what `admin` has done; `None` if that is no change, or gets its event elsewhere.
 fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String> {
-    let name = |id: &ServerId| names.get(id).cloned().unwrap_or_else(|| format!("chunkserver {id}"));
+    let name = |id: &ServerId| {
+        names
+            .get(id)
+            .cloned()
+            .unwrap_or_else(|| format!("chunkserver number {id}"))
+    };
     Some(match admin {
         Admin::AddMaster {
             id,
@@ -140,27 +145,27 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
             replaces,
             ..
         } => {
-            let instead = replaces.map(|old| format!(" in place of m{old}"));
+            let instead = replaces.map(|old| format!(" to replace m{old}"));
             format!("added master m{id} at {raft_address}{}", instead.unwrap_or_default())
         }
         Admin::RemoveMaster { id } => format!("removed master m{id}"),
-        Admin::StartScrub { servers, .. } if servers.is_empty() => "began a scrub of all chunkservers".to_owned(),
+        Admin::StartScrub { servers, .. } if servers.is_empty() => "started a scrub on all chunkservers".to_owned(),
         Admin::StartScrub { servers, .. } => {
             format!(
-                "began a scrub of {}",
+                "started a scrub on {}",
                 servers.iter().map(name).collect::<Vec<_>>().join(", ")
             )
         }
         Admin::AcceptUnknown { server } => {
-            format!("accepted that the unknown replicas on {} are removed", name(server))
+            format!("approved the removal of the unknown replicas on {}", name(server))
         }
         Admin::DrainDisk {
             server, disk, drain, ..
         } => {
             let verb = if *drain { "began" } else { "cancelled" };
-            format!("{verb} the drain of disk {} of {}", hex(disk), name(server))
+            format!("{verb} draining disk {} of {}", hex(disk), name(server))
         }
-        Admin::Backup(_) => "made a backup".to_owned(),
+        Admin::Backup(_) => "created a backup".to_owned(),
         Admin::Restore(_) => "finished the restore".to_owned(),
         // A script may repair thousands of chunks, which would push all other events out.
         Admin::RepairChunk { .. }

@@ -83,7 +83,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
         let look = match master.plan_moves_blocking(&mut memory).await {
             Ok(look) => look,
             Err(error) => {
-                tracing::debug!(%error, "cannot look how full the chunkservers are");
+                tracing::debug!(%error, "cannot plan rebalancing");
                 pause = LOOK;
                 continue;
             }
@@ -91,7 +91,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
         pause = if look.busy { MOVING } else { LOOK };
         rest = rest_after(began);
         if let Err(error) = master.begin_moves(term, look.moves).await {
-            tracing::debug!(%error, "a move was not agreed to");
+            tracing::debug!(%error, "cannot commit a rebalancing move");
         }
     }
 }
@@ -124,9 +124,12 @@ impl Master {
         if moves.is_empty() {
             return Ok(());
         }
-        tracing::info!(replicas = moves.len(), "replicas are moved to emptier chunkservers");
+        tracing::info!(
+            replicas = moves.len(),
+            "rebalancing: moving replicas to chunkservers with lower utilisation"
+        );
         for one in &moves {
-            tracing::debug!(chunk = %one.chunk, from = %one.from, to = %one.to, "a replica is moved");
+            tracing::debug!(chunk = %one.chunk, from = %one.from, to = %one.to, "moving a replica");
             // The budget of this source was charged for the move.
             self.memory.repairs.assign(one.chunk, one.to, one.from);
             self.fleet.placed(&[one.to]);
@@ -164,9 +167,9 @@ impl BalanceInput {
             let load = self.seen(server).map(|seen| seen.load).unwrap_or_default();
             let used = load.bytes_total.saturating_sub(load.bytes_free);
             let aside = if load.disks_failed > 0 {
-                Some("a disk of it has failed")
+                Some("one of its disks has failed")
             } else if load.bytes_total == 0 {
-                Some("it has not said how large its disks are")
+                Some("it has not reported its disk capacity")
             } else if flows.unclear.contains(&server) {
                 Some("it is removing many replicas")
             } else {
@@ -208,11 +211,11 @@ impl BalanceInput {
         match self.fleet.standing(candidate.server) {
             ServerAvailability::Present if self.fleet.is_steady(candidate.server) => None,
             ServerAvailability::Present if candidate.is_unreachable => Some("the leader cannot reach its address"),
-            ServerAvailability::Present => Some("it has been there for a moment only"),
+            ServerAvailability::Present => Some("it has only just connected"),
             ServerAvailability::Silent
             | ServerAvailability::Overdue
             | ServerAvailability::Gone
-            | ServerAvailability::Leaving => Some("it does not answer, or comes and goes"),
+            | ServerAvailability::Leaving => Some("it is unresponsive or keeps disconnecting"),
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::state::rows::{Rows, RowsError};
 use crate::state::{Command, read};
 
 /// The description of the damage report that is logged for a replica when an operator wants it read again.
-const ASKED: &str = "an operator wants it read again";
+const ASKED: &str = "an operator requested verification";
 
 impl Master {
     /// Returns the state of `chunk` and of each of its replicas.
@@ -42,7 +42,8 @@ impl Master {
         let report = self.chunk_report(chunk).await?;
         if report.info.state != gabion_protocol::messages::master::ChunkState::Sealed {
             let message = format!("cannot repair chunk {chunk}: it is not sealed");
-            let help = "a chunk that is being written is its writer's business, one nobody wants any more goes away";
+            let help =
+                "only sealed chunks can be repaired; this chunk is either still being written or waiting to be deleted";
             return Err(WireError::new(ErrorCode::Conflict, message)
                 .action(Action::GiveUp)
                 .help(help));
@@ -67,8 +68,11 @@ impl Master {
             Ok(report(view, &fleet, &heartbeats, chunk, &leaving)?)
         });
         found.await?.ok_or_else(|| {
-            let error = WireError::new(ErrorCode::NotFound, format!("no chunk {chunk}"));
-            error.help("see: gabion chunks PATH, gabion admin chunk list --state under")
+            let error = WireError::new(ErrorCode::NotFound, format!("chunk {chunk} does not exist"));
+            error.help(
+                "list a file's chunks with `gabion chunks PATH`, or the under-replicated chunks with `gabion admin \
+                 chunk list --state under`",
+            )
         })
     }
 }

@@ -78,7 +78,8 @@ impl Master {
         let allocates = commands.iter().any(|command| command.op.placement_request().is_some());
         if commands.len() as u64 > REPLY_SLOTS || allocates {
             let message = format!(
-                "{} commands in one request: at most {REPLY_SLOTS} are possible, and none that allocates chunks",
+                "invalid batch of {} commands: a batch may contain at most {REPLY_SLOTS} commands, and none of them \
+                 may allocate chunks",
                 commands.len()
             );
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
@@ -110,7 +111,7 @@ impl Master {
         let mut outcomes = outcomes.into_iter();
         let mut answers = Vec::with_capacity(refused.len());
         for (request, refused) in refused {
-            let missing = || WireError::new(ErrorCode::Internal, "a command without an outcome");
+            let missing = || WireError::new(ErrorCode::Internal, "a command in the batch returned no result");
             answers.push(match refused {
                 Some(error) => Err(error),
                 None => match outcomes.next().unwrap_or_else(|| Err(missing())) {
@@ -283,7 +284,7 @@ fn check(op: &Op) -> Result<(), WireError> {
         if asked <= most {
             return Ok(());
         }
-        let message = format!("{asked} {what} asked, at most {most} are possible");
+        let message = format!("too many {what} in one request: {asked}, but the limit is {most}");
         Err(WireError::new(ErrorCode::LimitExceeded, message))
     };
     if let Some(request) = op.placement_request() {

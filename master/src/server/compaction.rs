@@ -71,13 +71,13 @@ pub(super) async fn run_while_leading(master: &Master, term: u64) {
         let look = match master.scan_fragmented_files(&mut memory).await {
             Ok(look) => look,
             Err(error) => {
-                tracing::debug!(%error, "cannot look for what to merge");
+                tracing::debug!(%error, "cannot scan for files to compact");
                 continue;
             }
         };
         rest = LOOK_MIN.max(rest_after(began));
         if let Err(error) = master.propose_compactions(term, look, &mut memory).await {
-            tracing::debug!(%error, "a merge was not agreed to");
+            tracing::debug!(%error, "cannot commit a compaction step");
         }
     }
 }
@@ -123,7 +123,7 @@ impl Master {
                     let (length, command) = (seal.length, Command::Merge(CompactionStep::Commit { seal }));
                     match self.log(&command, Some(term)).await?.0 {
                         Ok(_) => {
-                            tracing::info!(%file, %chunk, length, "small chunks became one");
+                            tracing::info!(%file, %chunk, length, "compaction finished");
                             self.memory.compactions.reports.lock().done += 1;
                             continue;
                         }
@@ -131,7 +131,7 @@ impl Master {
                     }
                 }
             };
-            tracing::info!(%file, %chunk, why, "a merge of small chunks came to nothing");
+            tracing::info!(%file, %chunk, why, "compaction aborted");
             memory.sweep.avoid(file, monotonic());
             let command = Command::Merge(CompactionStep::Abort { chunk });
             self.propose_in_term(term, &command).await?;
@@ -145,10 +145,10 @@ impl Master {
         }
         for plan in look.found.plans {
             let file = plan.file;
-            tracing::debug!(%file, from = plan.from, to = plan.to, targets = ?plan.targets, "small chunks are merged");
+            tracing::debug!(%file, from = plan.from, to = plan.to, targets = ?plan.targets, "starting compaction");
             let command = Command::Merge(CompactionStep::Begin(plan));
             if let Err(refusal) = self.log(&command, Some(term)).await?.0 {
-                tracing::debug!(%file, %refusal, "a merge of small chunks was not begun");
+                tracing::debug!(%file, %refusal, "cannot start compaction");
                 memory.sweep.avoid(file, monotonic());
             }
         }
@@ -190,9 +190,9 @@ fn scan(
             *building.entry(copy.server).or_default() += 1;
         }
         let verdict = if !compaction::is_current(rows, row)? {
-            CompactionDecision::GiveUp("its file has changed")
+            CompactionDecision::GiveUp("the file has changed")
         } else if now.saturating_sub(began) > BUILD_TIME {
-            CompactionDecision::GiveUp("it took too long")
+            CompactionDecision::GiveUp("the compaction timed out")
         } else {
             let of = |number| heard.get(&(*id, number)).copied();
             decide((*id, row), &chunk, of, |server| {

@@ -70,7 +70,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
 async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
     let busy = WireError::new(
         ErrorCode::Busy,
-        format!("master {} has too many requests under way", master.id),
+        format!("master {} has too many requests in progress", master.id),
     );
     master.memory.counters.failures.record(busy.code);
     let answer: Answer<Response> = Err(busy);
@@ -78,7 +78,7 @@ async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
         .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
         .await
     {
-        tracing::debug!(peer = %connection.peer(), %error, "cannot tell the peer to come back later");
+        tracing::debug!(peer = %connection.peer(), %error, "cannot send a busy response");
     }
 }
 
@@ -94,7 +94,7 @@ async fn carry_out(
         let answer = Box::pin(handle(&master, peer, &frame)).await;
         if let Err(error) = &answer {
             master.memory.counters.failures.record(error.code);
-            tracing::debug!(peer = %connection.peer(), %error, "request refused");
+            tracing::debug!(peer = %connection.peer(), %error, "request failed");
         }
         connection
             .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
@@ -107,15 +107,15 @@ async fn carry_out(
         () = connection.closed() => return,
     };
     if let Err(error) = sent {
-        tracing::debug!(peer = %connection.peer(), %error, "cannot send an answer");
+        tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
     }
 }
 
 /// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`].
 async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<Response> {
     let request: Request = decode(&frame.message).map_err(|error| {
-        WireError::new(ErrorCode::Protocol, format!("cannot read the request: {error}"))
-            .help("the client may be newer than this master: update the masters first")
+        WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
+            .help("the client may be newer than this master; upgrade the masters first")
     })?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
@@ -172,9 +172,9 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.
             if admin.is_read_only() {
-                tracing::debug!(by = %identity, ?admin, "operator's request");
+                tracing::debug!(by = %identity, ?admin, "admin request");
             } else {
-                tracing::info!(by = %identity, ?admin, "operator's request");
+                tracing::info!(by = %identity, ?admin, "admin request");
             }
             Box::pin(master.admin(identity, admin))
         }

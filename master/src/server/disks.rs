@@ -26,8 +26,9 @@ impl Master {
         let server = report.server;
         self.check_reporter(identity, server, report.incarnation).await?;
         if report.disks.len() > DISKS_MAX || report.leaving.len() > LEAVING_PAGE {
-            let message = format!("a report of c{server}'s disks is longer than reports are");
-            return Err(WireError::new(ErrorCode::InvalidArgument, message).help("update the chunkserver"));
+            let message = format!("the disk report from chunkserver number {server} exceeds the size limit");
+            return Err(WireError::new(ErrorCode::InvalidArgument, message)
+                .help("run the same release on the chunkserver as on the masters"));
         }
         let leaves = !report.leaving.is_empty();
         let orders = self.memory.disks.orders(server, &report.disks, monotonic());
@@ -58,14 +59,24 @@ impl Master {
         let name = hex(&disk);
         match self.memory.disks.state(server, disk) {
             None => {
-                let message = format!("chunkserver number {server} has reported no disk {name} to this leader");
-                return refuse(ErrorCode::NotFound, message, "see: gabion admin disk list");
+                let message =
+                    format!("chunkserver number {server} has not reported a disk {name} to the current leader");
+                return refuse(
+                    ErrorCode::NotFound,
+                    message,
+                    "list the disks with `gabion admin disk list`",
+                );
             }
             Some(DiskState::OutOfService) => {
                 let message = format!(
-                    "disk {name} of chunkserver number {server} is out of service: its replicas are made anew already"
+                    "disk {name} of chunkserver number {server} is out of service, so its replicas are already being \
+                     re-replicated"
                 );
-                return refuse(ErrorCode::NotFound, message, "see: gabion admin disk list");
+                return refuse(
+                    ErrorCode::NotFound,
+                    message,
+                    "list the disks with `gabion admin disk list`",
+                );
             }
             Some(_) => {}
         }
@@ -77,10 +88,11 @@ impl Master {
             let (others, wanted) = (plan.others.len(), plan.wanted_max);
             if others < usize::from(wanted) {
                 let message = format!(
-                    "cannot drain disk {name} of chunkserver number {server}: {others} other servers are in service, and some chunks want \
-                     {wanted} replicas"
+                    "cannot drain disk {name} of chunkserver number {server}: too few other chunkservers are in \
+                     service ({others} available, but some chunks need {wanted} replicas)"
                 );
-                let help = "add a chunkserver first; with --force the disk holds its replicas until there is one";
+                let help = "add a chunkserver first, or use --force to start the drain anyway; the disk then keeps \
+                    those replicas until another chunkserver is available";
                 return refuse(ErrorCode::TooFewServers, message, help);
             }
         }

@@ -35,7 +35,7 @@ impl Master {
             .propose(&note_command(code, text, operator, HealthChange::Nothing))
             .await
         {
-            tracing::debug!(%error, code, text, "an event was not logged");
+            tracing::debug!(%error, code, text, "cannot record an event");
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) async fn watch(master: Arc<Master>) {
             }
         };
         if let Err(error) = checked {
-            tracing::debug!(%error, "the cluster's health was not checked");
+            tracing::debug!(%error, "cannot check the cluster's health");
         }
     }
 }
@@ -117,7 +117,10 @@ impl Master {
     pub(super) async fn mute(&self, operator: &Identity, code: &str, for_ms: u64) -> Result<Response, WireError> {
         let (cannot, span) = (format!("cannot mute {}", printable(code)), Span::from_millis(for_ms));
         if for_ms > MUTE_MS_MAX {
-            let message = format!("{cannot}: {span} is longer than {}", Span::from_millis(MUTE_MS_MAX));
+            let message = format!(
+                "{cannot}: {span} is longer than the maximum of {}",
+                Span::from_millis(MUTE_MS_MAX)
+            );
             return Err(WireError::new(ErrorCode::LimitExceeded, message));
         }
         let (overview, log) = self.make_overview(true).await?;
@@ -126,11 +129,8 @@ impl Master {
             (0, None, _) => return Ok(Response::Done),
             (0, Some(mute), _) => ("unmuted".to_owned(), HealthChange::Unmute { until: mute.until }),
             (_, _, None) => {
-                let error = WireError::new(
-                    ErrorCode::NotFound,
-                    format!("{cannot}: the cluster has no such finding"),
-                );
-                return Err(error.help("see: gabion admin health"));
+                let error = WireError::new(ErrorCode::NotFound, format!("{cannot}: no such finding is active"));
+                return Err(error.help("list the active findings with `gabion admin health`"));
             }
             (_, _, Some(finding)) => {
                 let mute = Mute {

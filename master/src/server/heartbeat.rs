@@ -68,8 +68,8 @@ impl Master {
         self.fleet.restarted(server, monotonic());
         self.fleet.announce();
         if boot_before != Some(boot) {
-            let verb = boot_before.map_or("joined", |_| "started again");
-            let text = format!("{} has {verb} at {address}", identity.id);
+            let verb = boot_before.map_or("joined", |_| "restarted");
+            let text = format!("{} {verb} at {address}", identity.id);
             self.log_note("SERVER_STARTED", &text, None).await;
         }
         Ok(Response::Registered { server })
@@ -94,7 +94,7 @@ impl Master {
         });
         let (was_removed, row, now, level) = known.await?;
         if was_removed {
-            let cannot = format!("{} (number {server}) may not serve", identity.id);
+            let cannot = format!("{} (number {server}) cannot join the cluster", identity.id);
             return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
         }
         let epoch = self.epoch();
@@ -216,11 +216,12 @@ fn check_program(peer: &PeerInfo, level: u32) -> Result<(), WireError> {
         return Ok(());
     }
     let message = format!(
-        "{} may not serve: the cluster has feature level {level}, and its program supports only level {}",
+        "{} cannot join the cluster: the cluster is at feature level {level}, but this chunkserver's release supports \
+         only level {}",
         peer.identity, peer.level
     );
     Err(WireError::new(ErrorCode::WrongVersion, message)
-        .help("install the newer release on this chunkserver and start it again; its data is unchanged"))
+        .help("install the newer release on this chunkserver and restart it; its data is unchanged"))
 }
 
 /// Checks that a heartbeat or report comes from the directory that is registered as `server`.
@@ -235,30 +236,40 @@ pub(super) fn check(
     incarnation: Incarnation,
 ) -> Result<(), WireError> {
     if row.name != identity.id {
-        let message = format!("{identity} sends heartbeats as c{server}, which is {}", row.name);
+        let message = format!(
+            "{identity} is sending heartbeats as chunkserver number {server}, but that number belongs to {}",
+            row.name
+        );
         return Err(WireError::new(ErrorCode::WrongRole, message).help("give each chunkserver its own directory"));
     }
     let stale = |why: &str| {
         WireError::new(
             ErrorCode::StaleDirectory,
-            format!("{} (number {server}) may not serve: {why}", row.name),
+            format!("{} (number {server}) cannot join the cluster: {why}", row.name),
         )
-        .help("start it with its newest directory, or with an empty one")
+        .help("start the chunkserver with its most recent directories, or with empty ones")
     };
     if row.retired {
-        return Err(stale("an empty directory took its name over"));
+        return Err(stale(
+            "it was replaced by a chunkserver with the same name and empty directories",
+        ));
     }
     if row.incarnation != incarnation {
-        return Err(stale("its directory is not the one that is registered"));
+        return Err(stale("its directories are not the ones that it registered with"));
     }
     Ok(())
 }
 
 /// Returns the error that makes an unregistered chunkserver register.
 pub(super) fn unknown(server: ServerId) -> WireError {
-    WireError::new(ErrorCode::NotFound, format!("no chunkserver c{server} is registered"))
-        .action(Action::Refresh)
-        .help("register (again)")
+    WireError::new(
+        ErrorCode::NotFound,
+        format!("chunkserver number {server} is not registered"),
+    )
+    .action(Action::Refresh)
+    .help(
+        "a running chunkserver registers again automatically; list the registered ones with `gabion admin server list`",
+    )
 }
 
 /// Returns the error for an outcome that `command` never has.

@@ -25,16 +25,16 @@ impl Source for MasterSource {
         let master = &self.master;
         let raft = master.raft.metrics();
         if let Some(why) = raft.refused {
-            return Err(format!("it is refused by the other masters: {why}"));
+            return Err(format!("the other masters reject this master: {why}"));
         }
         let lack = match master.recent_leader() {
-            _ if master.stopping.is_cancelled() => "it is stopping",
+            _ if master.stopping.is_cancelled() => "this master is shutting down",
             Some((id, _)) if id != master.id.0 || master.raft.is_established_leader() => {
                 return master.own_address_failure().map_or(Ok(()), Err);
             }
-            Some(_) => "it has no majority of the masters behind it",
-            None if raft.voters.is_empty() => "it does not belong to a cluster yet",
-            None => "it knows no leader",
+            Some(_) => "this master cannot reach a majority of the masters",
+            None if raft.voters.is_empty() => "this master does not belong to a cluster yet",
+            None => "this master does not know of a leader",
         };
         Err(lack.to_owned())
     }
@@ -50,14 +50,22 @@ impl Source for MasterSource {
         for (name, help, value) in [
             (
                 "gabion_raft_leading",
-                "1 if this master leads, with a majority behind it",
+                "1 if this master is the leader and has a quorum, otherwise 0",
                 is_leading.into(),
             ),
-            ("gabion_raft_last_index", "Last entry of the log", now.last_log),
-            ("gabion_raft_applied_index", "Last entry that is applied", now.applied),
+            (
+                "gabion_raft_last_index",
+                "Index of the last entry in the Raft log",
+                now.last_log,
+            ),
+            (
+                "gabion_raft_applied_index",
+                "Index of the last Raft log entry that was applied",
+                now.applied,
+            ),
             (
                 "gabion_master_state_bytes",
-                "Size of the state on disk",
+                "Size of the metadata on disk",
                 now.state_bytes,
             ),
             (
@@ -76,15 +84,15 @@ impl Source for MasterSource {
         scrape
             .counter(
                 "gabion_raft_leader_changes",
-                "Elections whose winner this master learned of",
+                "Number of leader changes that this master has seen",
             )
             .is(counters.leader_changes.load(Ordering::Relaxed));
-        let help = "Time for a synced write of the log";
+        let help = "Time taken to write and sync the Raft log";
         scrape.histogram("gabion_raft_sync_duration_seconds", help, &[], raft.sync_durations());
         for (operation, durations) in counters.operations() {
             let (name, help) = (
                 "gabion_master_request_duration_seconds",
-                "Time for a request or a batch",
+                "Time taken to handle a request or a batch of requests",
             );
             scrape.histogram(name, help, &[("operation", operation)], durations);
         }

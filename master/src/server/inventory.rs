@@ -114,7 +114,7 @@ impl Master {
                 Ok(()) => {
                     tracing::debug!(%server, took = ?monotonic().saturating_sub(began), "replica digests are ready")
                 }
-                Err(error) => tracing::error!(%server, %error, "cannot scan a server's rows"),
+                Err(error) => tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver"),
             }
             drop(turn);
         });
@@ -178,7 +178,8 @@ impl Master {
             let believed = inventory::unknown_limit(replicas);
             tracing::error!(
                 %server, unknown = doubt.unknown, replicas, believed,
-                "too many of a server's replicas are unknown: none is removed until an operator accepts it"
+                "too many replicas on a chunkserver are unknown to the masters; none will be removed until you run \
+                 `gabion admin inventory accept`"
             );
         }
         Ok(())
@@ -234,9 +235,13 @@ impl Master {
             // The answer to an earlier request may have been lost.
             Some(doubt) if doubt.accepted => return Ok(Response::Done),
             _ => {
-                let message = format!("nothing is to be accepted of chunkserver number {server}: it is not stopped");
+                let message = format!(
+                    "there is nothing to accept for chunkserver number {server}: the removal of its unknown replicas \
+                     is not on hold"
+                );
                 let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
-                return Err(error.help("see: gabion admin inventory status"));
+                return Err(error
+                    .help("run `gabion admin inventory status` to see which chunkservers are waiting for approval"));
             }
         }
         self.propose(&Command::UnknownAccepted { server }).await?;
@@ -256,10 +261,12 @@ fn check(report: &InventoryReport) -> Result<(), WireError> {
         return Ok(());
     }
     let message = format!(
-        "an inventory report of c{} has {digests} digests from bucket {} on and {listed} replicas",
+        "the inventory report from chunkserver number {} exceeds the limits: it has {digests} digests starting at \
+         bucket {}, and {listed} replicas",
         report.server, report.first
     );
-    Err(WireError::new(ErrorCode::InvalidArgument, message).help("update the chunkserver"))
+    Err(WireError::new(ErrorCode::InvalidArgument, message)
+        .help("run the same release on the chunkserver as on the masters"))
 }
 
 /// Writes the proven differences to this master's own log, for operators.
@@ -268,13 +275,13 @@ fn log_differences(server: ServerId, proven: &Differences, complete: bool) {
     let (forgotten, doubted) = (proven.forgotten.len(), proven.doubted.len());
     tracing::warn!(
         %server, missing, unknown, forgotten, doubted, complete,
-        "what a chunkserver holds differs from what the masters know"
+        "a chunkserver's inventory differs from the masters' metadata"
     );
     if let Some((chunk, _)) = proven.forgotten.first() {
         tracing::error!(
             %server, forgotten, %chunk,
-            "a chunkserver holds replicas these masters never gave out: they were started from an old copy of their \
-             directories; nothing of it is removed"
+            "a chunkserver holds chunks that these masters never allocated, so the masters were started from outdated \
+             copies of their directories; the chunks will not be removed"
         );
     }
 }
@@ -297,9 +304,9 @@ fn commands(
     }
     for replicas in batches(&proven.missing) {
         let what = if complete {
-            "its server does not list it"
+            "missing from its chunkserver's inventory"
         } else {
-            "unavailable: a disk of its server is out of service"
+            "unavailable: a disk on its chunkserver is out of service"
         };
         let damage = |(chunk, replica)| Damage {
             chunk,

@@ -33,10 +33,10 @@ pub(super) async fn follow(master: Arc<Master>) {
         };
         // The previous leader may have changed a setting a moment ago.
         if let Err(error) = master.refresh_settings(master.raft.stale_view().await).await {
-            tracing::debug!(%error, "the cluster's settings were not read");
+            tracing::debug!(%error, "cannot read the cluster settings");
         }
         master.fleet.lead(monotonic());
-        tracing::info!(term = now.term, "this master leads");
+        tracing::info!(term = now.term, "became leader");
         let mut watched = master.raft.leader_watch();
         // A leader that loses its majority still is the leader, and its proposals fail by themselves.
         let deposed = watched.wait_for(|later| later.leader != Some(id) || later.term != now.term);
@@ -53,7 +53,7 @@ pub(super) async fn follow(master: Arc<Master>) {
                 return;
             },
         }
-        tracing::info!(term = now.term, "this master leads no more");
+        tracing::info!(term = now.term, "lost leadership");
     }
 }
 
@@ -66,7 +66,7 @@ async fn lead(master: &Master, term: u64) {
     loop {
         timer.tick().await;
         if !begun && let Err(error) = begin(master, term).await {
-            tracing::warn!(%error, "cannot begin the cluster's state yet");
+            tracing::warn!(%error, "cannot initialise the cluster metadata yet");
             continue;
         }
         begun = true;
@@ -80,7 +80,7 @@ async fn lead(master: &Master, term: u64) {
             continue;
         }
         if let Err(error) = tick(master, term, advance).await {
-            tracing::debug!(%error, "state time did not move");
+            tracing::debug!(%error, "cannot advance the cluster clock");
         }
     }
 }
@@ -99,7 +99,7 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
             wall_ms: wall_ms(),
         }))
         .await?;
-        tracing::info!(cluster = %master.keys.cluster, "the cluster's state begins");
+        tracing::info!(cluster = %master.keys.cluster, "initialised the cluster metadata");
         if level > LEVEL_FIRST {
             run(Command::SetLevel { level }).await?;
         }
@@ -110,7 +110,7 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
         let keep_ms = master.config.cluster.trash.millis();
         run(Command::BeginTrash { keep_ms }).await?;
     }
-    let elected = format!("m{} leads in term {term}", master.id);
+    let elected = format!("m{} was elected leader in term {term}", master.id);
     master.log_note("LEADER_ELECTED", &elected, None).await;
     Ok(())
 }

@@ -54,8 +54,11 @@ impl Master {
         if will_rise {
             let message = format!("{cannot} yet: the new cluster has not reached feature level {needs}");
             return Err(WireError::new(ErrorCode::Busy, message)
-                .why("it rises by itself as soon as every master answers")
-                .help("start the masters that are down; see: gabion admin upgrade status"));
+                .why("the level is raised automatically as soon as all masters respond")
+                .help(
+                    "start the masters that are down; `gabion admin upgrade status` shows which ones are not \
+                     responding",
+                ));
         }
         Err(Refusal::Level { needs, level }.to_wire(cannot))
     }
@@ -78,7 +81,8 @@ impl Master {
                 Ok(()) => break,
                 Err(_) if began.elapsed() < FIRST_RISE_WAIT => tokio::time::sleep(ASK / 10).await,
                 Err(error) => {
-                    tracing::warn!(%error, "the cluster begins at a low feature level; see: gabion admin upgrade status");
+                    tracing::warn!(%error, "the new cluster is starting at a lower feature level; run `gabion admin \
+                        upgrade status` to see why");
                     break;
                 }
             }
@@ -135,7 +139,7 @@ impl Master {
         let term = self.leading()?.term;
         let Ok(_alone) = self.memory.levels.rising.try_write() else {
             let message = format!(
-                "{} now: a server is joining, or the level is being raised",
+                "{} now: a server is joining, or the level is already being raised",
                 command.cannot()
             );
             return Err(WireError::new(ErrorCode::Busy, message));
@@ -149,7 +153,7 @@ impl Master {
             return Err(error);
         }
         self.propose_in_term(term, &command).await?;
-        tracing::info!(level, "the cluster's feature level has risen");
+        tracing::info!(level, "raised the cluster's feature level");
         Ok(())
     }
 
@@ -222,12 +226,15 @@ impl Master {
 fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], level: u32) -> Option<WireError> {
     let knows = |known: Option<u32>| {
         known.map_or_else(
-            || "has not answered yet".to_owned(),
-            |known| format!("knows feature level {known}"),
+            || "has not reported its feature level yet".to_owned(),
+            |known| format!("supports feature level {known}"),
         )
     };
     let masters = status.in_the_way(level).map(|master| {
-        let silent = master.silent.as_ref().map(|why| format!(", does not answer: {why}"));
+        let silent = master
+            .silent
+            .as_ref()
+            .map(|why| format!(" and is not responding: {why}"));
         (
             format!("m{}", master.id),
             knows(master.known) + &silent.unwrap_or_default(),
@@ -235,7 +242,11 @@ fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], leve
     });
     let servers = servers.iter().map(|server| {
         let known = server.program.as_ref().map(|program| program.level);
-        let silent = if server.is_silent { ", sends no heartbeats" } else { "" };
+        let silent = if server.is_silent {
+            " and is not sending heartbeats"
+        } else {
+            ""
+        };
         (server.name.clone(), knows(known) + silent)
     });
     let obstacles: Vec<_> = masters.chain(servers).collect();
@@ -244,13 +255,16 @@ fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], leve
     }
     let names: Vec<_> = obstacles.iter().map(|(name, _)| name.as_str()).collect();
     let message = format!(
-        "{cannot}: these servers are too old or do not answer: {}",
+        "{cannot}: these servers run an older release or are not responding: {}",
         names.join(", ")
     );
     let error = WireError::new(ErrorCode::Conflict, message)
         // A retry does not help: an operator has to update or start those servers first.
         .action(Action::GiveUp)
-        .help("install the newer release on those servers, start them, then repeat; see: gabion admin upgrade status");
+        .help(
+            "install the newer release on those servers and start them, then try again; `gabion admin upgrade status` \
+             shows the progress",
+        );
     Some(
         obstacles
             .into_iter()
@@ -273,7 +287,7 @@ pub(super) async fn lead(master: &Master) {
             Err(error) => Err(error),
         };
         if let Err(error) = raised {
-            tracing::debug!(%error, "a new cluster keeps its feature level for now");
+            tracing::debug!(%error, "cannot raise the feature level of the new cluster yet");
         }
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn accept_all(master: Arc<Master>, listener: TcpListener, seats
         master.connections.spawn(async move {
             match accepting.await {
                 Ok((connection, incoming, _permit)) => connection::serve(serving, connection, incoming).await,
-                Err(error) => tracing::info!(address = address.to_string(), %error, "a peer was turned away"),
+                Err(error) => tracing::info!(address = address.to_string(), %error, "rejected a connection"),
             }
         });
     }

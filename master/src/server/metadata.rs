@@ -93,7 +93,7 @@ pub(super) fn check_filter(filter: &AttributeFilter) -> Result<(), WireError> {
     match filter {
         AttributeFilter::Named(names) if names.len() > ATTRIBUTE_NAMES_MAX => {
             let (asked, limit) = (names.len() as u64, ATTRIBUTE_NAMES_MAX as u64);
-            Err(Refusal::TooMany { asked, limit }.to_wire("cannot read so many attributes by their names"))
+            Err(Refusal::TooMany { asked, limit }.to_wire("cannot read attributes by name"))
         }
         _ => Ok(()),
     }

@@ -51,8 +51,11 @@ impl Master {
             let opened = read::open(view, part.base, &path);
             let read::Opened { place, name, handle } = opened.map_err(|error| refused(&cannot, error))?;
             if part.ino.is_some_and(|expected| expected != place.ino) {
-                let error = WireError::new(ErrorCode::Conflict, format!("{cannot}: it was replaced meanwhile"));
-                return Err(error.help("begin again with the new file"));
+                let error = WireError::new(
+                    ErrorCode::Conflict,
+                    format!("{cannot}: the file was replaced while it was being read"),
+                );
+                return Err(error.help("open the file again to read the new version"));
             }
             if place.inode.file().is_none() {
                 let message = format!("{cannot}: it is a directory");

@@ -50,11 +50,11 @@ impl Master {
                 }
                 OrderResult::ReplicationFailed { chunk, replica, why } => {
                     if is_compaction(chunk) {
-                        tracing::warn!(%chunk, why, "a chunkserver could not build a chunk of small ones");
+                        tracing::warn!(%chunk, why, "a chunkserver failed to write a compacted chunk");
                         self.memory.compactions.record(chunk, replica, ReplicaResult::Failed);
                         continue;
                     }
-                    tracing::warn!(%server, %chunk, why, "a chunkserver could not make a replica");
+                    tracing::warn!(%server, %chunk, why, "a chunkserver failed to copy a replica");
                     self.memory.repairs.state.lock().avoid(chunk, server, monotonic());
                     failed.push((chunk, server, replica));
                 }
@@ -64,7 +64,7 @@ impl Master {
                     replica,
                     what,
                 } => {
-                    tracing::warn!(%server, %chunk, what, "a replica is not the chunk the masters know");
+                    tracing::warn!(%server, %chunk, what, "a source replica does not match the chunk's metadata");
                     suspected.push((server, Damage { chunk, replica, what }));
                 }
             }

@@ -112,7 +112,7 @@ impl Master {
         let leader = self.recent_leader().filter(|(id, _)| *id != self.id.0)?;
         let asked = self.raft.overview_of(leader, LEADER_MAX).await;
         asked
-            .inspect_err(|error| tracing::debug!(%error, "the leader gives no overview"))
+            .inspect_err(|error| tracing::debug!(%error, "cannot get the cluster overview from the leader"))
             .ok()
     }
 

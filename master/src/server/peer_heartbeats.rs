@@ -23,7 +23,7 @@ pub(super) async fn watch_for_pauses(master: Arc<Master>) {
     loop {
         timer.tick().await;
         if let Some(paused) = master.fleet.awake(monotonic()) {
-            tracing::warn!(?paused, "this process stood still");
+            tracing::warn!(?paused, "this process was paused");
         }
     }
 }

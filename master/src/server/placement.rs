@@ -108,7 +108,7 @@ impl Master {
                     tracing::debug!(
                         ?left,
                         replicas = chains.len(),
-                        "waiting for the first heartbeats of servers"
+                        "waiting for the first heartbeats from chunkservers"
                     );
                     (deadline.min(Instant::now() + left), None)
                 }

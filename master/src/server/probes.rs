@@ -48,7 +48,7 @@ pub(super) async fn watch(master: Arc<Master>) {
         loop {
             timer.tick().await;
             if let Err(error) = master.probe_servers().await {
-                tracing::debug!(%error, "the chunkservers were not probed");
+                tracing::debug!(%error, "cannot probe the chunkservers' addresses");
             }
         }
     };
@@ -210,7 +210,7 @@ impl Master {
                 let names: Vec<_> = status.masters.iter().map(|master| format!("m{}", master.id)).collect();
                 split.push((subject, format!("its cluster consists of {}", names.join(", "))));
             } else if status.masters.is_empty() && members.iter().all(|(member, _)| *member != id) {
-                unused.push((subject, "it waits to be added to a cluster".to_owned()));
+                unused.push((subject, "it is waiting to be added to a cluster".to_owned()));
             }
         }
         let mut probes = self.memory.probes.lock();
@@ -264,7 +264,9 @@ impl Master {
         let probes = self.memory.probes.lock();
         let history = probes.masters.get(&self.id)?;
         let (address, failure) = (&history.address, history.failure.as_ref()?);
-        Some(format!("it cannot reach its own client address {address}: {failure}"))
+        Some(format!(
+            "this master cannot reach its own client address {address}: {failure}"
+        ))
     }
 
     /// Returns what the probes and the refused registrations add to `overview`.

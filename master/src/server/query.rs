@@ -116,7 +116,10 @@ impl Master {
             }),
             Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
                 Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
-                None => Err(WireError::new(ErrorCode::NotFound, format!("no chunk {chunk}"))),
+                None => Err(WireError::new(
+                    ErrorCode::NotFound,
+                    format!("chunk {chunk} does not exist"),
+                )),
             }),
             Query::Trash { after, limit } => Box::new(move |view| {
                 let mut page = read::trash(view, after, limit)?;
@@ -220,7 +223,7 @@ impl Master {
             None if self.epoch().is_none() => Err(self.not_leader()),
             None => Err(WireError::new(
                 ErrorCode::NotFound,
-                format!("no chunkserver number {id}"),
+                format!("there is no chunkserver number {id}"),
             )),
         }
     }
@@ -281,7 +284,7 @@ impl Master {
 /// it, so that the query is answered from the rows that the path was resolved in.
 async fn from_root(mut view: View, base: Ino, mut query: Query) -> Result<(View, Query), WireError> {
     let Some(path) = path_of(&mut query) else {
-        let message = format!("{CANNOT_ASK}: this query has no path that could begin at inode {base}");
+        let message = format!("{CANNOT_ASK}: this query takes no path, so it cannot be relative to inode {base}");
         return Err(WireError::new(ErrorCode::InvalidArgument, message));
     };
     let below = path.clone();

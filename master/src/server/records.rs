@@ -28,7 +28,7 @@ impl Master {
         let AppendBatch { chunk, records } = carried;
         if records.len() > BATCH_RECORDS_MAX {
             let message = format!(
-                "{} records at once, at most {BATCH_RECORDS_MAX} are possible",
+                "too many records in one request: {}, but the limit is {BATCH_RECORDS_MAX}",
                 records.len()
             );
             return Err(WireError::new(ErrorCode::LimitExceeded, message));
@@ -55,8 +55,11 @@ impl Master {
         let may_write = matches!(writer.role, Role::Client | Role::Operator);
         let order = signed.check(&self.keys.of(&writer)).filter(|_| may_write);
         order.ok_or_else(|| {
-            tracing::warn!(%carrier, %writer, "a record is not signed by its writer");
-            WireError::new(ErrorCode::WrongRole, format!("{writer} has not signed the record"))
+            tracing::warn!(%carrier, %writer, "rejected a record without a valid signature from its writer");
+            WireError::new(
+                ErrorCode::WrongRole,
+                format!("the record does not have a valid signature from {writer}"),
+            )
         })
     }
 

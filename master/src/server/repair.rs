@@ -62,7 +62,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
         let fleet = match master.repair_fleet().await {
             Ok(fleet) => fleet,
             Err(error) => {
-                tracing::debug!(%error, "cannot look for what to repair");
+                tracing::debug!(%error, "cannot scan for chunks to repair");
                 continue;
             }
         };
@@ -75,7 +75,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
         let look = match master.plan_repairs(view, std::mem::take(&mut search), fleet).await {
             Ok(look) => look,
             Err(error) => {
-                tracing::warn!(%error, "cannot look for what to repair");
+                tracing::warn!(%error, "cannot scan for chunks to repair");
                 continue;
             }
         };
@@ -90,7 +90,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
             Duration::ZERO
         };
         if let Err(error) = master.carry_out(term, look.plan).await {
-            tracing::debug!(%error, "a repair was not agreed to");
+            tracing::debug!(%error, "cannot commit a repair");
         }
     }
 }
@@ -182,17 +182,17 @@ impl Master {
         self.memory.repairs.state.lock().assigned.extend(sources);
         if adds.len() + give_ups.len() + drops.len() > 0 {
             let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());
-            tracing::info!(added, given_up, dropped, "chunks are repaired");
+            tracing::info!(added, given_up, dropped, "repairing chunks");
         }
         for add in &adds {
-            tracing::debug!(chunk = %add.chunk, targets = ?add.targets, "a replica is added");
+            tracing::debug!(chunk = %add.chunk, targets = ?add.targets, "adding a replica");
             self.fleet.placed(&add.targets);
         }
         for (chunk, server, _) in &give_ups {
-            tracing::debug!(%chunk, %server, "a replica in progress is abandoned");
+            tracing::debug!(%chunk, %server, "abandoning an unfinished replica");
         }
         for drop in &drops {
-            tracing::debug!(chunk = %drop.chunk, server = %drop.server, "a replica is dropped");
+            tracing::debug!(chunk = %drop.chunk, server = %drop.server, "dropping a replica");
         }
         if !adds.is_empty() {
             self.ensure_ids_unused().await?;
@@ -213,7 +213,7 @@ impl Master {
 pub(super) fn log_refused(outcome: &Outcome) {
     if let Outcome::Repaired { refused } = outcome {
         for (chunk, refusal) in refused {
-            tracing::info!(%chunk, %refusal, "the masters' rows forbid a repair; it is planned anew");
+            tracing::info!(%chunk, %refusal, "a planned repair was rejected and will be planned again");
         }
     }
 }

@@ -21,20 +21,23 @@ pub(super) fn check(identity: &Identity, request: &Request) -> Result<(), WireEr
         | (Role::Chunkserver, Kind::Server | Kind::Access, _) => (true, ""),
         // A chunkserver compares what its scrub finds with the masters' row of the chunk.
         (Role::Chunkserver, Kind::Files, _) if is_chunk_query => (true, ""),
-        (_, Kind::Files, _) => (false, "use files"),
-        (_, Kind::Access, _) => (false, "reach chunkservers"),
-        (_, Kind::Server, _) => (false, "be a chunkserver"),
-        (_, Kind::Admin, _) => (false, "run the cluster"),
+        (_, Kind::Files, _) => (false, "access files"),
+        (_, Kind::Access, _) => (false, "access chunkservers"),
+        (_, Kind::Server, _) => (false, "act as a chunkserver"),
+        (_, Kind::Admin, _) => (false, "administer the cluster"),
     };
     if allowed {
         return Ok(());
     }
-    let error = WireError::new(ErrorCode::WrongRole, format!("{identity} may not {what}"));
+    let error = WireError::new(ErrorCode::WrongRole, format!("{identity} is not allowed to {what}"));
     Err(match (kind, operators_only) {
         (Kind::Admin, _) | (_, Some(_)) => {
-            error.help("use an operator's key: gabion-master keys issue --role operator")
+            error.help("use an operator key; you can issue one with `gabion-master keys issue --role operator`")
         }
-        _ => error.help("use a key that was issued for this role"),
+        _ => error.help(
+            "use a key with the right role: a client or operator key for files, and a chunkserver key for a \
+             chunkserver",
+        ),
     })
 }
 
@@ -79,9 +82,9 @@ pub(super) fn admit(identity: &Identity) -> Result<(), WireError> {
         Role::Client | Role::Operator | Role::Chunkserver => Ok(()),
         Role::Master => Err(WireError::new(
             ErrorCode::WrongRole,
-            format!("{identity} dialed the address for clients and chunkservers"),
+            format!("{identity} connected to the client address, which is for clients and chunkservers"),
         )
-        .help("masters dial each other's raft address: check the member list")),
+        .help("masters must connect to each other's raft addresses; check the members list")),
     }
 }
 

@@ -44,7 +44,7 @@ pub enum StartError {
     #[error(transparent)]
     Key(#[from] KeyFileError),
     /// The master cannot listen at one of its addresses.
-    #[error("cannot listen at {address} ({key}): {source}")]
+    #[error("cannot listen on {address} ({key}): {source}")]
     Listen {
         /// The setting that holds the address.
         key: &'static str,
@@ -70,17 +70,24 @@ impl StartError {
     pub fn to_wire(&self) -> WireError {
         let error = |code| WireError::new(code, format!("cannot start the master: {self}"));
         match self {
-            Self::Key(_) => error(ErrorCode::WrongKey)
-                .help("make a root key with `gabion-master keys new --out root.key`, and give every master a copy"),
+            Self::Key(_) => error(ErrorCode::WrongKey).help(
+                "set key_file to the cluster's root key; for a new cluster, create one with `gabion-master keys new \
+                 --out root.key` and copy it to every master",
+            ),
             Self::Listen { source, .. } if source.kind() == std::io::ErrorKind::AddrInUse => error(ErrorCode::Busy)
-                .why("another process listens there")
-                .help("stop it, or give this master another port"),
-            Self::Listen { .. } => error(ErrorCode::Unreachable).help("give an address of this machine"),
+                .why("another process is listening on that address")
+                .help("stop that process, or configure another port for this master"),
+            Self::Listen { .. } => {
+                error(ErrorCode::Unreachable).help("configure an address that belongs to this machine")
+            }
             Self::Mount(_) => error(ErrorCode::DiskFailed).help(MISSING_MOUNT_HELP),
             Self::Http(error) => error.clone(),
             Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
-                .why("the disk is full, and its reserve is used up")
-                .help("make room on it, or move the master's directory to a larger disk while it is stopped"),
+                .why("the disk is full, and the master's reserve is used up")
+                .help(
+                    "free up space on the disk, or move the master's directory to a larger disk while the master is \
+                     stopped",
+                ),
             Self::Raft(raft::StartError::Forgotten { .. }) => {
                 error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP)
             }
@@ -91,7 +98,7 @@ impl StartError {
                 error(ErrorCode::StaleDirectory)
             }
             Self::Raft(cause) if says_newer(&cause.to_string()) => error(ErrorCode::WrongVersion)
-                .help("start the release that the other masters run; its directory is as it was"),
+                .help("start this master with the release that the other masters run; its directory is unchanged"),
             Self::Raft(cause) if cause.is_damage() => error(ErrorCode::Corrupt),
             Self::Raft(raft::StartError::Tuning(_)) => error(ErrorCode::InvalidArgument),
             Self::Raft(_) => error(ErrorCode::DiskFailed),
@@ -337,7 +344,7 @@ impl Running {
             .await
             .is_err()
         {
-            tracing::warn!("some requests did not end in time");
+            tracing::warn!("some requests did not finish before the shutdown timeout");
         }
         self.http.close().await;
         self.master.raft.shutdown().await;

@@ -44,7 +44,7 @@ impl Master {
         if request == 0 {
             return Err(WireError::new(
                 ErrorCode::InvalidArgument,
-                "a scrub's request number is not 0",
+                "the request number of a scrub must not be 0",
             ));
         }
         let epoch = self.leading()?;
@@ -52,9 +52,11 @@ impl Master {
         if let Some(stranger) = asked.iter().find(|server| !serving.contains_key(server)) {
             let error = WireError::new(
                 ErrorCode::NotFound,
-                format!("no chunkserver number {stranger} is registered"),
+                format!("chunkserver number {stranger} is not registered"),
             );
-            return Err(error.action(Action::GiveUp).help("see: gabion admin status"));
+            return Err(error
+                .action(Action::GiveUp)
+                .help("list the chunkservers with `gabion admin server list`"));
         }
         let servers: Vec<_> = if asked.is_empty() {
             serving.keys().copied().collect()

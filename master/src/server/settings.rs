@@ -55,7 +55,8 @@ impl Master {
             let config = effective(&self.config, &cluster);
             self.fleet.set_timeouts(liveness_timeouts(&config));
             *current = (cluster.set.version, Arc::new(config));
-            tracing::info!(settings = ?cluster.set.values, "using the settings that operators have changed");
+            tracing::info!(settings = ?cluster.set.values, "applied the settings that were changed with `gabion admin \
+                config`");
         }
         Ok(cluster)
     }
@@ -78,7 +79,8 @@ impl Master {
         list.warnings
             .extend(peers.filter(|(_, settings)| settings.is_none()).map(|(id, _)| {
                 format!(
-                    "the configuration of m{id} was not compared, because it has not answered or runs an older release"
+                    "the configuration of m{id} was not compared, because that master has not responded or runs an \
+                     older release"
                 )
             }));
         Ok(Response::Settings(list))

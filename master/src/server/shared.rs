@@ -131,13 +131,13 @@ impl Master {
     /// Returns the state with every command acknowledged before this call. Works only on the leader.
     pub(super) async fn view(&self) -> Result<View, WireError> {
         let view = self.raft.linearizable_view().await;
-        view.map_err(|error| self.propose_error("cannot read", error))
+        view.map_err(|error| self.propose_error("cannot read the metadata", error))
     }
 
     /// As [`Self::view`], but confirmed by a majority instead of the leader's lease: it relies on no clock.
     pub(super) async fn proven_view(&self) -> Result<View, WireError> {
         let view = self.raft.read_index_view().await;
-        view.map_err(|error| self.propose_error("cannot read", error))
+        view.map_err(|error| self.propose_error("cannot read the metadata", error))
     }
 
     /// Reads from the state that this master has, which may be old. A read that needs the disk does not block the runtime.
@@ -210,7 +210,7 @@ impl Master {
     pub(super) fn not_leader(&self) -> WireError {
         match self.recent_leader() {
             Some((id, node)) if id != self.id.0 => {
-                WireError::redirect(node.client_address).why(format!("m{id} leads, this is m{}", self.id))
+                WireError::redirect(node.client_address).why(format!("the leader is m{id}, and this is m{}", self.id))
             }
             Some(_) | None => self.no_leader(),
         }
@@ -223,25 +223,36 @@ impl Master {
         let mut error = if metrics.leader == Some(self.id.0) {
             WireError::new(
                 ErrorCode::NoQuorum,
-                format!("m{} has no majority of the masters behind it", self.id),
+                format!("m{} cannot reach a majority of the masters", self.id),
             )
-            .why(format!("{} of {masters} masters must answer", masters / 2 + 1))
-            .help("start the masters that are down; nothing is lost meanwhile")
+            .why(format!(
+                "at least {} of the {masters} masters must respond",
+                masters / 2 + 1
+            ))
+            .help("start the masters that are down; no data is lost while they are down")
         } else if masters == 0 {
             WireError::new(
                 ErrorCode::NoLeader,
                 format!("m{} does not belong to a cluster yet", self.id),
             )
-            .why("a new cluster begins when every listed master has been started once")
-            .help("start all masters of the list, or add this one: gabion admin raft add")
+            .why("a new cluster forms only after every master in the members list has been started")
+            .help(
+                "start all masters in the list, or add this master to an existing cluster with `gabion admin raft add`",
+            )
         } else {
-            WireError::new(ErrorCode::NoLeader, format!("m{} knows no leader", self.id))
-                .why("an election is running, or too few masters are up")
-                .help("wait a few seconds, or start the masters that are down; if they have new addresses, correct `members` in their files")
+            WireError::new(ErrorCode::NoLeader, format!("m{} does not know of a leader", self.id))
+                .why("an election is in progress, or too few masters are running")
+                .help(
+                    "wait a few seconds, or start the masters that are down; if their addresses have changed, correct \
+                     `members` in the masters' configuration files",
+                )
         };
         let own = format!("{}, term {}, applied {}", metrics.role, metrics.term, metrics.applied);
         error = match &metrics.refused {
-            Some(refused) => error.tried(format!("m{}", self.id), format!("{own}, refused by peers: {refused}")),
+            Some(refused) => error.tried(
+                format!("m{}", self.id),
+                format!("{own}, rejected by other masters: {refused}"),
+            ),
             None => error.tried(format!("m{}", self.id), own),
         };
         let peers = self.raft.peer_reports();
@@ -250,7 +261,7 @@ impl Master {
             .iter()
             .filter(|(id, _)| **id != self.id.0)
             .fold(error, |error, (id, node)| {
-                let report = peers.get(id).map_or("not asked yet", String::as_str);
+                let report = peers.get(id).map_or("not contacted yet", String::as_str);
                 error.tried(format!("m{id} {}", node.raft_address), report)
             })
     }
@@ -271,11 +282,14 @@ impl Master {
             ProposeError::RetrySoon(why) => WireError::new(ErrorCode::Busy, format!("{cannot} now: {why}")),
             ProposeError::TooLarge { .. } => WireError::new(ErrorCode::LimitExceeded, format!("{cannot}: {error}")),
             ProposeError::OutcomeUnknown(why) => WireError::new(ErrorCode::Timeout, format!("{cannot} yet: {why}"))
-                .why("whether it was carried out shows when the request is repeated with the same id"),
+                .why(
+                    "the command may or may not have been applied; retrying it with the same request id is safe and \
+                     returns the outcome",
+                ),
             ProposeError::Fatal(why) => {
-                WireError::new(ErrorCode::Unreachable, format!("m{} is ending: {why}", self.id))
+                WireError::new(ErrorCode::Unreachable, format!("m{} is shutting down: {why}", self.id))
                     .action(Action::Retry { after_ms: 100 })
-                    .help("see its log")
+                    .help("check that master's log")
             }
         }
     }
@@ -305,7 +319,7 @@ pub(super) fn defaults(view: &View) -> Result<Defaults, WireError> {
 
 /// Returns the error for a request that comes before the first commands of a new cluster are applied. Clients repeat it.
 pub(super) fn just_beginning() -> WireError {
-    WireError::new(ErrorCode::NoLeader, "the cluster's state is just beginning")
+    WireError::new(ErrorCode::NoLeader, "the new cluster is still initialising")
 }
 
 /// Returns commands that together contain all `items`, each at most `most` of them.
@@ -346,16 +360,17 @@ pub(super) async fn read_with<T: Send + 'static>(
         (view, done)
     });
     let done = done.await;
-    done.map_err(|error| WireError::new(ErrorCode::Internal, format!("cannot read the state: {error}")))
+    done.map_err(|error| WireError::new(ErrorCode::Internal, format!("cannot read the metadata: {error}")))
 }
 
 /// An error of this master's store is logged and told to the client: another master may be able to answer.
 impl From<RowsError> for WireError {
     fn from(error: RowsError) -> Self {
         if !matches!(error, RowsError::NotCached) {
-            tracing::error!(%error, "cannot read state rows");
+            tracing::error!(%error, "cannot read the metadata");
         }
-        let message = format!("this master cannot read its state: {error}");
-        Self::new(ErrorCode::DiskFailed, message).help("replace this master under a new id")
+        let message = format!("this master cannot read its metadata: {error}");
+        Self::new(ErrorCode::DiskFailed, message)
+            .help("replace this master with an empty one that has a new id (see `gabion admin raft add --help`)")
     }
 }

@@ -50,9 +50,12 @@ pub(super) async fn watch(master: Arc<Master>) {
         match decided {
             // Only if decided twice in a row: disks that fill up together do not reach the watermark in the same moment.
             WritePolicy::HandOver(heir) | WritePolicy::HandOverFirst(heir) if before == decided => {
-                tracing::warn!(heir, "this master's disk is nearly full; another one shall lead");
+                tracing::warn!(
+                    heir,
+                    "this master's disk is nearly full; transferring leadership to another master"
+                );
                 if let Err(error) = master.raft.transfer_leader(heir).await {
-                    tracing::warn!(heir, %error, "leadership was not handed over");
+                    tracing::warn!(heir, %error, "leadership transfer failed");
                 }
             }
             WritePolicy::Open | WritePolicy::Closed | WritePolicy::HandOver(_) | WritePolicy::HandOverFirst(_) => {}
@@ -75,7 +78,11 @@ impl Master {
         let error = match &*self.memory.space.0.lock() {
             (WritePolicy::Open | WritePolicy::HandOver(_), _) => return Ok(()),
             (WritePolicy::HandOverFirst(heir), _) => {
-                let message = format!("{} now: m{heir} is about to lead instead of m{}", cannot(), self.id);
+                let message = format!(
+                    "{} now: m{heir} is about to take over as leader from m{}",
+                    cannot(),
+                    self.id
+                );
                 WireError::new(ErrorCode::Busy, message).why(format!("the disk of m{} is full", self.id))
             }
             (WritePolicy::Closed, voters) => refusal(&cannot(), voters),
@@ -97,20 +104,20 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
     let mib = |bytes: u64| bytes >> 20;
     let mut error = WireError::new(
         ErrorCode::NoSpace,
-        format!("{cannot}: the disks of the masters are nearly full"),
+        format!("{cannot}: the masters' disks are nearly full"),
     );
     let mut low = Vec::new();
     for (id, voter) in voters {
         let said = match voter {
-            Voter::Unknown => "not asked yet".to_owned(),
-            Voter::Silent => "does not answer".to_owned(),
+            Voter::Unknown => "not contacted yet".to_owned(),
+            Voter::Silent => "not responding".to_owned(),
             Voter::Said(space) => {
                 let (free, needed, dir) = (mib(space.free), mib(space.needed), &space.dir);
                 match space.level {
-                    Level::Enough => format!("{free} MiB free in {dir}, enough"),
+                    Level::Enough => format!("{free} MiB free in {dir}, which is enough"),
                     Level::Low | Level::Spent => {
                         low.push(format!("m{id} ({dir})"));
-                        format!("{free} MiB free in {dir}, needs {needed} MiB")
+                        format!("{free} MiB free in {dir}, but needs {needed} MiB")
                     }
                 }
             }
@@ -119,9 +126,9 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
     }
     let low = low.join(", ");
     error
-        .why("too few masters have room for more names; what is stored can be read and removed")
+        .why("too few masters have free space for new metadata; you can still read files and delete them permanently")
         .help(format!(
-            "make room on the disk of {low}; writes are then accepted again by themselves"
+            "free up disk space on {low}; the cluster then accepts writes again automatically"
         ))
 }
 
@@ -151,7 +158,7 @@ mod tests {
             "/var/lib/m2",
             "3 MiB free",
             "needs 160 MiB",
-            "make room",
+            "free up disk space",
         ] {
             assert!(report.contains(part), "{part}: {report}");
         }

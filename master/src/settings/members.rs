@@ -27,12 +27,15 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
         let condition = match advertised {
             Some(_) => String::new(),
             None => {
-                format!(" and no longer at {recorded}; set {kind}_advertise to replace an address that still works")
+                format!(
+                    " and can no longer reach it at {recorded}. To replace an address that still works, set \
+                     {kind}_advertise"
+                )
             }
         };
         warnings.push(format!(
-            "this master's {kind} address is {configured} in its configuration, but the cluster has recorded {recorded}. \
-             The leader records {configured} once it reaches this master there{condition}"
+            "this master's {kind} address is {configured} in its configuration, but the cluster has recorded \
+             {recorded}. The leader will record {configured} once it can reach this master there{condition}"
         ));
     }
     for member in config.members.iter().filter(|member| member.id != config.id) {
@@ -43,12 +46,13 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
         };
         match recorded.get(&id) {
             None => warnings.push(format!(
-                "members lists m{id}, which is not a member of the cluster, so the entry is ignored. Remove the entry, or \
-                 add the master with: gabion admin raft add"
+                "the members list contains m{id}, which is not a member of the cluster, so the entry is ignored. \
+                 Remove the entry, or add the master with: gabion admin raft add"
             )),
             Some(node) if *node != listed => warnings.push(format!(
-                "members lists m{id} at ({listed}), but the cluster has recorded ({node}). The entry is only used to look \
-                 for m{id}; the record follows m{id}'s own configuration. If m{id} is not about to move, correct the entry"
+                "the members list has m{id} at ({listed}), but the cluster has recorded ({node}). The entry is only \
+                 used to find m{id}, and the recorded addresses come from m{id}'s own configuration. Correct the entry \
+                 unless you are about to move m{id}"
             )),
             Some(_) => {}
         }
@@ -59,7 +63,9 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
         .iter()
         .filter(|(id, _)| !config.members.is_empty() && !is_listed(**id));
     warnings.extend(unlisted.map(|(id, node)| {
-        format!("members does not list m{id} ({node}), which is a member of the cluster anyway. Add it to the list")
+        format!(
+            "the members list does not include m{id} ({node}), which is a member of the cluster. Add it to the list"
+        )
     }));
     warnings
 }

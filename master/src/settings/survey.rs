@@ -136,7 +136,8 @@ impl Survey {
             true => error.help("choose another value; if it depends on another setting, change that one first"),
             false => error
                 .why(format!(
-                    "this would be the result whenever m{id} leads, because of its configuration"
+                    "the value conflicts with the configuration of m{id}, which applies whenever that master is the \
+                     leader"
                 ))
                 .help("first set the other setting for the whole cluster, with gabion admin config set"),
         })
@@ -181,7 +182,8 @@ impl Survey {
             Kind::Stored(_) => format!(". To change that, run: gabion admin config set {key} VALUE"),
             Kind::Online if is_set => {
                 format!(
-                    ", which an operator has set. To use the configuration again, run: gabion admin config reset {key}"
+                    ", which an operator has set. To use the configured value again, run: gabion admin config reset \
+                     {key}"
                 )
             }
             Kind::Online => return self.difference(key, &format!("run: gabion admin config set {key} VALUE")),
@@ -208,7 +210,7 @@ impl Survey {
         }
         let all = by_value(all.iter().map(|(id, value)| (*id, value)))?;
         Some(format!(
-            "{key} is {all}, so the cluster's behaviour depends on which master leads. To fix that, {advice}"
+            "{key} is {all}, so the cluster's behaviour depends on which master is the leader. To fix that, {advice}"
         ))
     }
 }
@@ -220,12 +222,16 @@ const READ_AT_START: &str = "Each master reads this setting from its own configu
 fn check_changeable(setting: Setting, cannot: &str) -> Result<(), WireError> {
     match setting.kind {
         Kind::Online | Kind::Stored(_) => Ok(()),
-        Kind::Fixed(why) => Err(invalid(format!("{cannot}: it cannot be set once the cluster exists"))
-            .why(why)
-            .help("keep the current value; see which settings can change: gabion admin config list")),
-        Kind::Restart | Kind::RestartAll => Err(invalid(format!("{cannot}: it needs a restart of the masters"))
-            .why(READ_AT_START)
-            .help("change it in each master's configuration file, and restart the masters one at a time")),
+        Kind::Fixed(why) => Err(
+            invalid(format!("{cannot}: it cannot be changed after the cluster is created"))
+                .why(why)
+                .help("keep the current value; `gabion admin config list` shows which settings you can change"),
+        ),
+        Kind::Restart | Kind::RestartAll => Err(invalid(format!(
+            "{cannot}: changing it requires a restart of the masters"
+        ))
+        .why(READ_AT_START)
+        .help("change it in each master's configuration file, and restart the masters one at a time")),
     }
 }
 

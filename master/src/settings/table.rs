@@ -41,14 +41,16 @@ pub(super) const SETTINGS: &[Setting] = &[
     )),
     setting("cluster.chunk_size", Stored("A change applies to new files only")),
     setting("cluster.trash", Stored(
-        "A change applies to later removals only, and 0s makes them permanent. Entries in the trash keep their expiry time",
+        "A change applies only to files that are deleted afterwards, and 0s makes deletions permanent. Entries that \
+         are already in the trash keep their expiry time",
     )),
-    setting("cluster.level", Fixed("The feature level only rises, with: gabion admin upgrade finish")),
+    setting("cluster.level", Fixed("The feature level can only be raised, with `gabion admin upgrade finish`")),
     setting("timing.suspect", Online),
     setting("timing.lost", Online),
-    setting("timing.token", Fixed("Removed data is kept until its tokens expire, so all tokens must have the same lifetime")),
-    setting("timing.upload_lease", Fixed("Uploads in progress rely on the lease period that they began with")),
-    setting("timing.session", Fixed("With another session lifetime, a retried command could run twice")),
+    setting("timing.token", Fixed("Deleted data is kept until its tokens expire, so all tokens must have the same \
+        lifetime")),
+    setting("timing.upload_lease", Fixed("Uploads in progress rely on the lease period that they started with")),
+    setting("timing.session", Fixed("If the session lifetime changed, a retried command could run twice")),
     setting("timing.placement_wait", Online),
     setting("timing.tick", RestartAll),
     setting("timing.stop", Restart),
@@ -104,7 +106,7 @@ pub(crate) fn find(key: &str) -> Result<Setting, WireError> {
     }
     if let Some((process, _)) = PROCESS_KEYS.iter().find(|(_, keys)| keys.contains(&wanted.as_str())) {
         let error = invalid(format!(
-            "{wanted} is a setting of a single {process}, not of the cluster"
+            "{wanted} is configured separately for each {process}, not for the whole cluster"
         ));
         return Err(error.help(format!(
             "to change it, edit the configuration file of that {process} and restart it; --print-config shows its value"
@@ -118,7 +120,7 @@ pub(crate) fn find(key: &str) -> Result<Setting, WireError> {
         .collect();
     let error = invalid(format!("there is no setting {:?}", cut(key, ECHO_BYTES_MAX)));
     Err(error.help(match similar.is_empty() {
-        true => "see all settings: gabion admin config list".to_owned(),
+        true => "list all settings with `gabion admin config list`".to_owned(),
         false => format!("did you mean one of these: {}", similar.join(", ")),
     }))
 }

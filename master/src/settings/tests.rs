@@ -152,7 +152,7 @@ fn a_refusal_names_its_cause() {
 #[test]
 fn a_change_must_be_valid_under_every_leader() {
     let uneven = survey(&[("timing.lost", "1m")], &[], &[]);
-    assert!(refusal(&uneven, "timing.suspect", Some("30s")).contains("whenever m2 leads"));
+    assert!(refusal(&uneven, "timing.suspect", Some("30s")).contains("conflicts with the configuration of m2"));
     let both = survey(&[], &[], &[("timing.suspect", "30s"), ("timing.lost", "1m")]);
     assert!(refusal(&both, "timing.lost", None).contains("at least timing.suspect"));
 }
@@ -227,5 +227,5 @@ fn every_difference_from_the_membership_is_reported() {
     assert!(warnings(&[(1, "x"), (2, "b")]).contains("client address is a:2 in its configuration"));
     assert!(warnings(&[(1, "a"), (2, "x")]).contains("has recorded (raft x:1, clients x:2)"));
     assert!(warnings(&[(1, "a")]).contains("m2, which is not a member"));
-    assert!(warnings(&[(1, "a"), (2, "b"), (3, "c")]).contains("does not list m3"));
+    assert!(warnings(&[(1, "a"), (2, "b"), (3, "c")]).contains("does not include m3"));
 }

@@ -175,7 +175,7 @@ impl Space {
     /// Measures the free space, and releases the reserve or creates it again if that is due. Waits for the disk.
     pub(crate) fn check_disk(&self) {
         if let Err(error) = self.check_space(false) {
-            tracing::error!(%error, "cannot look at the room on this master's disk");
+            tracing::error!(%error, "cannot check the free space on this master's disk");
         }
     }
 
@@ -184,7 +184,7 @@ impl Space {
     fn relieve(&self) -> bool {
         let held = self.reserve.is_held();
         if let Err(error) = self.check_space(true) {
-            tracing::error!(%error, "cannot look at the room on this master's disk");
+            tracing::error!(%error, "cannot check the free space on this master's disk");
         }
         if held && self.reserve.is_held() {
             // The check found free space, and yet there was none for the write.
@@ -219,13 +219,13 @@ impl Space {
         };
         match level {
             _ if level == before => {}
-            Level::Enough => tracing::info!(free, "this master's disk has enough room again"),
+            Level::Enough => tracing::info!(free, "this master's disk has enough free space again"),
             Level::Low | Level::Spent => tracing::error!(
                 free,
                 needed,
                 dir = %self.dir.display(),
                 reserve = held,
-                "this master's disk is nearly full: make room"
+                "this master's disk is nearly full; free up space on it"
             ),
         }
         Ok(())
@@ -239,7 +239,7 @@ impl Space {
         let lack = quota::lack(&self.dir, self.marks.needed(false));
         if lack == Some(rustix::io::Errno::DQUOT) {
             looks.refused = Some(Instant::now());
-            tracing::warn!(dir = %self.dir.display(), "a disk quota leaves no room for the reserve");
+            tracing::warn!(dir = %self.dir.display(), "cannot create the reserve file because of a disk quota");
         } else {
             looks.refused = None;
             self.reserve.make();
@@ -265,13 +265,13 @@ impl Space {
                 self.reserve.release();
                 let bytes = self.marks.full;
                 let failed = quota::begin_anew(&self.dir, bytes);
-                tracing::error!(error = %failed, "cannot run this program anew");
+                tracing::error!(error = %failed, "cannot restart the master process");
                 return Err(error);
             }
             if !is_full(&error) || began.elapsed() > AGAIN_MAX || !self.relieve() {
                 return Err(error);
             }
-            tracing::warn!(%error, "the disk was full; trying again");
+            tracing::warn!(%error, "a write failed because the disk was full; retrying");
             std::thread::sleep(AGAIN);
         }
     }
@@ -279,7 +279,7 @@ impl Space {
 
 fn stat(dir: &Path) -> Result<StatVfs, StoreError> {
     rustix::io::retry_on_intr(|| statvfs(dir))
-        .map_err(|error| StoreError::file("look at the room of", dir)(error.into()))
+        .map_err(|error| StoreError::file("check the free space of", dir)(error.into()))
 }
 
 /// Returns the free bytes on the file system that this process may use, apart from quotas.

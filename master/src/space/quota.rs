@@ -62,14 +62,14 @@ pub(super) fn begin_anew(dir: &Path, bytes: u64) -> Error {
         if !waited {
             tracing::error!(
                 dir = %dir.display(),
-                "the disk quota of this master is exhausted, and it waits for room: raise the quota, or remove what else \
-                 counts for it"
+                "this master's disk quota is exhausted; waiting until you raise the quota or delete other files that \
+                 count towards it"
             );
         }
         waited = true;
         std::thread::sleep(LOOK);
     }
-    tracing::warn!("there is room again after the end of a disk quota: this master begins anew");
+    tracing::warn!("space is available under the disk quota again; restarting the master");
     replace_process()
 }
 

@@ -321,7 +321,7 @@ pub(super) fn update(
 ) -> Result<u64, RowsError> {
     let mut inode = tx.require(&InodeKey(file))?;
     let Body::File(content) = &mut inode.body else {
-        return Err(key::corrupt(&InodeKey(file).encode(), "it was a file"));
+        return Err(key::corrupt(&InodeKey(file).encode(), "expected a file"));
     };
     let before = content.length;
     change(content);

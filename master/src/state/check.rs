@@ -123,7 +123,7 @@ impl Loaded {
                 report.rows += 1;
                 match row_decodes(&key, &value) {
                     Ok(_) => state.take(key, value),
-                    Err(why) => report.find(format!("row {key:02x?} does not decode: {why}")),
+                    Err(why) => report.find(format!("row {key:02x?} cannot be decoded: {why}")),
                 }
             }
         }
@@ -173,7 +173,9 @@ impl Loaded {
         let numbers = self.all().map(|(EventKey(number), row)| (number, row.event.number));
         if !numbers.eq((expired..last).map(|before| (before + 1, before + 1))) {
             let count = self.stored(EventKey::ALL).count();
-            report.find(format!("the {count} events are not those after {expired} up to {last}"));
+            report.find(format!(
+                "the {count} stored events are not numbered consecutively after {expired} up to {last}"
+            ));
         }
     }
 
@@ -181,19 +183,19 @@ impl Loaded {
     /// is unlinked.
     fn check_names(&self, report: &mut Report) {
         for (DentryKey { parent, name }, Dentry { ino, directory, .. }) in self.all() {
-            let mut find = |what: &str| report.find(format!("entry {name:?} of {parent} {what}"));
+            let mut find = |what: &str| report.find(format!("entry {name:?} in directory {parent} {what}"));
             let Some(inode) = self.inodes.get(&ino) else {
-                find(&format!("leads to inode {ino}, which is missing"));
+                find(&format!("refers to inode {ino}, which is missing"));
                 continue;
             };
             if inode.parent.ino != parent || inode.parent.name != name {
-                find(&format!("leads to inode {ino}, which hangs elsewhere"));
+                find(&format!("refers to inode {ino}, which has a different parent or name"));
             }
             if inode.is_directory() != directory || is_upload(inode) {
-                find("is of another kind than its inode");
+                find("has a different type than its inode");
             }
             if !self.inodes.get(&parent).is_some_and(Inode::is_directory) {
-                report.find(format!("entry {name:?} lies in {parent}, which is no directory"));
+                report.find(format!("entry {name:?} is in inode {parent}, which is not a directory"));
             }
         }
         for (ino, inode) in &self.inodes {
@@ -209,25 +211,29 @@ impl Loaded {
                 }
             };
             if !placed {
-                report.find(format!("inode {ino} hangs nowhere: {inode:?}"));
+                report.find(format!("inode {ino} is orphaned: {inode:?}"));
             }
             if let Body::Link { target } = &inode.body
                 && !symlinks::is_target(target)
             {
-                report.find(format!("link {ino} has a target that is none: {target:?}"));
+                report.find(format!("symlink {ino} has an invalid target: {target:?}"));
             }
             let is_trash = inode.parent.ino == Parent::NOWHERE && !is_upload(inode) && !self.is_being_built(*ino);
             if (self.trash.contains_key(ino) || self.unlinked.contains_key(ino)) != is_trash {
-                report.find(format!("inode {ino} is trash and has a name, or neither"));
+                report.find(format!(
+                    "inode {ino} is either deleted but still has a name, or has no name but is not deleted"
+                ));
             }
             if inode.is_directory() != self.has(&TotalKey(*ino)) {
-                report.find(format!("inode {ino} has a total and is no directory, or the reverse"));
+                report.find(format!(
+                    "inode {ino} is either a directory without totals, or has totals but is not a directory"
+                ));
             }
         }
         let totals = self.all().map(|(TotalKey(ino), _)| ino);
         for ino in self.trash.keys().copied().chain(totals) {
             if !self.inodes.contains_key(&ino) {
-                report.find(format!("a trash or total row names inode {ino}, which is missing"));
+                report.find(format!("a trash or totals row refers to inode {ino}, which is missing"));
             }
         }
     }
@@ -271,7 +277,7 @@ impl Loaded {
             let measured = total.deepest >= walked.deepest && total.longest >= walked.longest;
             if counts(&total) != counts(&walked) || !measured {
                 report.find(format!(
-                    "the total of directory {ino} is {total:?}, a scan finds {walked:?}"
+                    "the stored total of directory {ino} is {total:?}, but a scan finds {walked:?}"
                 ));
             }
         }
@@ -300,7 +306,7 @@ impl Loaded {
             let named = references.get(id).copied().unwrap_or(0);
             if chunk.references != named {
                 report.find(format!(
-                    "chunk {id} counts {} references, {named} extents name it",
+                    "chunk {id} has a reference count of {}, but {named} extents refer to it",
                     chunk.references
                 ));
             }
@@ -311,36 +317,41 @@ impl Loaded {
                 Phase::Garbage { .. } => named == 0 && !chunk.replicas.is_empty(),
             };
             if !sound {
-                report.find(format!("chunk {id} is not as its phase demands: {chunk:?}"));
+                report.find(format!("chunk {id} is inconsistent with its phase: {chunk:?}"));
             }
             let mut servers = BTreeSet::new();
             for replica in chunk.kept() {
                 if !servers.insert(replica.server) {
-                    report.find(format!("chunk {id} has two replicas on c{}", replica.server));
+                    report.find(format!(
+                        "chunk {id} has two replicas on chunkserver number {}",
+                        replica.server
+                    ));
                 }
             }
             if let Some(Replica { server, .. }) = chunk.replicas.iter().find(|r| !self.has(&ServerKey(r.server))) {
                 report.find(format!(
-                    "chunk {id} has a replica on c{server}, which is not registered"
+                    "chunk {id} has a replica on chunkserver number {server}, which is not registered"
                 ));
             }
         }
         for (MoveKey(id), row) in self.all() {
             let chunk = self.chunks.get(&id);
             if !chunk.is_some_and(|chunk| balance::is_under_way(chunk, &row)) {
-                report.find(format!("chunk {id} has a move that is over: {row:?}, {chunk:?}"));
+                report.find(format!(
+                    "chunk {id} still has a row for a move that has ended: {row:?}, {chunk:?}"
+                ));
             }
         }
         for id in open {
             report.find(format!(
-                "an upload or merge has the open chunk {id}, which is missing or not open"
+                "an upload or compaction refers to the open chunk {id}, which is missing or not open"
             ));
         }
         for (key, damage) in self.all::<DamageKey>() {
             let chunk = self.chunks.get(&key.chunk);
             if !chunk.is_some_and(|chunk| chunk.keeps(key.server, damage.number)) {
                 report.find(format!(
-                    "a report names a replica of chunk {} on c{} that is not held",
+                    "a damage report refers to a replica of chunk {} on chunkserver number {}, which does not exist",
                     key.chunk, key.server
                 ));
             }
@@ -360,7 +371,7 @@ impl Loaded {
         follow.extend(self.unknown_orders());
         for (key, value) in INDEXES.into_iter().flat_map(|kind| self.stored(&[kind as u8])) {
             if follow.remove(key).as_ref() != Some(value) {
-                report.find(format!("index row {key:02x?} does not follow from its chunk"));
+                report.find(format!("index row {key:02x?} does not match its chunk"));
             }
         }
         for key in follow.keys() {
@@ -371,7 +382,7 @@ impl Loaded {
     /// Checks that no row lies before the time from which ticks search for due ones.
     fn check_clock(&self, report: &mut Report) {
         let Some(clock) = self.get(&ClockKey) else {
-            report.find("there is no clock".to_owned());
+            report.find("the clock row is missing".to_owned());
             return;
         };
         for (kind, swept) in [
@@ -385,7 +396,9 @@ impl Loaded {
             limit.extend(swept.0.to_be_bytes());
             let first = self.stored(&[kind as u8]).next();
             if first.is_some_and(|(first, _)| *first < limit) || swept > clock.now {
-                report.find(format!("rows of {kind:?} lie before {swept}, where no tick looks"));
+                report.find(format!(
+                    "there are {kind:?} rows due before {swept}, which will never be processed"
+                ));
             }
         }
     }

@@ -215,7 +215,7 @@ pub(super) fn add_reference(tx: &mut Tx<'_>, id: ChunkId) -> Result<(), RowsErro
     new.references = old
         .references
         .checked_add(1)
-        .ok_or_else(|| key::corrupt(&ChunkKey(id).encode(), "its references have reached their end"))?;
+        .ok_or_else(|| key::corrupt(&ChunkKey(id).encode(), "its reference count has overflowed"))?;
     if let Phase::Garbage { .. } = old.phase {
         new.phase = Phase::Sealed;
         return change(tx, id, &old, Some(&new));
@@ -250,10 +250,12 @@ pub(super) fn reclaim(tx: &mut Tx<'_>, id: ChunkId) -> Result<(), RowsError> {
 fn release_for(tx: &mut Tx<'_>, id: ChunkId, users: Users) -> Result<(), RowsError> {
     let old = tx.require(&ChunkKey(id))?;
     let mut new = old.clone();
-    new.references = old
-        .references
-        .checked_sub(1)
-        .ok_or_else(|| key::corrupt(&ChunkKey(id).encode(), "an extent names it and its references are none"))?;
+    new.references = old.references.checked_sub(1).ok_or_else(|| {
+        key::corrupt(
+            &ChunkKey(id).encode(),
+            "an extent refers to it, but its reference count is zero",
+        )
+    })?;
     if new.references == 0 {
         return mark_garbage(tx, id, &old, users);
     }

@@ -105,7 +105,7 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
     use CommandIn as Is;
     let on = Rules::new;
     match command {
-        Is::Mkdir { path, .. } => on("make directory ", path).writes(path).needs_space(),
+        Is::Mkdir { path, .. } => on("create the directory ", path).writes(path).needs_space(),
         Is::OpenUpload { path, .. } => on("upload to ", path).writes(path).needs_space(),
         Is::OpenSized { path, room, .. } => match room {
             SizeHint::Growing | SizeHint::Whole { .. } | SizeHint::Appended | SizeHint::Overwritten => {
@@ -114,26 +114,26 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         },
         Is::ResumeUpload { path, .. } | Is::ResumeSized { path, .. } => on("upload to ", path).writes(path).needs_space(),
         Is::GrantChunks { upload, abandoned, .. } => {
-            on("grant chunks to upload ", upload).needs_space().list("chunks to give up", abandoned.len())
+            on("allocate chunks for upload ", upload).needs_space().list("chunks to abandon", abandoned.len())
         }
         Is::SealChunks { upload, seals, .. } => on("record chunks of upload ", upload).needs_space().list("seals", seals.len()),
         Is::SealSparse { upload, seals, .. } => {
             on("record chunks of upload ", upload).needs_space().list("seals", seals.len()).needs_level(2)
         }
         Is::Commit { upload, seals, .. } => on("commit upload ", upload).needs_space().list("seals", seals.len()),
-        Is::AbortUpload { upload, .. } => on("give up upload ", upload),
+        Is::AbortUpload { upload, .. } => on("abort upload ", upload),
         Is::Renew { uploads } => on("renew uploads", &"").list("uploads", uploads.len()),
         Is::CreateFile { path, .. } => on("create ", path).writes(path).needs_space(),
-        Is::OpenChunkPool { .. } => on("grant chunks for small files", &"").needs_space(),
+        Is::OpenChunkPool { .. } => on("allocate chunks for small files", &"").needs_space(),
         Is::PutFile { path, .. } => on("write ", path).writes(path).needs_space(),
         Is::Copy(CopyFiles { sources, to, .. }) => match sources.as_slice() {
             [source] => on("copy ", source).and(" to ", to),
-            _ => on("make ", to).and(" of other files", &""),
+            _ => on("create ", to).and(" from other files", &""),
         }
         .writes(to).needs_space().list("files", sources.len()),
         Is::CopyExtents { upload, source, .. } => on("copy ", source).and(" to upload ", upload).needs_space(),
         Is::CopyTree(TreeCopy::Begin { source, to, .. }) => on("copy ", source).and(" to ", to).writes(to).needs_space(),
-        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("go on with copy ", copy).needs_space(),
+        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).needs_space(),
 
         Is::Rename { from, to, .. } => on("rename ", from).and(" to ", to).writes(from).writes(to).needs_space(),
         Is::Remove { path, .. } => on("remove ", path).writes(path),
@@ -145,8 +145,8 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
                 if let Some(to) = to { rules.writes(to) } else { rules }
             }
         },
-        Is::EmptyTrash { entries } => on("empty the trash", &"").list("things in the trash", entries.len()),
-        Is::CreateSnapshot { path, name } => on("make the snapshot ", path).and("@", name).writes(path).needs_space(),
+        Is::EmptyTrash { entries } => on("empty the trash", &"").list("trash entries", entries.len()),
+        Is::CreateSnapshot { path, name } => on("create the snapshot ", path).and("@", name).writes(path).needs_space(),
         Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path),
 
         // Permission bits and times replace a row by another one.
@@ -155,7 +155,7 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } => on("change ", path).writes(path),
         },
-        Is::Link(LinkChange::Make { path, .. }) => on("make the link ", path).writes(path).needs_space(),
+        Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
         Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
         Is::Link(LinkChange::ChangeAttributes { path, change }) => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Remove { .. } => {
@@ -187,7 +187,7 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         .writes(&edit.path).needs_level(2),
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space.
-        Is::ReportDamage { chunk, .. } => on("report damage of chunk ", chunk),
+        Is::ReportDamage { chunk, .. } => on("report damage to chunk ", chunk),
         // A quota would be useless if the clients that it limits could raise it.
         Is::SetQuota { path, change } => match change {
             QuotaChange::Set(_) => on("change the quota of ", path).writes(path).needs_space(),
@@ -205,13 +205,13 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         .list("extents", steps.iter().map(|step| step.extents.len()).sum()),
         // Chunkservers are the operator's.
         Is::SetCondition { server, change, .. } => match change {
-            AdminStateChange::Serve => on("put c", server).and(" back into service", &""),
-            AdminStateChange::Drain => on("drain c", server),
-            AdminStateChange::Maintain { .. } => on("begin maintenance of c", server),
-            AdminStateChange::Remove => on("remove c", server),
+            AdminStateChange::Serve => on("put chunkserver number ", server).and(" back into service", &""),
+            AdminStateChange::Drain => on("drain chunkserver number ", server),
+            AdminStateChange::Maintain { .. } => on("start maintenance on chunkserver number ", server),
+            AdminStateChange::Remove => on("remove chunkserver number ", server),
         }
-        .for_operators("change what a chunkserver is there for"),
-        Is::SetBalance { runs: true } => on("start balance", &"").for_operators("say whether replicas are moved"),
-        Is::SetBalance { runs: false } => on("stop balance", &"").for_operators("say whether replicas are moved"),
+        .for_operators("change the admin state of a chunkserver"),
+        Is::SetBalance { runs: true } => on("start rebalancing", &"").for_operators("start or stop rebalancing"),
+        Is::SetBalance { runs: false } => on("stop rebalancing", &"").for_operators("start or stop rebalancing"),
     }
 }

@@ -216,38 +216,52 @@ impl Command {
         match self {
             Self::Bootstrap(_) => "cannot initialise the cluster".to_owned(),
             Self::Client(request) => rules(&request.op).cannot(),
-            Self::Tick { .. } => "cannot advance the clock".to_owned(),
+            Self::Tick { .. } => "cannot advance the cluster clock".to_owned(),
             Self::RegisterServer { name, .. } => format!("cannot register chunkserver {name}"),
-            Self::ReplicasDropped { server, .. } => format!("cannot take note of what c{server} removed"),
-            Self::DamageFound { server, .. } => format!("cannot take note of damage on c{server}"),
-            Self::DamageCleared { server, .. } => format!("cannot record replicas on c{server}"),
+            Self::ReplicasDropped { server, .. } => {
+                format!("cannot record the replicas that chunkserver number {server} removed")
+            }
+            Self::DamageFound { server, .. } => {
+                format!("cannot record damaged replicas on chunkserver number {server}")
+            }
+            Self::DamageCleared { server, .. } => {
+                format!("cannot record intact replicas on chunkserver number {server}")
+            }
             Self::RecordEvent { .. } => "cannot record an event".to_owned(),
             Self::Recovery(step) => step.cannot().to_owned(),
-            Self::MarkHash => "cannot mark a state hash".to_owned(),
+            Self::MarkHash => "cannot request a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),
             Self::AddReplicas { .. } => "cannot add replicas".to_owned(),
-            Self::ReplicasCreated { server, .. } => format!("cannot take note of what c{server} copied"),
+            Self::ReplicasCreated { server, .. } => {
+                format!("cannot record the replicas that chunkserver number {server} copied")
+            }
             Self::ReplicasAbandoned { .. } => "cannot abandon replicas".to_owned(),
             Self::DropReplicas { .. } => "cannot drop replicas".to_owned(),
-            Self::DamageSuspected { .. } => "cannot record suspected replicas".to_owned(),
-            Self::UnknownFound { server, .. } => format!("cannot set replicas aside on c{server}"),
-            Self::UnknownAccepted { server } => format!("cannot accept that replicas on c{server} are unknown"),
-            Self::DamageDoubted { server, .. } => format!("cannot have replicas on c{server} read again"),
+            Self::DamageSuspected { .. } => "cannot record suspected damage to replicas".to_owned(),
+            Self::UnknownFound { server, .. } => {
+                format!("cannot record unknown replicas on chunkserver number {server}")
+            }
+            Self::UnknownAccepted { server } => {
+                format!("cannot approve the removal of unknown replicas on chunkserver number {server}")
+            }
+            Self::DamageDoubted { server, .. } => {
+                format!("cannot request verification of replicas on chunkserver number {server}")
+            }
             Self::AdvanceIdCounters { highest, .. } => {
-                format!("cannot take note that chunks up to {highest} are forgotten")
+                format!("cannot record that chunk ids up to {highest} are already in use")
             }
             Self::MoveReplicas { .. } => "cannot move replicas".to_owned(),
-            Self::Merge(CompactionStep::Begin(plan)) => format!("cannot begin to merge chunks of file {}", plan.file),
+            Self::Merge(CompactionStep::Begin(plan)) => format!("cannot start compacting file {}", plan.file),
             Self::Merge(CompactionStep::Commit { seal }) => {
-                format!("cannot put merged chunk {} into its file", seal.chunk)
+                format!("cannot commit compacted chunk {}", seal.chunk)
             }
-            Self::Merge(CompactionStep::Abort { chunk }) => format!("cannot give up merged chunk {chunk}"),
+            Self::Merge(CompactionStep::Abort { chunk }) => format!("cannot abandon compacted chunk {chunk}"),
             Self::Merge(CompactionStep::MarkFileDone { file, .. }) => {
-                format!("cannot take note that file {file} is merged")
+                format!("cannot mark file {file} as compacted")
             }
-            Self::ExtendUnlinked { file } => format!("cannot keep file {file} for its readers"),
-            Self::ReclaimEarly { .. } => "cannot free space early".to_owned(),
+            Self::ExtendUnlinked { file } => format!("cannot keep deleted file {file} for its readers"),
+            Self::ReclaimEarly { .. } => "cannot reclaim space early".to_owned(),
             Self::ChangeSetting { update, .. } => format!("cannot change {}", update.key),
         }
     }
@@ -260,7 +274,7 @@ pub enum CommandError {
     #[error("the command is empty")]
     Empty,
     /// Another version of the format wrote them.
-    #[error("command version {version} is not known; this program writes {COMMAND_VERSION}")]
+    #[error("unknown command version {version}; this release uses version {COMMAND_VERSION}")]
     Version {
         /// The version byte that was found.
         version: u8,

@@ -19,10 +19,10 @@ pub enum Refusal {
     #[error("the cluster is not initialised yet")]
     NotReady,
     /// The command does not decode.
-    #[error("the command does not decode")]
+    #[error("the command cannot be decoded")]
     Malformed,
     /// The cluster's feature level is too low for the command.
-    #[error("it needs feature level {needs}, the cluster is at {level}")]
+    #[error("this requires feature level {needs}, but the cluster is at level {level}")]
     Level {
         /// The level that the command needs.
         needs: u32,
@@ -30,13 +30,14 @@ pub enum Refusal {
         level: u32,
     },
     /// The session is unknown, and too old to tell whether the command ran.
-    #[error("its session has expired, so it is not known whether it ran")]
+    #[error("the client's session has expired, so it is not known whether the command ran")]
     SessionExpired,
     /// The client has said that it received the reply to this sequence number, so that the reply is deleted.
-    #[error("the client has said that it knows the answer")]
+    #[error("the client has already acknowledged the response to this request, so the response is no longer stored")]
     AnsweredBefore,
     /// The sequence number is beyond the session's window of stored replies.
-    #[error("more than {slots} commands are in flight from sequence {answered_below} on", slots = limits::REPLY_SLOTS)]
+    #[error("more than {slots} commands are in flight, starting at sequence number \
+        {answered_below}", slots = limits::REPLY_SLOTS)]
     WindowExceeded {
         /// The first sequence number whose reply the client may not have received.
         answered_below: u64,
@@ -48,7 +49,7 @@ pub enum Refusal {
         path: FsPath,
     },
     /// Something is at the path already.
-    #[error("{path} exists")]
+    #[error("{path} already exists")]
     Exists {
         /// The path.
         path: FsPath,
@@ -72,27 +73,27 @@ pub enum Refusal {
         path: FsPath,
     },
     /// The root directory cannot be moved, removed or replaced.
-    #[error("the root directory stays where it is")]
+    #[error("the root directory cannot be moved, removed or replaced")]
     Root,
     /// A directory cannot be moved or copied into itself.
     #[error("a directory cannot be moved or copied into itself")]
     IntoItself,
     /// Paths at the new place would exceed the limits for depth and length.
     #[error(
-        "paths below it would have more than {} names or {} bytes",
+        "a path below the destination would exceed the limit of {} components or {} bytes",
         limits::DEPTH_MAX,
         limits::PATH_BYTES_MAX
     )]
     PathsTooLong,
     /// The number of replicas is out of range.
-    #[error("{asked} replicas asked, 1 to {} are possible", limits::REPLICAS_MAX)]
+    #[error("the number of replicas must be from 1 to {}, not {asked}", limits::REPLICAS_MAX)]
     Replicas {
         /// The number that was asked for.
         asked: u8,
     },
     /// The length of chunks is out of range.
     #[error(
-        "chunks of {asked} bytes asked, multiples of {} from {} to {} are possible",
+        "the chunk size must be a multiple of {} from {} to {} bytes, not {asked}",
         limits::BLOCK_BYTES,
         limits::CHUNK_BYTES_MIN,
         limits::CHUNK_BYTES_MAX
@@ -102,7 +103,7 @@ pub enum Refusal {
         asked: u64,
     },
     /// A list in the command is too long.
-    #[error("it names {asked} items, at most {limit} are possible")]
+    #[error("the request has {asked} items, but the limit is {limit}")]
     TooMany {
         /// Its number of items.
         asked: u64,
@@ -110,7 +111,7 @@ pub enum Refusal {
         limit: u64,
     },
     /// Too few chunkservers can take a replica of a new chunk.
-    #[error("{usable} chunkservers can take a replica, {needed} are needed")]
+    #[error("not enough chunkservers can store a replica ({usable} available, {needed} required)")]
     TooFewServers {
         /// Chunkservers that the leader chose and that can take one.
         usable: u8,
@@ -118,19 +119,19 @@ pub enum Refusal {
         needed: u8,
     },
     /// The upload has expired, was given up, or never existed.
-    #[error("upload {upload} has expired, was given up, or never was")]
+    #[error("upload {upload} has expired, was aborted, or does not exist")]
     UploadGone {
         /// The upload.
         upload: Ino,
     },
     /// The upload is committed already.
-    #[error("upload {upload} is committed")]
+    #[error("upload {upload} is already committed")]
     UploadCommitted {
         /// The file that it has become.
         upload: Ino,
     },
     /// Another client owns the upload.
-    #[error("upload {upload} belongs to another owner, of generation {generation}")]
+    #[error("upload {upload} was taken over by another client (generation {generation})")]
     UploadFenced {
         /// The upload.
         upload: Ino,
@@ -144,7 +145,7 @@ pub enum Refusal {
         chunk: ChunkId,
     },
     /// The chunk has another generation than the command names.
-    #[error("chunk {chunk} is at generation {generation}")]
+    #[error("the request is outdated, because chunk {chunk} is now at generation {generation}")]
     ChunkFenced {
         /// The chunk.
         chunk: ChunkId,
@@ -152,7 +153,7 @@ pub enum Refusal {
         generation: Generation,
     },
     /// The sealed chunk would leave a gap in the file, or overlap.
-    #[error("chunk {chunk} would begin at {offset}, the file ends at {expected}")]
+    #[error("chunk {chunk} would start at offset {offset}, but the file ends at offset {expected}")]
     SealOutOfOrder {
         /// The chunk.
         chunk: ChunkId,
@@ -162,7 +163,7 @@ pub enum Refusal {
         expected: u64,
     },
     /// The length of the sealed chunk is zero, or more than a chunk of the file may have.
-    #[error("chunk {chunk} cannot have {length} bytes")]
+    #[error("{length} bytes is not a valid length for chunk {chunk}")]
     SealLength {
         /// The chunk.
         chunk: ChunkId,
@@ -170,7 +171,7 @@ pub enum Refusal {
         length: u64,
     },
     /// The seal names a chunkserver twice, or one that was not granted a replica of the chunk.
-    #[error("c{server} is named twice for chunk {chunk}, or was not granted it")]
+    #[error("chunkserver number {server} is listed twice for chunk {chunk}, or was not assigned a replica of it")]
     SealMember {
         /// The chunk.
         chunk: ChunkId,
@@ -178,7 +179,7 @@ pub enum Refusal {
         server: ServerId,
     },
     /// Too few chunkservers hold the chunk to acknowledge its write.
-    #[error("{members} chunkservers hold chunk {chunk}, {needed} are needed")]
+    #[error("chunk {chunk} is stored on too few chunkservers ({members} stored, {needed} required)")]
     TooFewMembers {
         /// The chunk.
         chunk: ChunkId,
@@ -188,10 +189,10 @@ pub enum Refusal {
         needed: u8,
     },
     /// The file would exceed the limit for its length.
-    #[error("a file has at most {} bytes", limits::FILE_BYTES_MAX)]
+    #[error("the file would exceed the maximum size of {} bytes", limits::FILE_BYTES_MAX)]
     FileTooLong,
     /// The recorded chunks have another length than the client's commit says.
-    #[error("its chunks have {recorded} bytes, the writer says {told}")]
+    #[error("the stored chunks contain {recorded} bytes, but the client reported {told}")]
     Length {
         /// Length that the client gave, in bytes.
         told: u64,
@@ -199,7 +200,7 @@ pub enum Refusal {
         recorded: u64,
     },
     /// The recorded chunks have another CRC than the client's commit says.
-    #[error("its chunks have CRC {recorded:08x}, the writer says {told:08x}")]
+    #[error("the stored chunks have CRC {recorded:08x}, but the client reported {told:08x}")]
     Crc {
         /// CRC that the client gave.
         told: u32,
@@ -207,31 +208,37 @@ pub enum Refusal {
         recorded: u32,
     },
     /// These masters belong to another cluster already.
-    #[error("another cluster lives here")]
+    #[error("these masters already belong to another cluster")]
     Bootstrapped,
     /// A setting of the new cluster is out of range.
     #[error("a setting is out of range")]
     Settings,
     /// The feature level never goes down.
-    #[error("the cluster is at feature level {level}, and never goes back")]
+    #[error("the cluster is at feature level {level}, and the level cannot be lowered")]
     LevelDown {
         /// The cluster's level.
         level: u32,
     },
     /// No such chunkserver was ever registered with these masters.
-    #[error("these masters never registered a chunkserver c{server}")]
+    #[error("chunkserver number {server} has never been registered with these masters")]
     ServerUnknown {
         /// The chunkserver.
         server: ServerId,
     },
     /// The directory belongs to another chunkserver, or to another incarnation of this one.
-    #[error("c{server} is another chunkserver, or another incarnation of this one")]
+    #[error(
+        "this directory belongs to another chunkserver, or is not the one that chunkserver number {server} registered \
+         with"
+    )]
     ServerForeign {
         /// The chunkserver.
         server: ServerId,
     },
     /// The directory is an older copy, because its boot counter went back.
-    #[error("c{server} has started {boot} times already: this directory is an older copy")]
+    #[error(
+        "this directory is an outdated copy, because its start counter is below the {boot} starts recorded for \
+         chunkserver number {server}"
+    )]
     ServerStale {
         /// The chunkserver.
         server: ServerId,
@@ -240,7 +247,10 @@ pub enum Refusal {
     },
     /// A chunkserver with an empty directory has taken the server's name over. Masters do not return this, because a
     /// server that comes back gets its name back; the variant remains for the format.
-    #[error("c{by} took the name of c{server} over with an empty directory")]
+    #[error(
+        "chunkserver number {server} was replaced by number {by}, which has the same name and started with empty \
+         directories"
+    )]
     ServerRetired {
         /// The chunkserver.
         server: ServerId,
@@ -248,10 +258,13 @@ pub enum Refusal {
         by: ServerId,
     },
     /// The name, rack or address of a chunkserver is empty or too long.
-    #[error("name, rack and address have 1 to {} bytes", limits::NAME_BYTES_MAX)]
+    #[error(
+        "the name and address must not be empty, and the name, address and rack may each be at most {} bytes long",
+        limits::NAME_BYTES_MAX
+    )]
     ServerName,
     /// The file wants another number of replicas than its chunk was granted for.
-    #[error("the chunk was granted for {granted} replicas, not {asked}")]
+    #[error("the chunk was allocated for {granted} replicas, but the file needs {asked}")]
     PoolReplicas {
         /// Replicas that the chunk was granted for.
         granted: u8,
@@ -259,7 +272,7 @@ pub enum Refusal {
         asked: u8,
     },
     /// The trash has no such entry: it was never removed, was restored already, or its time is over.
-    #[error("it is not in the trash: it was never removed, was restored already, or is gone for good")]
+    #[error("it is not in the trash, because it was never deleted, was already restored, or was deleted permanently")]
     NotInTrash {
         /// The entry that was asked for.
         what: TrashRef,
@@ -271,26 +284,27 @@ pub enum Refusal {
         directory: FsPath,
     },
     /// Something else is at the path to which the entry would be restored.
-    #[error("something else is at {path} now")]
+    #[error("another file or directory now exists at {path}")]
     PlaceTaken {
         /// The path.
         path: FsPath,
     },
     /// The chunk is not sealed or does not exist. Only replicas of sealed chunks are added or dropped one by one.
-    #[error("chunk {chunk} is not sealed, or gone")]
+    #[error("chunk {chunk} is not sealed or does not exist")]
     ChunkNotSealed {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The chunk has other replicas than those that the plan was made for.
-    #[error("the replicas of chunk {chunk} are others than those the plan was made for")]
+    #[error("the replicas of chunk {chunk} have changed since the operation was planned")]
     ReplicasChanged {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The chunkserver cannot get a replica of the chunk.
     #[error(
-        "c{server} cannot get a replica of chunk {chunk}: it has one, is named twice, is retired, or is not registered"
+        "chunkserver number {server} cannot store a replica of chunk {chunk}, because it already has one, is listed \
+         twice, was replaced, or is not registered"
     )]
     ReplicaTarget {
         /// The chunk.
@@ -299,7 +313,7 @@ pub enum Refusal {
         server: ServerId,
     },
     /// Without the replica that is to be dropped, too few good ones would remain.
-    #[error("{left} good replicas of chunk {chunk} would be left, {needed} are needed")]
+    #[error("too few healthy replicas of chunk {chunk} would remain ({left} left, {needed} required)")]
     ReplicasNeeded {
         /// The chunk.
         chunk: ChunkId,
@@ -310,28 +324,28 @@ pub enum Refusal {
         needed: u8,
     },
     /// A chunkserver has written something else than the chunk: the length or CRC differs.
-    #[error("the replica of chunk {chunk} has another length or CRC than the chunk")]
+    #[error("the length or CRC of the new replica does not match chunk {chunk}")]
     ReplicaDiffers {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The mode has more bits than there are permissions.
-    #[error("{asked:o} are no permission bits: 0 to 7777 are possible")]
+    #[error("{asked:o} is not a valid mode; it must be from 0 to 7777 in octal")]
     Mode {
         /// The mode that was asked for.
         asked: u32,
     },
     /// The source path leads to another file, or to another version of it, than in the step before.
-    #[error("{path} has changed since its copy began")]
+    #[error("{path} has changed since the copy started")]
     SourceChanged {
         /// The path.
         path: FsPath,
     },
     /// No file to copy from is given.
-    #[error("no file is named to copy from")]
+    #[error("no source file was specified")]
     NoSource,
     /// One file cannot be made of files with different numbers of replicas.
-    #[error("{path} has {replicas} replicas, the others have {others}")]
+    #[error("{path} has {replicas} replicas, but the other files have {others}")]
     ReplicaCountsDiffer {
         /// The source file that differs.
         path: FsPath,
@@ -341,17 +355,20 @@ pub enum Refusal {
         others: u8,
     },
     /// The name of the owner or group is too long or contains a zero byte.
-    #[error("owner and group have at most {} bytes, none of them zero", limits::NAME_BYTES_MAX)]
+    #[error(
+        "owner and group names must be at most {} bytes long and must not contain NUL bytes",
+        limits::NAME_BYTES_MAX
+    )]
     OwnerName,
     /// The name of the extended attribute is empty, too long, or contains a zero byte.
     #[error(
-        "the name of an attribute has 1 to {} bytes, none of them zero",
+        "an attribute name must be 1 to {} bytes long and must not contain NUL bytes",
         limits::NAME_BYTES_MAX
     )]
     AttributeName,
     /// The extended attributes of the file would exceed their limit.
     #[error(
-        "its attributes would have {bytes} bytes, names and values together, at most {} are possible",
+        "the attribute names and values would total {bytes} bytes, but the limit is {}",
         limits::ATTRIBUTES_BYTES_MAX
     )]
     AttributesTooLarge {
@@ -359,25 +376,27 @@ pub enum Refusal {
         bytes: u64,
     },
     /// The file has no extended attribute of that name.
-    #[error("{path} has no attribute of that name")]
+    #[error("{path} has no attribute with that name")]
     NoAttribute {
         /// The path of the file.
         path: FsPath,
     },
     /// The file has no name any more: it was removed or replaced.
-    #[error("file {file} was removed or replaced meanwhile")]
+    #[error("file {file} was deleted or replaced after it was opened")]
     FileGone {
         /// The file.
         file: Ino,
     },
     /// The range has more extents than one command may change.
-    #[error("the range holds more than {limit} pieces, too many for one step")]
+    #[error("the range spans more than {limit} extents, which is too many for one operation")]
     TooManyPieces {
         /// How many it may change.
         limit: u64,
     },
     /// Another client holds the write lease of the file, so that no other client may change it.
-    #[error("{holder} has the file open as its only writer, until state time {until} unless that is renewed")]
+    #[error(
+        "{holder} has the file open for exclusive writing (unless renewed, its lease expires at cluster time {until})"
+    )]
     Leased {
         /// Name of the holder, as it gave it.
         holder: String,
@@ -385,58 +404,56 @@ pub enum Refusal {
         until: StateTime,
     },
     /// The client's write lease has ended, because it was not renewed in time.
-    #[error("the write lease was lost: it was not renewed in time{}", by(.holder))]
+    #[error("the write lease expired because it was not renewed in time{}", by(.holder))]
     LeaseLost {
         /// Name of the client that holds the lease instead, if there is one.
         holder: Option<String>,
     },
     /// The duration of the write lease is out of range.
-    #[error(
-        "a write lease of {asked} ms asked, 1 to {} are possible",
-        limits::WRITE_LEASE_MS_MAX
-    )]
+    #[error("a write lease must last from 1 to {} ms, not {asked}", limits::WRITE_LEASE_MS_MAX)]
     LeaseTime {
         /// The duration that was asked for, in milliseconds.
         asked: u64,
     },
     /// An operator has removed the chunkserver for ever.
-    #[error("c{server} was removed from the cluster, and its number is never used again")]
+    #[error("chunkserver number {server} was removed from the cluster permanently")]
     ServerRemoved {
         /// The chunkserver.
         server: ServerId,
     },
     /// The duration of the maintenance is out of range.
-    #[error("maintenance lasts from 1 to {} ms, not {asked}", limits::MAINTENANCE_MS_MAX)]
+    #[error("maintenance must last from 1 to {} ms, not {asked}", limits::MAINTENANCE_MS_MAX)]
     MaintenanceTime {
         /// The duration that was asked for, in milliseconds.
         asked: u64,
     },
     /// An operator has stopped balance.
-    #[error("an operator has stopped balance: no replicas are moved")]
+    #[error("an operator has stopped rebalancing")]
     BalanceStopped,
     /// The path is in a snapshot, which never changes.
-    #[error("{path} is in a snapshot, which never changes")]
+    #[error("{path} is in a snapshot, and snapshots are read-only")]
     InSnapshot {
         /// The path.
         path: FsPath,
     },
     /// The directory has snapshots, or holds one that has: without it they could not be reached.
-    #[error("{path} has snapshots or is being copied, or holds a directory that has or is")]
+    #[error("{path} or a directory below it has snapshots or is being copied")]
     HasSnapshots {
         /// The path of the directory.
         path: FsPath,
     },
     /// The name of the snapshot breaks a rule.
     #[error(
-        "a snapshot's name is one name of a path, without an at sign, and not {}",
+        "a snapshot name must be a valid file name, must not contain @, and must not be {}",
         limits::SNAPSHOT_DIRECTORY
     )]
     SnapshotName,
     /// There are as many snapshots, and copies under way, as are possible.
-    #[error("there are {} snapshots, more are not possible", limits::SNAPSHOTS_MAX)]
+    #[error("the cluster has reached the limit of {} snapshots", limits::SNAPSHOTS_MAX)]
     TooManySnapshots,
     /// The directory would hold more than its quota allows.
-    #[error("the quota of {directory} is {limit} {}: {used} are used{}, and {needed} more are needed", what(.is_bytes), under_way(.reserved))]
+    #[error("the quota of {directory} is {limit} {}, with {used} used{}, and this operation needs {needed} \
+        more", what(.is_bytes), under_way(.reserved))]
     QuotaExceeded {
         /// The directory.
         directory: FsPath,
@@ -452,11 +469,11 @@ pub enum Refusal {
         needed: u64,
     },
     /// The quota limits neither bytes nor entries.
-    #[error("a quota limits bytes, entries or both")]
+    #[error("a quota needs a limit on bytes, entries or both")]
     NoLimit,
     /// The path leads over too many symlinks or names, perhaps in a circle.
     #[error(
-        "{path} leads over more than {} symbolic links, or {} names",
+        "resolving {path} exceeds the limit of {} symlinks or {} path components",
         limits::LINKS_MAX,
         limits::WALK_NAMES_MAX
     )]
@@ -466,43 +483,44 @@ pub enum Refusal {
     },
     /// The target of the symlink breaks a rule.
     #[error(
-        "the target of a symbolic link has 1 to {} bytes, none of them zero, and no name of more than {}",
+        "a symlink target must be 1 to {} bytes long, with no NUL bytes and no component longer than {} bytes",
         limits::PATH_BYTES_MAX,
         limits::NAME_BYTES_MAX
     )]
     LinkTarget,
     /// The file has other extents than those that were to be compacted.
-    #[error("file {file} has other extents by now than those that were to be merged")]
+    #[error("the extents of file {file} have changed since the compaction was planned")]
     ExtentsChanged {
         /// The file.
         file: Ino,
     },
     /// The sum of all files' lengths would exceed what can be counted.
-    #[error(
-        "all files together would have more than {} bytes; holes in files count, too",
-        u64::MAX
-    )]
+    #[error("the total size of all files, including holes, would exceed {} bytes", u64::MAX)]
     TooManyBytes,
     /// The place does not hold what the client has demanded.
-    #[error("the precondition does not hold: {} is there", .found.map_or_else(|| "nothing".to_owned(), |found| format!("version {found}")))]
+    #[error("the precondition failed: found {} at that \
+        path", .found.map_or_else(|| "nothing".to_owned(), |found| format!("version {found}")))]
     PreconditionFailed {
         /// What is there.
         found: Option<FileVersion>,
     },
     /// The ranges of a write break a rule.
-    #[error("ranges must ascend without overlap, end within the file, and hold the bytes of their chunk")]
+    #[error(
+        "the ranges must be in ascending order, must not overlap, must end within the file, and must add up to the \
+         length of their chunk"
+    )]
     Ranges,
     /// The path leads over a symlink, which the client has forbidden.
-    #[error("{path} leads over a symbolic link")]
+    #[error("{path} passes through a symlink, which this request does not allow")]
     Symlink {
         /// The path that was asked for.
         path: FsPath,
     },
     /// A range cannot be copied by reference.
-    #[error("the range must lie within one extent, or consist of whole ones that have its checksum")]
+    #[error("the range must be within one extent, or consist of whole extents that match its checksum")]
     RangeNotShared,
     /// Salvage names a chunk that it may not use.
-    #[error("chunk {chunk} was salvaged or removed meanwhile")]
+    #[error("chunk {chunk} was salvaged or removed in the meantime")]
     NotSalvageable {
         /// The chunk.
         chunk: ChunkId,
@@ -516,14 +534,14 @@ fn what(is_bytes: &bool) -> &'static str {
 fn under_way(reserved: &u64) -> String {
     match reserved {
         0 => String::new(),
-        reserved => format!(", {reserved} reserved by writes under way"),
+        reserved => format!(" and {reserved} reserved by writes in progress"),
     }
 }
 
 fn by(holder: &Option<String>) -> String {
     holder
         .as_ref()
-        .map_or_else(String::new, |holder| format!(", and {holder} is the writer now"))
+        .map_or_else(String::new, |holder| format!(", and {holder} now holds the lease"))
 }
 
 impl Refusal {

@@ -26,10 +26,10 @@ pub fn says_newer(text: &str) -> bool {
 #[derive(Debug, thiserror::Error)]
 pub enum RowsError {
     /// The store could not be read.
-    #[error("cannot read state rows: {0}")]
+    #[error("cannot read a metadata row: {0}")]
     Read(String),
     /// A row does not decode: the directory is damaged, or a newer release has written it.
-    #[error("state row {key} does not decode: {why}")]
+    #[error("metadata row {key} cannot be decoded: {why}")]
     Corrupt {
         /// The row's key in hexadecimal.
         key: String,
@@ -40,7 +40,7 @@ pub enum RowsError {
     #[error("the row is not in memory")]
     NotCached,
     /// A newer release has written the rows.
-    #[error("the cluster is at feature level {level}, this program knows {known}: {NEWER_HELP}")]
+    #[error("the cluster is at feature level {level}, but this release supports only level {known}: {NEWER_HELP}")]
     Newer {
         /// The cluster's feature level.
         level: u32,

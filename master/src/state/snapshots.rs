@@ -225,7 +225,7 @@ pub(super) fn prune(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
 /// Returns the path of a live directory.
 fn path_of(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
     let path = lookup::path_of(rows, ino)?.and_then(|path| FsPath::parse(&path).ok());
-    path.ok_or_else(|| key::corrupt(&InodeKey(ino).encode(), "no path leads to it"))
+    path.ok_or_else(|| key::corrupt(&InodeKey(ino).encode(), "it cannot be reached from the root directory"))
 }
 
 /// Returns what clients are told about a snapshot.

@@ -288,7 +288,12 @@ fn copy_inode(
             });
         }
         Body::Link { target } => row.bytes = row.bytes.saturating_add(target.len() as u64),
-        Body::Upload(_) => return Err(key::corrupt(&InodeKey(source).encode(), "an upload has a name")),
+        Body::Upload(_) => {
+            return Err(key::corrupt(
+                &InodeKey(source).encode(),
+                "a directory entry refers to an unfinished upload",
+            ));
+        }
     }
     let modified_ms = if row.keep_times { modified_ms } else { wall_ms };
     let copy = Inode::new(body, mode, modified_ms, tx.moment());

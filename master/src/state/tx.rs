@@ -217,7 +217,7 @@ fn new_replica(counters: &mut Counters, server: ServerId) -> Option<Replica> {
 }
 
 fn exhausted() -> RowsError {
-    key::corrupt(&CountersKey.encode(), "a counter has reached its end")
+    key::corrupt(&CountersKey.encode(), "a counter has overflowed")
 }
 
 /// Refuses a list of `asked` items if that is above `limit`.

@@ -16,8 +16,8 @@ pub fn state_hash(view: &View) -> Result<String, RowsError> {
     let mut hash = Sha256::new();
     let mut feed = |bytes: &[u8]| {
         let length = u32::try_from(bytes.len()).map_err(|_| RowsError::Corrupt {
-            key: "of any row".to_owned(),
-            why: format!("{} bytes are more than a row may have", bytes.len()),
+            key: "(unknown)".to_owned(),
+            why: format!("{} bytes exceeds the maximum row size", bytes.len()),
         })?;
         hash.update(length.to_be_bytes());
         hash.update(bytes);

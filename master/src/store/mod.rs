@@ -38,7 +38,7 @@ pub enum StoreError {
         source: std::io::Error,
     },
     /// RocksDB failed.
-    #[error("cannot {action} the state rows in {path}: {source}")]
+    #[error("cannot {action} the metadata database in {path}: {source}")]
     Database {
         /// What was tried, as a verb.
         action: &'static str,
@@ -48,7 +48,10 @@ pub enum StoreError {
         source: rocksdb::Error,
     },
     /// The content is not what was written.
-    #[error("{path} is damaged: {why}; replace this master under a new id")]
+    #[error(
+        "{path} is damaged: {why}; replace this master with an empty one that has a new id (see `gabion admin raft add \
+         --help`)"
+    )]
     Damaged {
         /// The damaged file or directory.
         path: PathBuf,

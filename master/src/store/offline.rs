@@ -52,7 +52,7 @@ pub enum OfflineError {
         source: RowsError,
     },
     /// A log entry's command does not decode.
-    #[error("the command in log entry {index} does not decode: {why}")]
+    #[error("the command in log entry {index} cannot be decoded: {why}")]
     Command {
         /// The entry's index.
         index: u64,
@@ -60,7 +60,10 @@ pub enum OfflineError {
         why: String,
     },
     /// Log and rows cannot belong together.
-    #[error("the rows are applied up to {applied}, but the log begins at {first}: entries between are lost")]
+    #[error(
+        "the metadata is applied up to log entry {applied}, but the log starts at entry {first}, so the entries in \
+         between are lost"
+    )]
     Gap {
         /// Index up to which the log is applied to the rows.
         applied: u64,
@@ -100,7 +103,12 @@ pub fn verify(
     drop(log);
 
     let root = dir.join(crate::raft::STATE_DIR);
-    let missing = || StoreError::damaged(root.join("CURRENT"), "the pointer to the current rows is missing");
+    let missing = || {
+        StoreError::damaged(
+            root.join("CURRENT"),
+            "this file, which identifies the current metadata database, is missing",
+        )
+    };
     let number = states::current_number(&root)?.ok_or_else(missing)?;
     let path = root.join(number.to_string());
     let db = std::sync::Arc::new(StateDb::open_read_only(&path, &Memory::new(MemoryLimits::default()))?);

@@ -60,7 +60,7 @@ impl Drop for Cleanup {
             && let Err(error) = durable::remove_dir(&self.path)
         {
             // Harmless: the next start removes it.
-            tracing::warn!(%error, "cannot remove replaced state rows");
+            tracing::warn!(%error, "cannot remove an obsolete metadata database");
         }
     }
 }

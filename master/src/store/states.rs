@@ -32,7 +32,7 @@ pub(crate) fn current_number(root: &Path) -> Result<Option<u64>, StoreError> {
     };
     let text = String::from_utf8_lossy(&bytes);
     let number = text.trim_end().parse().map(Some);
-    number.map_err(|_| StoreError::damaged(path, format!("{text:?} is no number")))
+    number.map_err(|_| StoreError::damaged(path, format!("{text:?} is not a number")))
 }
 
 /// Fails if there are rows although the pointer is missing. The pointer is written before the first row, so it was lost
@@ -40,7 +40,7 @@ pub(crate) fn current_number(root: &Path) -> Result<Option<u64>, StoreError> {
 fn refuse_data_without_pointer(root: &Path) -> Result<(), StoreError> {
     for name in durable::list(root)? {
         if name.parse::<u64>().is_ok() && root.join(&name).join("CURRENT").exists() {
-            let why = format!("the pointer is missing though rows exist in {name}/");
+            let why = format!("this file is missing, although there is a metadata database in {name}/");
             return Err(StoreError::damaged(pointer(root), why));
         }
     }
@@ -66,7 +66,7 @@ impl States {
             // RocksDB would create an empty one, and this master would have forgotten what it applied.
             return Err(StoreError::damaged(
                 current,
-                "the directory the pointer names is missing",
+                "the file CURRENT refers to this directory, but it is missing",
             ));
         }
         for name in durable::list(root)? {
@@ -103,7 +103,10 @@ impl States {
         let db = StateDb::open(&target, &self.memory)?;
         let found = db.applied()?;
         if found != *expected {
-            let why = format!("it should hold {:?}, it holds {:?}", expected.last, found.last);
+            let why = format!(
+                "it should end at log entry {:?}, but it ends at {:?}",
+                expected.last, found.last
+            );
             return Err(StoreError::damaged(target, why));
         }
         durable::write_file(&pointer(&self.root), format!("{number}\n").as_bytes())?;

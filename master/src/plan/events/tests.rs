@@ -122,7 +122,7 @@ fn a_mute_ends_in_time_and_covers_no_other_server() {
     assert_eq!(leader.see(1, &["c3"]), "c3|unmuted: the finding got worse");
     leader.mute();
     assert_eq!(leader.see(59, &["c3"]), "");
-    assert_eq!(leader.see(1, &["c3"]), "unmuted: its time is over");
+    assert_eq!(leader.see(1, &["c3"]), "unmuted: the mute has expired");
 }
 
 #[test]

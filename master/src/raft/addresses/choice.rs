@@ -13,7 +13,7 @@ pub(super) async fn check<Probed: Future<Output = Result<(), String>>>(
     probe: impl Fn(String) -> Probed,
 ) -> Result<(), String> {
     let reached = probe(own.address.clone()).await;
-    reached.map_err(|why| format!("the leader does not reach it there: {why}"))?;
+    reached.map_err(|why| format!("the leader cannot reach it at that address: {why}"))?;
     if own.is_advertised {
         return Ok(());
     }
@@ -21,7 +21,9 @@ pub(super) async fn check<Probed: Future<Output = Result<(), String>>>(
     for _ in 0..2 {
         if probe(recorded.to_owned()).await.is_ok() {
             return Err(
-                "the recorded address still works, and only an _advertise setting replaces such an address".into(),
+                "the recorded address still works; to replace a working address, set raft_advertise or \
+                client_advertise"
+                    .into(),
             );
         }
     }

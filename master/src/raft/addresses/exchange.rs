@@ -52,7 +52,7 @@ async fn exchange(links: &Arc<PeerConnections>, id: u64, node: &MasterNode) {
         Ok::<_, WireError>(())
     };
     if let Err(error) = exchanged.await {
-        tracing::debug!(peer = id, %error, "cannot exchange profiles");
+        tracing::debug!(peer = id, %error, "cannot exchange addresses and settings with another master");
     }
 }
 

@@ -64,14 +64,17 @@ impl RaftHandle {
             let Some(own) = own else { continue };
             // The leader may be unable to reach a client address that works for clients, as behind a NAT.
             let checked = if role == Role::Client && !own.is_advertised && report.raft.is_none() {
-                Err("only client_advertise changes the client address of a master that has not moved".to_owned())
+                Err(
+                    "the raft address has not changed, so you must set client_advertise to change the client address"
+                        .to_owned(),
+                )
             } else {
                 choice::check(own, address, |address| self.probe(report, role, address)).await
             };
             match checked {
                 Ok(()) => address.clone_from(&own.address),
                 Err(why) => refusals.push(format!(
-                    "m{} keeps the {kind} address {address}, although its configuration says {}: {why}",
+                    "m{} keeps the {kind} address {address}, although its configuration specifies {}: {why}",
                     report.id, own.address
                 )),
             }
@@ -88,7 +91,7 @@ impl RaftHandle {
         // The second half identifies the process, at both of its addresses.
         match connection.peer().introduction.incarnation.0[8..] == report.incarnation.0[8..] {
             true => Ok(()),
-            false => Err("another process with the same id answers there".to_owned()),
+            false => Err("another process with the same master id is listening at that address".to_owned()),
         }
     }
 
@@ -102,7 +105,7 @@ impl RaftHandle {
         let members = current.membership();
         // `SetNodes` would add a master that was removed meanwhile as a learner.
         if members.get_node(&report.id) != Some(&report.recorded) || members.get_joint_config().len() > 1 {
-            return Err(ProposeError::RetrySoon("the membership is changing".to_owned()));
+            return Err(ProposeError::RetrySoon("a membership change is in progress".to_owned()));
         }
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: *current.log_id(),

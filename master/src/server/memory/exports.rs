@@ -29,7 +29,7 @@ impl Drop for Export {
     fn drop(&mut self) {
         if let Err(error) = durable::remove_dir(&self.path) {
             // The next start removes it.
-            tracing::warn!(%error, "cannot remove the copy of the state that a backup has read");
+            tracing::warn!(%error, "cannot remove the temporary metadata copy of a backup");
         }
     }
 }

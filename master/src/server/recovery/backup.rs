@@ -69,10 +69,11 @@ impl Master {
 
     fn export_is_gone(&self) -> WireError {
         let message = format!(
-            "m{} no longer has the copy of its state that this backup was reading",
+            "m{} no longer has the metadata copy that this backup was reading",
             self.id
         );
-        WireError::new(ErrorCode::Unreachable, message).help("run the backup again; it keeps what it has copied")
+        WireError::new(ErrorCode::Unreachable, message)
+            .help("run the backup again; files that were already copied are kept")
     }
 
     /// Begins the copy `number` once the log is applied up to `index`. Returns its files from `first` on when it is ready.
@@ -173,7 +174,7 @@ fn read_part(export: &Export, file: usize, offset: u64) -> Result<Vec<u8>, WireE
 fn cannot_export(error: impl std::fmt::Display) -> WireError {
     WireError::new(
         ErrorCode::DiskFailed,
-        format!("the master cannot copy its state: {error}"),
+        format!("the master cannot copy its metadata for the backup: {error}"),
     )
     .action(Action::GiveUp)
     .help("check that master's disk")

@@ -42,7 +42,7 @@ impl Master {
         let error = WireError::new(ErrorCode::NoLeader, describe_overruled(own, theirs));
         Err(error
             .action(Action::Retry { after_ms: 100 })
-            .help("see: gabion admin health"))
+            .help("run `gabion admin health` for details"))
     }
 
     /// Returns what the health checks need to know about backups and restores.

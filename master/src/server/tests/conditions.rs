@@ -122,7 +122,7 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
         }
         let refused = servers[leaving_at].beat().await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::StaleDirectory);
-        assert!(refused.report().contains("empty directory"), "{}", refused.report());
+        assert!(refused.report().contains("empty directories"), "{}", refused.report());
         let polling = Polling::until("the server is removed");
         while server_status(&mut operator, leaving).await.is_some() {
             polling.pause().await;

@@ -29,7 +29,7 @@ fn a_repeated_command_runs_once() {
         );
         let again = client.run(mkdir("/a")).await.unwrap_err();
         assert_eq!(again.code, ErrorCode::Exists, "another command is told the truth");
-        assert!(again.message.starts_with("cannot make directory /a"), "{again}");
+        assert!(again.message.starts_with("cannot create the directory /a"), "{again}");
         let found = client.peer.ask(&stat("/a")).await.unwrap();
         assert!(matches!(found, Response::Entry(entry) if entry.kind == EntryKind::Directory));
         let missing = client.peer.ask(&stat("/b")).await.unwrap_err();

@@ -129,7 +129,7 @@ fn a_master_is_added_and_removed_once_and_its_id_is_burnt() {
         assert_eq!(again.code, ErrorCode::NotFound, "{}", again.report());
         let burnt = operator.ask(&add(4)).await.unwrap_err();
         assert_eq!(burnt.code, ErrorCode::Conflict, "{}", burnt.report());
-        assert!(burnt.report().contains("never used again"), "{}", burnt.report());
+        assert!(burnt.report().contains("cannot be reused"), "{}", burnt.report());
         fourth.abort().await;
         for master in masters.into_iter().flatten() {
             master.stop().await;

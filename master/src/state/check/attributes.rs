@@ -10,10 +10,12 @@ impl Loaded {
     pub(super) fn check_attributes(&self, report: &mut Report) {
         for (AttributesKey(ino), attributes) in self.all() {
             if self.inodes.get(&ino).is_none_or(is_upload) {
-                report.find(format!("inode {ino} has attributes, and is no file or directory"));
+                report.find(format!("inode {ino} has attributes, but is not a file or directory"));
             }
             if attributes.is_empty() || attributes.bytes() > limits::ATTRIBUTES_BYTES_MAX {
-                report.find(format!("the attributes of inode {ino} are none, or too many"));
+                report.find(format!(
+                    "the attributes of inode {ino} are empty or exceed the size limit"
+                ));
             }
         }
     }

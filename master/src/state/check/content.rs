@@ -74,17 +74,17 @@ impl Loaded {
             walked.reach(content.length);
             if !walked.is(content) && !self.is_coming_apart(*ino) {
                 report.find(format!(
-                    "file {ino} says {content:?}, its {} extents have {} bytes with CRC {:08x}{}{}",
+                    "file {ino} is recorded as {content:?}, but its {} extents have {} bytes with CRC {:08x}{}{}",
                     walked.extents,
                     walked.whole.len(),
                     walked.whole.crc(),
-                    if walked.overlaps { ", and overlap" } else { "" },
-                    if walked.holes > 0 { ", and a gap" } else { "" },
+                    if walked.overlaps { ", and they overlap" } else { "" },
+                    if walked.holes > 0 { ", and they leave a gap" } else { "" },
                 ));
             }
         }
         for ino in files.keys() {
-            report.find(format!("extents belong to inode {ino}, which is no file"));
+            report.find(format!("inode {ino} has extents, but is not a file"));
         }
     }
 
@@ -93,13 +93,13 @@ impl Loaded {
         let wrong = match self.chunks.get(&extent.chunk) {
             None => "is missing",
             Some(chunk) if chunk.phase != Phase::Sealed => "is not sealed",
-            Some(chunk) if extent.chunk_offset.saturating_add(extent.length) > chunk.length => "is shorter",
-            Some(chunk) if extent.length == chunk.length && extent.crc != Some(chunk.crc) => "has another CRC",
-            Some(_) if extent.length == 0 => "has nothing of it",
+            Some(chunk) if extent.chunk_offset.saturating_add(extent.length) > chunk.length => "is too short",
+            Some(chunk) if extent.length == chunk.length && extent.crc != Some(chunk.crc) => "has a different CRC",
+            Some(_) if extent.length == 0 => "contributes no bytes to it",
             Some(_) => return,
         };
         report.find(format!(
-            "file {ino} at {offset} lies in chunk {}, which {wrong}",
+            "the extent of file {ino} at offset {offset} refers to chunk {}, which {wrong}",
             extent.chunk
         ));
     }
@@ -117,7 +117,7 @@ impl Loaded {
             let found = degraded.get(ino).copied().unwrap_or(0);
             if content.degraded != found {
                 report.find(format!(
-                    "file {ino} counts {} degraded chunks, {found} are",
+                    "file {ino} records {} degraded chunks, but has {found}",
                     content.degraded
                 ));
             }
@@ -128,7 +128,7 @@ impl Loaded {
     pub(super) fn check_write_leases(&self, report: &mut Report) {
         for (WriteLeaseKey(ino), _) in self.all() {
             if self.inodes.get(&ino).and_then(Inode::file).is_none() {
-                report.find(format!("inode {ino} has a write lease and is no file"));
+                report.find(format!("inode {ino} has a write lease, but is not a file"));
             }
         }
     }
@@ -138,7 +138,7 @@ impl Loaded {
     pub(super) fn check_merges(&self, report: &mut Report) {
         for (FragmentedKey(ino), _) in self.all() {
             if self.inodes.get(&ino).and_then(Inode::file).is_none() {
-                report.find(format!("inode {ino} is noted as lying in small chunks and is no file"));
+                report.find(format!("inode {ino} is marked for compaction, but is not a file"));
             }
         }
         for (CompactionKey(id), row) in self.all() {
@@ -146,7 +146,7 @@ impl Loaded {
             if !chunk.is_some_and(|chunk| chunk.owner == row.file && chunk.replicas.len() == usize::from(chunk.wanted))
             {
                 report.find(format!(
-                    "chunk {id} is made for file {}, and is not as it should be: {chunk:?}",
+                    "chunk {id} is being compacted for file {}, but has the wrong owner or replica count: {chunk:?}",
                     row.file
                 ));
             }

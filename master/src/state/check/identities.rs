@@ -10,14 +10,16 @@ impl Loaded {
     pub(super) fn check_sessions(&self, report: &mut Report) {
         let due: BTreeSet<_> = self.all::<SessionDueKey>().map(|(due, _)| due.session).collect();
         if due != self.all().map(|(SessionKey(id), _)| id).collect() {
-            report.find("sessions and the rows that end them differ".to_owned());
+            report.find("the sessions do not match their expiry rows".to_owned());
         }
         for (ReplyKey { session, slot }, Answered { sequence, .. }) in self.all() {
             if !self.has(&SessionKey(session)) {
                 report.find(format!("a reply belongs to session {session}, which is missing"));
             }
             if ReplyKey::of(session, sequence).slot != slot {
-                report.find(format!("reply {sequence} of session {session} lies in a wrong slot"));
+                report.find(format!(
+                    "reply {sequence} of session {session} is stored in the wrong slot"
+                ));
             }
         }
     }
@@ -28,18 +30,23 @@ impl Loaded {
         for (ServerKey(id), Server { name, retired, .. }) in self.all() {
             let named = self.get(&ServerNameKey(name.clone())) == Some(Named { server: id });
             if named == retired {
-                report.find(format!("c{id} has its name {name:?} and is retired, or neither"));
+                report.find(format!(
+                    "chunkserver number {id} is either retired but still owns the name {name:?}, or active but does \
+                     not own it"
+                ));
             }
         }
         for (ConditionKey(id), _) in self.all() {
             if !self.has(&ServerKey(id)) {
-                report.find(format!("c{id} has a condition and is not registered"));
+                report.find(format!(
+                    "chunkserver number {id} has an admin state, but is not registered"
+                ));
             }
         }
         for (ServerNameKey(name), Named { server: id }) in self.all() {
             if self.get(&ServerKey(id)).is_none_or(|server| server.name != name) {
                 report.find(format!(
-                    "the name {name:?} leads to c{id}, which has another or is missing"
+                    "the name {name:?} refers to chunkserver number {id}, which is missing or has a different name"
                 ));
             }
         }

@@ -25,7 +25,8 @@ impl Loaded {
             let row = self.chunks.get(&chunk);
             if row.is_some_and(|row| row.replica_state(server, number).is_some()) {
                 report.find(format!(
-                    "replica {number} of chunk {chunk} on c{server} is set aside as unknown, and its chunk names it"
+                    "replica {number} of chunk {chunk} on chunkserver number {server} is marked as unknown, but its \
+                     chunk lists it"
                 ));
             }
             let next = doubts.get(&server).map_or(StateTime(u64::MAX), |doubt| {
@@ -33,13 +34,15 @@ impl Loaded {
                 if is_ahead { StateTime(0) } else { doubt.next }
             });
             if matches!(state, Unknown::Kept { until } if next > until) {
-                report.find(format!("chunk {chunk} on c{server} is kept longer than it should be"));
+                report.find(format!(
+                    "chunk {chunk} on chunkserver number {server} is kept longer than it should be"
+                ));
             }
         }
         let stored = doubts.iter().map(|(server, doubt)| (server, &doubt.unknown));
         if !stored.eq(&counted) {
             report.find(format!(
-                "servers have {counted:?} unknown replicas, their rows say {doubts:?}"
+                "a scan finds {counted:?} unknown replicas per chunkserver, but the stored counts are {doubts:?}"
             ));
         }
     }

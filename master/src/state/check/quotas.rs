@@ -35,18 +35,20 @@ impl Loaded {
         for (QuotaKey(ino), _) in self.all() {
             found.quotas += 1;
             if !self.inodes.get(&ino).is_some_and(Inode::is_directory) {
-                report.find(format!("inode {ino} has a quota and is no directory"));
+                report.find(format!("inode {ino} has a quota, but is not a directory"));
             }
         }
         for (ReservationKey(ino), held) in self.all() {
             found.reservations += 1;
             if !self.inodes.get(&ino).is_some_and(is_upload) {
-                report.find(format!("inode {ino} holds room and is no upload: {held:?}"));
+                report.find(format!(
+                    "inode {ino} has a quota reservation, but is not an upload: {held:?}"
+                ));
             }
         }
         let counted = self.get(&QuotasInUseKey).unwrap_or_default();
         if found != counted {
-            report.find(format!("there are {found:?}, {counted:?} are counted"));
+            report.find(format!("a scan finds {found:?}, but the stored counts are {counted:?}"));
         }
     }
 
@@ -59,20 +61,24 @@ impl Loaded {
     pub(super) fn check_tree_copies(&self, report: &mut Report) {
         for (FileCopyKey(ino), _) in self.all() {
             if !self.inodes.get(&ino).is_some_and(is_upload) {
-                report.find(format!("a moment is kept for inode {ino}, which is no upload"));
+                report.find(format!("a revision is pinned for inode {ino}, which is not an upload"));
             }
         }
         for (TreeCopyKey(ino), copy) in self.all() {
             let root = self.inodes.get(&copy.root);
             if root.is_none_or(|root| !root.is_directory() || root.parent.ino != Parent::NOWHERE) {
-                report.find(format!("copy {ino} builds {}, which is no hidden directory", copy.root));
+                report.find(format!(
+                    "copy {ino} is building inode {}, which is not a hidden directory",
+                    copy.root
+                ));
             }
         }
         for (ino, inode) in &self.inodes {
             let is_copy = matches!(&inode.body, Body::Upload(upload) if upload.is_tree_copy());
             if is_copy != self.has(&TreeCopyKey(*ino)) {
                 report.find(format!(
-                    "inode {ino} stands for a copy of a directory without a row, or the reverse"
+                    "inode {ino} is either a directory copy without a copy row, or has a copy row but is not a \
+                     directory copy"
                 ));
             }
         }

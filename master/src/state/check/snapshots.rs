@@ -24,7 +24,9 @@ impl Loaded {
         named.sort_unstable();
         let pinned: Vec<(Revision, Ino)> = pins.iter().map(|pin| (pin.moment, pin.root)).collect();
         if named != pinned {
-            report.find(format!("snapshots are {named:?}, those that are kept are {pinned:?}"));
+            report.find(format!(
+                "snapshots and copies need the revisions {named:?}, but the pinned revisions are {pinned:?}"
+            ));
         }
         let mut reach = SnapshotScope::new(rows);
         for (row, past) in self.all::<HistoryKey>() {
@@ -33,7 +35,7 @@ impl Loaded {
             }
             let is_seen = preserve::is_seen(&mut reach, &pins, &row.key, past.since, Some(row.until))?;
             if !is_seen && !self.has(&PruningKey) {
-                report.find(format!("no snapshot sees history row {row:02x?}"));
+                report.find(format!("history row {row:02x?} is not used by any snapshot"));
             }
         }
         for pin in &pins {
@@ -53,12 +55,12 @@ impl Loaded {
             let mut sum = Total::default();
             for (row, dentry) in all::<DentryKey>(rows, directory, at)? {
                 let Some(inode) = history::get(rows, &InodeKey(dentry.ino), at)? else {
-                    report.find(format!("a snapshot shows {row:?}, whose inode it does not"));
+                    report.find(format!("a snapshot contains {row:?}, but not its inode"));
                     continue;
                 };
                 if inode.parent.ino != directory || inode.parent.name != row.name {
                     report.find(format!(
-                        "a snapshot shows {row:?}, whose inode hangs elsewhere: {inode:?}"
+                        "a snapshot contains {row:?}, whose inode has a different parent or name: {inode:?}"
                     ));
                 }
                 count(&mut sum, &inode);
@@ -72,11 +74,15 @@ impl Loaded {
                         }
                         walked.reach(content.length);
                         if !walked.is(content) {
-                            report.find(format!("a snapshot shows {row:?} as {content:?}, its extents differ"));
+                            report.find(format!(
+                                "a snapshot records {row:?} as {content:?}, which does not match its extents"
+                            ));
                         }
                     }
                     Body::Link { .. } => {}
-                    Body::Upload(_) => report.find(format!("a snapshot shows {row:?}, an upload")),
+                    Body::Upload(_) => {
+                        report.find(format!("a snapshot contains {row:?}, which is an unfinished upload"))
+                    }
                 }
             }
             sums.push(sum);
@@ -93,7 +99,7 @@ impl Loaded {
             let stored = history::get(rows, &TotalKey(directory), at)?.unwrap_or_default();
             if (stored.files, stored.directories, stored.bytes) != (sum.files, sum.directories, sum.bytes) {
                 report.find(format!(
-                    "a snapshot's total of {directory} is {stored:?}, a scan finds {sum:?}"
+                    "the stored total of directory {directory} in a snapshot is {stored:?}, but a scan finds {sum:?}"
                 ));
             }
         }

@@ -38,19 +38,22 @@ impl Loaded {
             let is_alone = !self.trash.contains_key(ino) && rows.len() == 1;
             if !is_right || !is_alone || self.has(&TrashKey(*ino)) || self.has(&ReclaimProgressKey(*ino)) {
                 report.find(format!(
-                    "inode {ino} with {bytes} bytes waits for readers as {unlinked:?}"
+                    "deleted inode {ino} with {bytes} bytes is kept for its readers, but its rows are inconsistent: \
+                     {unlinked:?}"
                 ));
             }
         }
         for (KeptOpenKey(ino), _) in self.all() {
             if !self.unlinked.contains_key(&ino) {
-                report.find(format!("inode {ino} is kept open and is not unlinked"));
+                report.find(format!("inode {ino} is kept open, but is not unlinked"));
             }
         }
         for (ReadersKey(ino), _) in self.all() {
             let is_lost = self.trash.contains_key(&ino) || self.unlinked.contains_key(&ino);
             if !is_lost || self.has(&TrashKey(ino)) {
-                report.find(format!("inode {ino} has readers to wait for and can be found"));
+                report.find(format!(
+                    "inode {ino} is waiting for its readers to finish, but is not permanently deleted"
+                ));
             }
         }
     }
@@ -60,21 +63,25 @@ impl Loaded {
         for (ino, deadline) in &self.trash {
             if *deadline > self.now() && !self.has(&TrashKey(*ino)) {
                 report.find(format!(
-                    "inode {ino} goes at {deadline} and cannot be restored until then"
+                    "inode {ino} does not expire until {deadline}, but cannot be restored"
                 ));
             }
         }
         let mut total = TrashTotal::default();
         for (TrashKey(ino), kept) in self.all() {
             if self.trash.get(&ino) != Some(&kept.deadline) {
-                report.find(format!("inode {ino} can be restored and is not in the trash: {kept:?}"));
+                report.find(format!(
+                    "inode {ino} is listed as restorable, but is not in the trash: {kept:?}"
+                ));
             }
             if self.get(&trash::path_key(&kept)) != Some(TrashPath { ino }) {
-                report.find(format!("inode {ino} is not found by its path: {kept:?}"));
+                report.find(format!("inode {ino} is missing from the trash's path index: {kept:?}"));
             }
             total.entries += 1;
             let Some(inode) = self.inodes.get(&ino).filter(|inode| !is_upload(inode)) else {
-                report.find(format!("inode {ino} can be restored and is no file, directory or link"));
+                report.find(format!(
+                    "inode {ino} is listed as restorable, but is not a file, directory or symlink"
+                ));
                 continue;
             };
             let below = self.get(&TotalKey(ino)).filter(|_| inode.is_directory());
@@ -86,11 +93,16 @@ impl Loaded {
         }
         let paths = self.stored(TrashPathKey::ALL).count() as u64;
         if paths != total.entries {
-            report.find(format!("{} removals have {paths} rows by path", total.entries));
+            report.find(format!(
+                "the trash has {} entries, but its path index has {paths}",
+                total.entries
+            ));
         }
         let stored = self.get(&TrashTotalKey);
         if stored.unwrap_or_default() != total {
-            report.find(format!("the trash holds {stored:?} in all, a scan finds {total:?}"));
+            report.find(format!(
+                "the stored total of the trash is {stored:?}, but a scan finds {total:?}"
+            ));
         }
         self.check_taken_apart(report);
     }
@@ -100,7 +112,7 @@ impl Loaded {
     fn check_taken_apart(&self, report: &mut Report) {
         for (ReclaimProgressKey(ino), progress) in self.all() {
             if !self.is_coming_apart(ino) {
-                report.find(format!("inode {ino} is half taken apart and not due"));
+                report.find(format!("inode {ino} is partly reclaimed, but has not expired"));
             }
             let (prefix, last) = match (DentryKey::decode(&progress.last), ExtentKey::decode(&progress.last)) {
                 (Some(last), _) => (DentryKey::prefix(ino), DentryKey::new(ino, &last.name).encode()),
@@ -108,7 +120,9 @@ impl Loaded {
                 (None, None) => continue,
             };
             if self.stored(&prefix).next().is_some_and(|(first, _)| *first <= last) {
-                report.find(format!("rows of inode {ino} lie where no tick looks any more"));
+                report.find(format!(
+                    "inode {ino} has rows that reclamation has skipped and will never delete"
+                ));
             }
         }
     }

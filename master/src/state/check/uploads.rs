@@ -12,7 +12,9 @@ impl Loaded {
         for (UploadTargetKey(ino), target) in self.all() {
             let is_upload = |inode: &Inode| matches!(&inode.body, Body::Upload(upload) if !upload.is_chunk_pool());
             if !self.inodes.get(&ino).is_some_and(is_upload) {
-                report.find(format!("inode {ino} will appear in {target:?}, and is no upload"));
+                report.find(format!(
+                    "inode {ino} has the upload target {target:?}, but is not an upload"
+                ));
             }
         }
     }
@@ -26,12 +28,12 @@ impl Loaded {
             );
             if !of_path {
                 report.find(format!(
-                    "inode {} can be resumed on the way to {:?}, and is no upload to it",
+                    "inode {} is listed as a resumable upload to {:?}, but is not an upload to that path",
                     row.upload, row.path
                 ));
             }
             if !owners.insert((row.path.clone(), terms.owner.to_string())) {
-                report.find(format!("{} has two uploads to resume to {:?}", terms.owner, row.path));
+                report.find(format!("{} has two resumable uploads to {:?}", terms.owner, row.path));
             }
         }
     }

@@ -52,7 +52,7 @@ impl Value for Inode {
             Some((3, rest)) => {
                 let (mut inode, changed_ms, holes): (Self, _, _) = decode_postcard(rest)?;
                 let (Body::File(content) | Body::Upload(Upload { content, .. })) = &mut inode.body else {
-                    return Err("an inode without content counts holes".to_owned());
+                    return Err("an inode without content has a hole count".to_owned());
                 };
                 content.holes = holes;
                 Ok(Self { changed_ms, ..inode })

@@ -137,7 +137,7 @@ fn decode_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 /// Returns why a value does not decode that begins with no known version.
 fn unknown_version(value: &[u8]) -> String {
     match value.first() {
-        Some(version) => format!("version {version} is not known"),
+        Some(version) => format!("unknown version {version}"),
         None => "it is empty".to_owned(),
     }
 }

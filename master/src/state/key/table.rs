@@ -46,7 +46,7 @@ macro_rules! table {
         /// # Errors
         /// A text that says what does not decode.
         pub fn row_decodes(key: &[u8], value: &[u8]) -> Result<Kind, String> {
-            let kind = Kind::of(key).ok_or("its key is of no known kind")?;
+            let kind = Kind::of(key).ok_or("its key is of an unknown kind")?;
             match (kind, key.get(1)) {
                 $((Kind::Meta, Some($fact)) => decodes::<$fact_key>(key, value),)*
                 (Kind::Meta, _) => Err("its key is malformed".to_owned()),

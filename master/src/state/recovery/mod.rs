@@ -54,7 +54,7 @@ impl RecoveryStep {
     pub(super) fn cannot(&self) -> &'static str {
         match self {
             Self::Restore { .. } => "cannot restore the masters",
-            Self::Adopt { .. } => "cannot take in replicas that were made after the backup",
+            Self::Adopt { .. } => "cannot adopt replicas that were created after the backup",
             Self::Finish => "cannot finish the restore",
             Self::BackedUp => "cannot record the backup",
         }

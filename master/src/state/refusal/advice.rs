@@ -8,41 +8,55 @@ impl Refusal {
     /// Returns what the user or operator may do next, if there is anything to say.
     pub(super) fn help(&self) -> Option<&'static str> {
         let text = match self {
-            Self::Level { .. } => "see what keeps the cluster from raising it: gabion admin upgrade status",
-            Self::NotInTrash { .. } => "see what is there: gabion trash list",
-            Self::NoPlaceToRestore { .. } => "restore it to another place with --to PATH, or make the directory first",
-            Self::PlaceTaken { .. } => "restore it under another name: --to PATH",
-            Self::ReplicaCountsDiffer { .. } => "give it as many replicas as the others have: gabion setrep",
-            Self::PreconditionFailed { .. } => "nothing was changed; see what is there: gabion stat",
-            Self::SourceChanged { .. } => "copy it again",
+            Self::Level { .. } => "run `gabion admin upgrade status` to see how to raise the feature level",
+            Self::NotInTrash { .. } => "list the trash with `gabion trash list`",
+            Self::NoPlaceToRestore { .. } => {
+                "add --parents to create the missing directories, or restore to another path with --to PATH"
+            }
+            Self::PlaceTaken { .. } => "restore to another path with --to PATH",
+            Self::ReplicaCountsDiffer { .. } => "use `gabion setrep` to give all the files the same number of replicas",
+            Self::PreconditionFailed { .. } => "nothing was changed; check the current version with `gabion stat`",
+            Self::SourceChanged { .. } => "start the copy again",
             Self::NotSalvageable { .. } => "run the same command again",
-            Self::ReplicaDiffers { .. } => "it is copied again by itself; check that server's disk",
-            Self::FileGone { .. } => "open it anew to write to what has its name now",
-            Self::Leased { .. } => "try again when that writer has closed the file, or its lease is over",
-            Self::LeaseLost { .. } => "look what is in the file, then open it again",
-            Self::TooManyPieces { .. } => "write it in smaller pieces",
+            Self::ReplicaDiffers { .. } => {
+                "the replica is copied again automatically; check the disks of that chunkserver"
+            }
+            Self::FileGone { .. } => "open the path again to write to the file that is there now",
+            Self::Leased { .. } => "try again after that client has closed the file or its lease has expired",
+            Self::LeaseLost { .. } => "check the contents of the file, then open it again",
+            Self::TooManyPieces { .. } => "split the write into smaller writes",
             Self::QuotaExceeded { reserved: 0, .. } => {
-                "remove something below it, or have an operator raise it: gabion quota set; see what is used: gabion quota get"
+                "check the usage with `gabion quota get`, then delete files in that directory or ask an operator to \
+                 raise the quota with `gabion quota set`"
             }
             Self::QuotaExceeded { .. } => {
-                "wait until writes under way have ended, remove something below it, or have an operator raise it: gabion quota set; see what is used: gabion quota get"
+                "check the usage with `gabion quota get`, then wait for the writes in progress to finish, delete files \
+                 in that directory, or ask an operator to raise the quota with `gabion quota set`"
             }
             Self::NoLimit => {
-                "say how many: gabion quota set PATH --bytes SIZE --entries N; gabion quota clear takes it away"
+                "set a limit with `gabion quota set PATH --bytes SIZE --entries N`, or remove the quota with `gabion \
+                 quota clear`"
             }
             Self::HasSnapshots { .. } => {
-                "see which: gabion snapshot list; remove them first, or keep it; a copy ends by itself"
+                "find the snapshots with `gabion snapshot list` and remove them first; if a copy is in progress, wait \
+                 for it to finish"
             }
-            Self::TooManySnapshots => "remove some: gabion snapshot list, gabion snapshot rm",
-            Self::TooManyLinks { .. } => "see whether they lead in a circle: gabion readlink",
-            Self::InSnapshot { .. } => "copy what you need out of it, and change that: gabion cp",
+            Self::TooManySnapshots => {
+                "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`"
+            }
+            Self::TooManyLinks { .. } => "check for a symlink loop with `gabion readlink`",
+            Self::InSnapshot { .. } => "copy the files out of the snapshot with `gabion cp`, and modify the copies",
             Self::ServerRemoved { .. } => {
-                "its replicas are held elsewhere: start the chunkserver with an empty directory, and it joins under a new number"
+                "the cluster no longer uses its replicas; to add the machine again, start the chunkserver with empty \
+                 directories, and it will join under a new number"
             }
-            Self::MaintenanceTime { .. } => "for longer than that, drain it: gabion admin server drain",
-            Self::BalanceStopped => "let it go on: gabion admin balance start --apply",
+            Self::MaintenanceTime { .. } => {
+                "for a longer outage, drain the chunkserver with `gabion admin server drain`"
+            }
+            Self::BalanceStopped => "resume rebalancing with `gabion admin balance start --apply`",
             Self::ServerUnknown { .. } => {
-                "keep the directory: either the masters were restored from a backup, or it is of another cluster"
+                "do not delete the chunkserver's directories: either the masters were restored from a backup, or the \
+                 directories belong to another cluster"
             }
             _ => return self.help_of_code(),
         };
@@ -52,13 +66,15 @@ impl Refusal {
     /// Returns the advice for refusals whose code is enough to know it.
     fn help_of_code(&self) -> Option<&'static str> {
         let text = match self.code() {
-            ErrorCode::Exists => "ask for replacement, or choose another name",
-            ErrorCode::NotEmpty => "ask for recursive removal, or empty it first",
-            ErrorCode::OutcomeUnknown => "look at the path to see what happened, then decide",
-            ErrorCode::Fenced => "begin the upload again",
-            ErrorCode::ChecksumMismatch => "upload again; if it repeats, suspect the client's memory",
+            ErrorCode::Exists => "choose another name, or use the option that replaces an existing file",
+            ErrorCode::NotEmpty => "empty the directory first, or remove it recursively",
+            ErrorCode::OutcomeUnknown => "check whether the change was made before you try again",
+            ErrorCode::Fenced => "start the upload again",
+            ErrorCode::ChecksumMismatch => {
+                "upload the file again; if the error persists, check the client machine for faulty memory"
+            }
             ErrorCode::StaleDirectory => {
-                "start the chunkserver with its newest directory, or with an empty one under a new name"
+                "start the chunkserver with its most recent directories, or with empty directories and a new name"
             }
             _ => return None,
         };
