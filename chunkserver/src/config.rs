@@ -93,7 +93,7 @@ pub enum SettingsError {
     #[error(transparent)]
     Load(#[from] ConfigError),
     /// They make no sense.
-    #[error("the configuration is wrong: {key} {why}")]
+    #[error("invalid configuration: {key} {why}")]
     Check {
         /// Which setting.
         key: &'static str,
@@ -161,40 +161,52 @@ impl Config {
     /// [`SettingsError::Check`] for the first setting that cannot be.
     pub fn check(&self) -> Result<(), SettingsError> {
         if self.name.is_empty() || self.name.len() > 64 || !self.name.bytes().all(is_name_byte) {
-            return wrong("name", "must be 1 to 64 letters, digits, dots, dashes or underscores");
+            return wrong(
+                "name",
+                "must consist of 1 to 64 letters, digits, dots, dashes or underscores",
+            );
         }
         if self.dirs.is_empty() {
-            return wrong("dirs", "names no directory: give one for each disk");
+            return wrong("dirs", "is empty; list one directory for each disk");
         }
         if (1..self.dirs.len()).any(|i| self.dirs[..i].contains(&self.dirs[i])) {
-            return wrong("dirs", "names a directory twice");
+            return wrong("dirs", "lists the same directory twice");
         }
         if let Some((inner, outer)) = storage::nested_in_own_files(&self.dirs) {
             let (inner, outer) = (inner.display(), outer.display());
-            let why = format!("names {inner}, where the disk {outer} keeps its own files: choose another directory");
+            let why = format!(
+                "lists {inner}, which the data directory {outer} uses for its own files; choose another directory"
+            );
             return wrong("dirs", why);
         }
         match (&self.key_file, self.insecure) {
             (None, false) => {
-                let why = "is missing: issue one with `gabion-master keys issue`, or set insecure = true on loopback";
+                let why = "is not set; issue a key with `gabion-master keys issue`, or set insecure = true to run \
+                           without a key on a loopback address";
                 return wrong("key_file", why);
             }
-            (Some(_), true) => return wrong("insecure", "excludes key_file: remove one"),
+            (Some(_), true) => {
+                return wrong(
+                    "insecure",
+                    "cannot be combined with key_file; remove one of the two settings",
+                );
+            }
             (None, true) if !is_loopback(&self.listen) => {
-                let why = "is not a loopback address: without a key a server listens on loopback only; set key_file";
+                let why = "must be a loopback address when insecure = true; to listen on another address, remove \
+                           insecure and set key_file";
                 return wrong("listen", why);
             }
             (None, true) | (Some(_), false) => {}
         }
         self.check_addresses()?;
         if self.write_memory.0 < 4 << 20 || self.write_memory.0 > 16 << 30 {
-            return wrong("write_memory", "must be 4MiB to 16GiB");
+            return wrong("write_memory", "must be between 4MiB and 16GiB");
         }
         if !(1_000..=400 * 24 * 3600 * 1000).contains(&self.scrub_period.millis()) {
-            return wrong("scrub_period", "must be 1s to 400d");
+            return wrong("scrub_period", "must be between 1s and 400d");
         }
         if !(64 << 10..=16 << 30).contains(&self.scrub_rate.0) {
-            return wrong("scrub_rate", "must be 64KiB to 16GiB, which is read in one second");
+            return wrong("scrub_rate", "must be between 64KiB and 16GiB (per second)");
         }
         Ok(())
     }
@@ -206,8 +218,9 @@ impl Config {
         let remote = self.masters.iter().find(|master| !names_loopback(master))?;
         names_loopback(self.address()).then(|| {
             format!(
-                "this server advertises the loopback address {}, but the master {remote} has none; clients on other \
-                 machines cannot reach it unless you set advertise to this machine's name",
+                "this chunkserver advertises the loopback address {}, but the master {remote} appears to be on \
+                 another machine; set advertise to this machine's host name and port, or clients on other machines \
+                 will not be able to connect",
                 self.address()
             )
         })
@@ -215,10 +228,16 @@ impl Config {
 
     fn check_addresses(&self) -> Result<(), SettingsError> {
         if port_of(&self.listen).is_none() {
-            return wrong("listen", format!("{:?} is not host:port", self.listen));
+            return wrong(
+                "listen",
+                format!("must have the form host:port, but is {:?}", self.listen),
+            );
         }
         if port_of(self.address()).is_none_or(|port| port == 0) {
-            let why = format!("{:?} is not host:port with a port from 1 to 65535", self.address());
+            let why = format!(
+                "must have the form host:port with a port from 1 to 65535, but is {:?}",
+                self.address()
+            );
             return wrong("advertise", why);
         }
         if host_of(self.address())
@@ -226,15 +245,21 @@ impl Config {
             .is_ok_and(|ip: IpAddr| ip.is_unspecified())
         {
             let address = self.address();
-            let why = format!("{address:?} is no address others can reach: set this machine's name");
+            let why = format!(
+                "must not be the wildcard address {address:?}, because other machines cannot connect to it; set \
+                 advertise to this machine's host name and port"
+            );
             return wrong("advertise", why);
         }
         if self.masters.is_empty() || self.masters.len() > 32 {
-            return wrong("masters", "must name 1 to 32 client addresses of masters");
+            return wrong("masters", "must list the client addresses of 1 to 32 masters");
         }
         let is_wrong = |address: &&String| port_of(address).is_none_or(|port| port == 0);
         match self.masters.iter().find(is_wrong) {
-            Some(address) => wrong("masters", format!("names {address:?}, which is not host:port")),
+            Some(address) => wrong(
+                "masters",
+                format!("contains {address:?}, which does not have the form host:port"),
+            ),
             None => Ok(()),
         }
     }

@@ -48,7 +48,7 @@ pub(crate) async fn serve(
             frame = incoming.recv() => {
                 let Some(frame) = frame else { break };
                 if let Err(error) = session.apply(frame) {
-                    tracing::warn!(peer = %connection.peer(), %error, "closing a connection that breaks the protocol");
+                    tracing::warn!(peer = %connection.peer(), %error, "closing connection after a protocol violation");
                     break;
                 }
             }
@@ -82,7 +82,7 @@ impl ConnectionHandler {
                 self.deliver(frame);
                 Ok(())
             }
-            other => Err(broken(&format!("a frame of kind {other:?}"))),
+            other => Err(broken(&format!("unexpected frame of kind {other:?}"))),
         }
     }
 
@@ -95,7 +95,10 @@ impl ConnectionHandler {
         };
         if !inbox.put(frame) {
             if !inbox.is_closed() {
-                tracing::warn!(peer = %self.connection.peer(), stream = id, "a writer sends beyond its window and loses its stream");
+                tracing::warn!(
+                    peer = %self.connection.peer(), stream = id,
+                    "closing write stream: the writer exceeded its flow control window"
+                );
             }
             self.streams.remove(&id);
         }
@@ -110,7 +113,7 @@ impl ConnectionHandler {
         // The protocol's limit is the same for the peer: one that exceeds it breaks the protocol.
         let room = Arc::clone(&self.room)
             .try_acquire_owned()
-            .map_err(|_| broken("too many requests at a time"))?;
+            .map_err(|_| broken("too many concurrent requests"))?;
         let stream = frame.stream;
         if self.stopping {
             self.spawn(Operation::Other, room, stream, async { Err(stopping()) });
@@ -131,7 +134,7 @@ impl ConnectionHandler {
                 self.streams.retain(|_, inbox| !inbox.is_closed());
                 let (inbox, reader) = Inbox::new();
                 if self.streams.insert(stream, inbox).is_some() {
-                    return Err(broken("a stream is opened twice"));
+                    return Err(broken("the same stream was opened twice"));
                 }
                 let writer = Writer {
                     connection: self.connection.clone(),
@@ -235,13 +238,13 @@ impl ConnectionHandler {
                     if asker.role == Role::Client {
                         return Err(WireError::new(
                             ErrorCode::WrongRole,
-                            format!("{asker} may not read hints"),
+                            format!("{asker} is not allowed to read salvage hints"),
                         ));
                     }
                     describe(&pipeline, &token).await.map(Response::Replica)
                 });
             }
-            Request::Hints(_) => return Err(broken("hints without a write")),
+            Request::Hints(_) => return Err(broken("salvage hints were sent without a write request")),
             Request::ListReplicas {
                 after,
                 owner_max,
@@ -251,8 +254,11 @@ impl ConnectionHandler {
                 self.spawn(Operation::Other, room, stream, async move {
                     // The records name files, and no token limits which of them are listed.
                     if asker.role != Role::Operator {
-                        let error = WireError::new(ErrorCode::WrongRole, format!("{asker} may not list replicas"));
-                        return Err(error.help("use an operator's key: gabion-master keys issue --role operator"));
+                        let error =
+                            WireError::new(ErrorCode::WrongRole, format!("{asker} is not allowed to list replicas"));
+                        return Err(error.help(
+                            "use an operator key; you can issue one with `gabion-master keys issue --role operator`",
+                        ));
                     }
                     let page = pipeline.store.list_replicas(after, owner_max, limit as usize).await?;
                     Ok(Response::Replicas(page))
@@ -332,10 +338,10 @@ async fn read(
 fn refusal(pipeline: &Pipeline, grant: &Grant, error: &DiskError) -> WireError {
     if matches!(error, DiskError::Missing { .. }) && pipeline.store.was_dropped(grant.chunk, grant.replica) {
         let message = format!(
-            "cannot read chunk {}: the masters had this replica removed",
+            "cannot read chunk {}: this replica was deleted on the masters' instruction",
             grant.chunk
         );
-        return WireError::new(ErrorCode::BadToken, message).help("ask a master where it is");
+        return WireError::new(ErrorCode::BadToken, message).help("ask a master for the chunk's current location");
     }
     error.to_wire()
 }
@@ -362,11 +368,11 @@ async fn reply(connection: &Connection, stream: u64, answer: &Answer<Response>) 
 /// Logs a reply that could not be sent: the peer is gone and does not miss it.
 fn ignore_lost(sent: Result<(), WireError>) {
     if let Err(error) = sent {
-        tracing::debug!(%error, "an answer found nobody");
+        tracing::debug!(%error, "cannot send reply: the peer has disconnected");
     }
 }
 
 /// Returns the error for a peer that broke the protocol.
 fn broken(what: &str) -> WireError {
-    WireError::new(ErrorCode::Protocol, format!("the peer broke the protocol: {what}"))
+    WireError::new(ErrorCode::Protocol, format!("protocol violation by the peer: {what}"))
 }

@@ -38,7 +38,7 @@ impl Source for ChunkserverSource {
         } else if let Some(obstacle) = self.pipeline.masters.obstacle() {
             return Err(obstacle);
         } else if self.pipeline.masters.standing().is_err() {
-            "it has not registered with a leading master yet"
+            "it has not registered with the leader yet"
         } else {
             return Ok(());
         };
@@ -54,30 +54,30 @@ impl Source for ChunkserverSource {
         for (operation, durations) in counters.operations() {
             let (name, help) = (
                 "gabion_chunkserver_request_duration_seconds",
-                "Time for a request or a batch",
+                "Time taken to handle a request or a batch of requests",
             );
             scrape.histogram(name, help, &[("operation", operation)], durations);
         }
         counters.failures.measure(scrape);
         let read = scrape.counter(
             "gabion_chunkserver_read_bytes",
-            "Bytes read for clients, and for new replicas",
+            "Bytes read for clients and for replication",
         );
         read.with(&[("purpose", "client")], counters.client_bytes.load(Relaxed));
         read.with(&[("purpose", "replication")], counters.replication_bytes.load(Relaxed));
         scrape
-            .gauge("gabion_chunkserver_write_streams", "Chunks that are being written")
+            .gauge("gabion_chunkserver_write_streams", "Number of chunks being written")
             .is(self.pipeline.streams.load(Relaxed));
         scrape
             .gauge(
                 "gabion_chunkserver_write_memory_free_bytes",
-                "What is left of write_memory",
+                "Unused bytes of the write_memory budget",
             )
             .is(self.pipeline.memory_left());
         scrape
             .gauge(
                 "gabion_heartbeat_timestamp_seconds",
-                "When a leader last answered a heartbeat",
+                "Unix time at which the leader last answered a heartbeat",
             )
             .is(counters.heartbeat_seconds.load(Relaxed));
         measure_connections(scrape, &self.connections);
@@ -98,18 +98,22 @@ impl ChunkserverSource {
         for (name, help, value) in [
             (
                 "gabion_scrub_pass_timestamp_seconds",
-                "When the last whole pass ended",
+                "Unix time at which the last complete scrub pass ended",
                 ended,
             ),
             (
                 "gabion_scrub_pass_bytes",
-                "Bytes to read in this pass",
+                "Total bytes to read in the current scrub pass",
                 pass.bytes_total,
             ),
-            ("gabion_scrub_done_bytes", "Bytes read in this pass", pass.bytes_done),
+            (
+                "gabion_scrub_done_bytes",
+                "Bytes read so far in the current scrub pass",
+                pass.bytes_done,
+            ),
             (
                 "gabion_scrub_damaged_replicas",
-                "Damage found in this pass",
+                "Number of damaged replicas found in the current scrub pass",
                 pass.damaged,
             ),
         ] {
@@ -121,13 +125,28 @@ impl ChunkserverSource {
         for info in self.pipeline.store.disk_infos() {
             let disk = ("disk", info.directory.as_str());
             for (name, help, value) in [
-                ("gabion_disk_size_bytes", "Size of the file system", info.bytes_total),
-                ("gabion_disk_free_bytes", "Space for new replicas", info.bytes_free),
-                ("gabion_disk_replicas", "Replicas on the disk", info.copies.unwrap_or(0)),
+                (
+                    "gabion_disk_size_bytes",
+                    "Size of the disk's file system",
+                    info.bytes_total,
+                ),
+                (
+                    "gabion_disk_free_bytes",
+                    "Free space available for new replicas",
+                    info.bytes_free,
+                ),
+                (
+                    "gabion_disk_replicas",
+                    "Number of replicas on the disk",
+                    info.copies.unwrap_or(0),
+                ),
             ] {
                 scrape.gauge(name, help).with(&[disk], value);
             }
-            let states = scrape.gauge("gabion_disk_state", "1 for the state that the disk is in");
+            let states = scrape.gauge(
+                "gabion_disk_state",
+                "1 for the disk's current state, 0 for the other states",
+            );
             for (label, state) in DISK_STATES {
                 states.with(&[disk, ("state", label)], info.state == state);
             }
@@ -136,15 +155,15 @@ impl ChunkserverSource {
             let directory = disk.dir.to_string_lossy();
             let labels = [("disk", &*directory)];
             scrape
-                .counter("gabion_disk_written_bytes", "Bytes of the replicas that were stored")
+                .counter("gabion_disk_written_bytes", "Bytes of replica data written to the disk")
                 .with(&labels, disk.counters.written_bytes.load(Relaxed));
             scrape
                 .counter(
                     "gabion_disk_errors",
-                    "Failed writes and syncs, and failures of the index",
+                    "Number of failed writes, failed syncs and index failures",
                 )
                 .with(&labels, disk.counters.errors.load(Relaxed));
-            let help = "Time until a change of the disk's index is durable";
+            let help = "Time taken to make a change to the disk's index durable";
             scrape.histogram(
                 "gabion_disk_sync_duration_seconds",
                 help,

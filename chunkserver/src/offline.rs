@@ -141,7 +141,7 @@ pub fn verify(dir: &Path) -> Result<Report, DiskError> {
     if !["disk.id", "index", "data"].iter().any(|name| dir.join(name).exists()) {
         return Err(DiskError::Identity {
             path: dir.join("disk.id"),
-            why: "this is no chunkserver's directory".to_owned(),
+            why: "this is not a chunkserver's data directory".to_owned(),
         });
     }
     let _lock = DirLock::acquire(dir)?;
@@ -150,7 +150,7 @@ pub fn verify(dir: &Path) -> Result<Report, DiskError> {
         ..Report::default()
     };
     let identity = DiskIdentity::load(dir).map_err(|error| error.to_string());
-    match identity.and_then(|identity| identity.ok_or_else(|| "it is missing".to_owned())) {
+    match identity.and_then(|identity| identity.ok_or_else(|| "the file is missing".to_owned())) {
         Ok(identity) => report.identity = Some(identity),
         Err(why) => report.add(FindingKind::Identity, None, None, Some(&dir.join("disk.id")), why),
     }
@@ -171,10 +171,22 @@ fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), Di
     })?;
     for_each_file(dir, |chunk, path| {
         match chunk {
-            None => report.add(FindingKind::Stranger, None, None, Some(path), "no chunk's file"),
+            None => report.add(
+                FindingKind::Stranger,
+                None,
+                None,
+                Some(path),
+                "unexpected file that does not belong to any chunk",
+            ),
             Some(chunk) if matches!(index.record(chunk), Ok(None)) => {
                 let kind = FindingKind::FileWithoutRecord;
-                report.add(kind, Some(chunk), None, Some(path), "a file without a record");
+                report.add(
+                    kind,
+                    Some(chunk),
+                    None,
+                    Some(path),
+                    "chunk file that is not in the index",
+                );
             }
             Some(_) => {}
         }
@@ -186,7 +198,7 @@ fn check_chunk(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: &
     match record.state {
         State::Open => report.open += 1,
         State::SetAside => {
-            let what = "found damaged by its server";
+            let what = "quarantined by the chunkserver because it was damaged";
             report.add(FindingKind::SetAside, Some(chunk), Some(record), None, what);
         }
         State::Sealed => {
@@ -214,8 +226,8 @@ fn check_sealed(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: 
             report.bytes_good += length;
             return;
         }
-        Ok(ReplicaCheck::Damaged { offset, what }) => (kind, format!("{what}, at {offset}")),
-        Ok(ReplicaCheck::Missing | ReplicaCheck::Unsealed { .. }) => (kind, "its bytes are not there".to_owned()),
+        Ok(ReplicaCheck::Damaged { offset, what }) => (kind, format!("at byte {offset}: {what}")),
+        Ok(ReplicaCheck::Missing | ReplicaCheck::Unsealed { .. }) => (kind, "the replica's data is missing".to_owned()),
         Ok(ReplicaCheck::Unreadable { what }) => (FindingKind::Unreadable, what),
         Err(error) => (FindingKind::Unreadable, error.to_string()),
     };

@@ -39,7 +39,10 @@ struct Slot {
 
 /// Returns the error for a reply of `server` that does not belong to the request.
 pub(crate) fn unexpected(server: ServerId) -> WireError {
-    WireError::new(ErrorCode::Protocol, format!("server {server} answered something else"))
+    WireError::new(
+        ErrorCode::Protocol,
+        format!("chunkserver number {server} sent an unexpected reply"),
+    )
 }
 
 impl Peers {
@@ -63,7 +66,7 @@ impl Peers {
             if slots.len() >= PEERS_MAX && !slots.contains_key(&server) {
                 return Err(WireError::new(
                     ErrorCode::Busy,
-                    "this chunkserver is connected to too many others",
+                    "this chunkserver has too many connections to other chunkservers",
                 ));
             }
             Arc::clone(slots.entry(server).or_default())

@@ -13,27 +13,41 @@ use crate::config::{Config, SettingsError};
 use crate::server::Server;
 use crate::storage;
 
-/// Keeps chunks of a Gabion cluster on the disks of this machine.
+const AFTER_HELP: &str = "\
+Examples:
+  # Run the chunkserver in the foreground
+  gabion-chunkserver --config /etc/gabion/chunkserver.toml
+  # Check the configuration without starting the chunkserver
+  gabion-chunkserver --config /etc/gabion/chunkserver.toml --check-config
+  # Override one setting for this run
+  gabion-chunkserver --config /etc/gabion/chunkserver.toml --set scrub_rate=16MiB
+  # With the chunkserver stopped, replace a lost disk with an empty directory that is listed in dirs
+  gabion-chunkserver --config /etc/gabion/chunkserver.toml --adopt-disk /disk2/gabion";
+
+/// Run a Gabion chunkserver, which stores file data on this machine's disks
 #[derive(Debug, Parser)]
-#[command(name = "gabion-chunkserver", version)]
+#[command(name = "gabion-chunkserver", version, after_help = AFTER_HELP)]
 struct Arguments {
-    /// Configuration file (TOML); GABION_CHUNKSERVER_KEY variables and --set come on top.
+    /// Configuration file (TOML). GABION_CHUNKSERVER_* environment variables override the file, and --set overrides
+    /// both
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Changes one setting; may be repeated.
+    /// Override one setting (can be repeated)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
     set: Vec<Override>,
-    /// Checks the configuration and ends.
+    /// Check the configuration and exit
     #[arg(long)]
     check_config: bool,
-    /// Prints the effective configuration and ends.
+    /// Print the effective configuration and exit
     #[arg(long)]
     print_config: bool,
-    /// Asks the running chunkserver with this configuration whether it is ready; exits 0 if so, else 1.
+    /// Check whether the running chunkserver with this configuration is ready. Exit with 0 if it is, and with 1 if it
+    /// is not
     #[arg(long)]
     probe: bool,
-    /// Makes an empty directory of dirs a disk though a disk of this stopped server is missing, and ends. For a disk
-    /// that is gone for good; one that is only not mounted should be mounted instead.
+    /// Initialise the empty directory DIR as a new disk, even though one of this chunkserver's disks is missing, and
+    /// exit. DIR must be listed in dirs, and the chunkserver must be stopped. Use this only if the missing disk is
+    /// permanently lost; if it is just not mounted, mount it instead
     #[arg(long, value_name = "DIR")]
     adopt_disk: Option<PathBuf>,
 }
@@ -97,7 +111,7 @@ pub fn main() -> ExitCode {
     {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "the runtime cannot start");
+            tracing::error!(%error, "cannot start the async runtime");
             return ExitCode::FAILURE;
         }
     };
@@ -117,7 +131,7 @@ pub fn main() -> ExitCode {
             };
             match requested {
                 Ok(()) => tracing::info!("stopping"),
-                Err(error) => tracing::error!(%error, "signals cannot be watched"),
+                Err(error) => tracing::error!(%error, "cannot install signal handlers; stopping"),
             }
             asked.cancel();
         });

@@ -56,7 +56,7 @@ impl Server {
         let listener = TcpListener::bind(&config.listen).await.map_err(|error| {
             // The process that uses the port may be about to end.
             WireError::new(ErrorCode::Busy, format!("cannot listen on {}: {error}", config.listen))
-                .help("stop whoever uses the port, or set another one with listen")
+                .help("stop the process that is using the port, or change the listen setting")
         })?;
         let http = HttpPort::open(&config.http_settings()).await?;
         let options = StoreOptions {
@@ -185,7 +185,7 @@ impl Server {
         self.listen(&stop, &connections, &tasks).await;
         tasks.close();
         if tokio::time::timeout(STOP, tasks.wait()).await.is_err() {
-            tracing::warn!("writes were still under way at the end; their chunks stay open");
+            tracing::warn!("stopping with writes still in progress; their chunks remain unsealed");
         }
         connections.cancel();
         silent.cancel();
@@ -216,7 +216,7 @@ impl Server {
             let handle = async move {
                 match accepting.await {
                     Ok((connection, incoming, _permit)) => serve(pipeline, connection, incoming, stop, tasks).await,
-                    Err(error) => tracing::debug!(%error, "a peer was not admitted"),
+                    Err(error) => tracing::debug!(%error, "rejected incoming connection"),
                 }
             };
             // Not tracked: a connection lives as long as its peer likes. What must end in order are the requests on it.
@@ -236,24 +236,24 @@ fn admit(masters: &Masters, hello: &Hello) -> Result<Key, WireError> {
     if who.role == Role::Master {
         return Err(WireError::new(
             ErrorCode::WrongRole,
-            "a master has no business with a chunkserver's data",
+            "a master key cannot be used to access data on a chunkserver",
         ));
     }
     let (server, now) = masters.standing()?;
     let refuse = |why: &str| {
         Err(
-            WireError::new(ErrorCode::BadToken, format!("{who} is not admitted: {why}"))
-                .help("ask a master for access"),
+            WireError::new(ErrorCode::BadToken, format!("access denied for {who}: {why}"))
+                .help("request a new access ticket from a master"),
         )
     };
     let Some(ticket) = &hello.ticket else {
-        return refuse("it shows no ticket");
+        return refuse("it did not present an access ticket");
     };
     if ticket.bearer != *who || ticket.server != server {
-        return refuse("its ticket is for someone else");
+        return refuse("its access ticket was issued to someone else or for another chunkserver");
     }
     if ticket.expires <= now {
-        return refuse("its ticket has expired");
+        return refuse("its access ticket has expired");
     }
     Ok(connection_key(&masters.dialer().key, ticket))
 }

@@ -103,7 +103,7 @@ async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk
             matches!(error, DiskError::Failed { .. }),
             "unavailable, not absent: {error}"
         );
-        assert!(error.to_string().contains("no mount point"), "{error}");
+        assert!(error.to_string().contains("not a mount point"), "{error}");
         let order = [(chunk(1), new_chunk(1).replica)];
         assert!(
             store.drop_replicas(&order).await.is_empty(),

@@ -163,7 +163,7 @@ fn a_disk_that_is_gone_for_good_is_given_up_by_word_only() {
     std::fs::rename(&second, dir.path().join("away")).unwrap();
     let said = start();
     assert!(
-        said.contains("no mount point") && said.contains("--adopt-disk"),
+        said.contains("not a mount point") && said.contains("--adopt-disk"),
         "{said}"
     );
     assert!(!second.join("disk.id").exists());

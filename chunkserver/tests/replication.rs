@@ -311,7 +311,8 @@ async fn a_replica_without_a_source_fails_and_may_be_ordered_again() {
     let good = ordered.sources[1].token;
     ordered.sources[1].token = token(chunk(2), 2, Mode::Read);
     order(&cluster, 3, vec![Order::Replicate(ordered.clone())]);
-    let failed = |done: &OrderResult| matches!(done, OrderResult::ReplicationFailed { why, .. } if why.contains("c1") && why.contains("c2"));
+    let names_both = |why: &str| why.contains("chunkserver number 1: ") && why.contains("chunkserver number 2: ");
+    let failed = |done: &OrderResult| matches!(done, OrderResult::ReplicationFailed { why, .. } if names_both(why));
     until("both sources are named", || cluster.reports().iter().any(failed)).await;
     ordered.sources[1].token = good;
     order(&cluster, 3, vec![Order::Replicate(ordered.clone())]);

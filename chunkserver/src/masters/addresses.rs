@@ -46,8 +46,8 @@ impl Masters {
     fn record_reachability(&self, failure: Option<String>) {
         let mut known = self.0.unreachable.lock();
         if let (None, Some(error)) = (&*known, &failure) {
-            let help = "open the port in the firewall, or correct the setting advertise";
-            tracing::error!(error, help, "the leader cannot connect to this server");
+            let help = "open this chunkserver's port in the firewall, or correct its advertise setting";
+            tracing::error!(error, help, "the leader cannot connect to this chunkserver");
         }
         *known = failure;
     }
@@ -55,7 +55,10 @@ impl Masters {
     /// Makes this server register again if `error` says that a copy of it has registered in its place.
     pub(super) fn check_displaced(&self, error: &WireError) {
         if (error.code, error.action) == (ErrorCode::Conflict, Action::Refresh) {
-            tracing::warn!(%error, "registering again");
+            tracing::warn!(
+                %error,
+                "another chunkserver has registered with this chunkserver's identity; registering again"
+            );
             self.0.displaced.notify_waiters();
         }
     }
@@ -63,7 +66,7 @@ impl Masters {
     /// Returns why the masters send no clients to this server, or why clients cannot reach it; `None` if no reason is known.
     pub(crate) fn obstacle(&self) -> Option<String> {
         if let Some(refusal) = &*self.0.refusal.lock() {
-            return Some(format!("the masters refuse it: {refusal}"));
+            return Some(format!("the masters rejected it: {refusal}"));
         }
         let (address, failure) = (&self.0.options.advertise, self.0.unreachable.lock().clone()?);
         Some(format!("the leader cannot reach it at {address}: {failure}"))

@@ -31,7 +31,10 @@ impl Masters {
     /// [`ErrorCode::NotFound`] if the leader knows no such chunk; any other error says nothing about the chunk.
     async fn chunk(&self, chunk: ChunkId) -> Result<ChunkInfo, WireError> {
         let connections: Vec<_> = self.0.connections.lock().values().cloned().collect();
-        let mut failed = WireError::new(ErrorCode::NoLeader, format!("no master answers about chunk {chunk}"));
+        let mut failed = WireError::new(
+            ErrorCode::NoLeader,
+            format!("cannot look up chunk {chunk}: no master is responding"),
+        );
         let request = Request::Query {
             query: Query::Chunk { chunk },
             freshness: Freshness::Linearizable,
@@ -60,7 +63,8 @@ fn difference(
     let same = (row.length, row.crc) == (length, crc);
     (counts && !same).then(|| {
         format!(
-            "its {length} bytes have checksum {crc:08x}; the masters agreed on {} bytes with {:08x}",
+            "the replica has {length} bytes with checksum {crc:08x}, but the masters expect {} bytes with checksum \
+             {:08x}",
             row.length, row.crc
         )
     })

@@ -153,9 +153,9 @@ impl Masters {
             (Some(server), Some(now)) => Ok((server, now)),
             _ => Err(WireError::new(
                 ErrorCode::Busy,
-                "this chunkserver has not heard from a leading master yet",
+                "this chunkserver has not made contact with the leader yet",
             )
-            .help("try again shortly; if it stays so, check that a majority of masters is up")),
+            .help("try again shortly; if the error persists, check that a majority of the masters are running")),
         }
     }
 
@@ -188,12 +188,12 @@ impl Masters {
         let connections: Vec<_> = self.0.connections.lock().clone().into_iter().collect();
         let mut failed = WireError::new(
             ErrorCode::NoLeader,
-            format!("cannot ask how to reach server {server}: no master answers"),
+            format!("cannot look up the address of chunkserver number {server}: no master is responding"),
         );
         for (address, connection) in connections {
             match ask(&connection, &Request::Access { server }, ANSWER).await {
                 Ok(Response::Access(access)) => return Ok(access),
-                Ok(_) => failed = failed.tried(address, "answered something else"),
+                Ok(_) => failed = failed.tried(address, "unexpected reply"),
                 Err(error) => {
                     let tried = error.to_string();
                     failed.code = error.code;
@@ -213,7 +213,7 @@ impl Masters {
         let mut connections: Vec<_> = self.0.connections.lock().clone().into_iter().collect();
         let leading = self.0.leading.lock().clone();
         connections.sort_by_key(|(address, _)| Some(address) != leading.as_ref());
-        let mut failed = WireError::new(ErrorCode::NoLeader, "cannot append: no master answers");
+        let mut failed = WireError::new(ErrorCode::NoLeader, "cannot append: no master is responding");
         let request = Request::Append(Box::new(records));
         for (address, connection) in connections {
             match ask(&connection, &request, APPENDED).await {
@@ -223,7 +223,7 @@ impl Masters {
                     }
                     return Ok(places);
                 }
-                Ok(_) => failed = failed.tried(address, "answered something else"),
+                Ok(_) => failed = failed.tried(address, "unexpected reply"),
                 // The outcome is in doubt. Each writer asks the masters for its own record, and knows better how.
                 Err(error) if error.code == ErrorCode::Timeout => return Err(error),
                 Err(error) => failed = failed.tried(address, error.to_string()),
@@ -244,6 +244,6 @@ pub(super) async fn ask(connection: &Connection, request: &Request, timeout: Dur
 
 /// Returns the error for a reply of a master that does not belong to the request.
 pub(super) fn unexpected(connection: &Connection) -> WireError {
-    let message = format!("master {} answered something else", connection.peer().address);
+    let message = format!("master {} sent an unexpected reply", connection.peer().address);
     WireError::new(ErrorCode::Protocol, message).action(Action::Retry { after_ms: 1000 })
 }

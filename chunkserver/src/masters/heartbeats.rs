@@ -87,7 +87,10 @@ impl Masters {
             running.retain(|address, task| {
                 let stays = wanted.contains(address);
                 if !stays {
-                    tracing::info!(%address, "no master is there any more");
+                    tracing::info!(
+                        %address,
+                        "stopping heartbeats to an address that is no longer in the list of masters"
+                    );
                     task.abort();
                     self.0.connections.lock().remove(address);
                 }
@@ -142,7 +145,7 @@ impl Masters {
                     if error.code == ErrorCode::Conflict {
                         self.record_refusal(&address, &error);
                     } else {
-                        tracing::debug!(%address, %error, "not registered yet");
+                        tracing::debug!(%address, %error, "registration failed; retrying");
                     }
                     addresses.truncate(configured);
                     next = (next + 1) % configured;
@@ -276,8 +279,8 @@ impl Masters {
             return;
         }
         refusals.insert(error.message.clone(), Instant::now());
-        let help = error.help.as_deref().unwrap_or("see the masters' log");
-        tracing::warn!(%address, %error, help, "the masters refuse this server");
+        let help = error.help.as_deref().unwrap_or("see the masters' logs");
+        tracing::warn!(%address, %error, help, "the masters rejected this chunkserver");
     }
 
     /// Returns whether orders of `epoch` are to be followed, which means that no higher one is known. A new highest epoch is
@@ -291,7 +294,7 @@ impl Masters {
         let highest = *self.0.epoch.lock();
         if epoch < highest {
             self.0.refused.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(%epoch, %highest, "orders of an overruled leader are not obeyed");
+            tracing::warn!(%epoch, %highest, "ignoring instructions from a stale leader");
             return Ok(false);
         }
         if epoch > highest {
@@ -329,10 +332,10 @@ async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, ord
                 if error.action == Action::GiveUp {
                     masters.record_refusal(&address, &error);
                 } else {
-                    tracing::debug!(%address, %error, "a master does not answer");
+                    tracing::debug!(%address, %error, "heartbeat to master failed");
                 }
             }
-            Err(error) => tracing::debug!(%address, %error, "a master cannot be reached"),
+            Err(error) => tracing::debug!(%address, %error, "cannot connect to master"),
         }
         sleep(RETRY_DELAY).await;
     }

@@ -35,7 +35,7 @@ impl Masters {
         let report = self.inventory_report(server, (0, Vec::new()), None, &mut round);
         let sent = async { ask(connection, &Request::Inventory(Box::new(report?)), ANSWER).await };
         if let Err(error) = sent.await {
-            tracing::debug!(%error, "a master did not accept the first inventory report");
+            tracing::debug!(%error, "cannot send the first inventory report to a master");
         }
     }
 

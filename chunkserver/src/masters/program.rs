@@ -19,7 +19,7 @@ impl Masters {
             return;
         }
         while let Err(error) = self.send_program(server, connection).await {
-            tracing::debug!(%error, "the report of this server's version was not accepted");
+            tracing::debug!(%error, "cannot report this chunkserver's version to a master; retrying");
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }

@@ -29,7 +29,10 @@ impl Masters {
             Ok(verdict) => verdict,
             // The result is unknown: the masters repeat the order.
             Err(error) => {
-                tracing::warn!(%chunk, %replica, %error, "a reported replica cannot be read again now");
+                tracing::warn!(
+                    %chunk, %replica, %error,
+                    "cannot verify a replica that was reported as damaged; it will be checked again later"
+                );
                 return;
             }
         };
@@ -37,16 +40,19 @@ impl Masters {
             // The client compared it with the checksum that the masters have, which may differ from the one stored here.
             ReplicaCheck::Good { length, crc } => match self.differs(chunk, replica, (length, crc)).await {
                 Ok(None) => {
-                    tracing::info!(%chunk, %replica, "a reported replica was read again and is whole");
+                    tracing::info!(%chunk, %replica, "verified a replica that was reported as damaged; it is intact");
                     self.0.intact.add(&[id]);
                 }
                 Ok(Some(what)) => store.set_aside(chunk, replica, &what).await,
-                Err(error) => tracing::debug!(%chunk, %error, "a reported replica waits for the masters"),
+                Err(error) => tracing::debug!(
+                    %chunk, %error,
+                    "cannot get the expected checksum of a suspect replica from the masters"
+                ),
             },
             // The store has set it aside and reported it.
             ReplicaCheck::Damaged { .. } | ReplicaCheck::Unreadable { .. } => {}
-            ReplicaCheck::Missing => store.report(chunk, replica, "the server does not hold this replica"),
-            ReplicaCheck::Unsealed { .. } => store.report(chunk, replica, "the replica was never completed"),
+            ReplicaCheck::Missing => store.report(chunk, replica, "the chunkserver does not have this replica"),
+            ReplicaCheck::Unsealed { .. } => store.report(chunk, replica, "the replica was never completely written"),
         }
     }
 }

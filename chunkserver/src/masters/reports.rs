@@ -40,7 +40,7 @@ impl Masters {
                 .filter_map(Result::err)
             {
                 // If the connection is broken, the heartbeats notice it.
-                tracing::debug!(%error, "a report was not accepted");
+                tracing::debug!(%error, "cannot send a report to a master");
             }
         }
     }

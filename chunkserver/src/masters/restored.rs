@@ -15,12 +15,19 @@ impl Masters {
     pub(super) async fn check_timeline(&self, leader: Epoch, address: &str) -> Result<(), WireError> {
         let known = self.0.epoch.lock().timeline();
         if leader.timeline() > known {
-            tracing::info!(timeline = %leader.timeline(), "the masters were restored");
+            tracing::info!(
+                timeline = %leader.timeline(),
+                "the masters were restored and are on a new timeline; registering again"
+            );
             self.register_at(address).await?;
         } else if leader.timeline() < known {
-            let message = format!("the master at {address} was replaced by the restore that began timeline {known}");
+            let message = format!(
+                "the master at {address} is outdated: it was replaced by the restore that started timeline {known}"
+            );
             let error = WireError::new(ErrorCode::Fenced, message).action(Action::GiveUp);
-            return Err(error.help("stop that master, and remove it from this server's `masters`"));
+            return Err(
+                error.help("stop that master, and remove its address from this chunkserver's `masters` setting")
+            );
         }
         Ok(())
     }
@@ -34,7 +41,9 @@ impl Masters {
         if chunk.timeline >= self.0.epoch.lock().timeline() {
             return Ok(());
         }
-        let message = format!("cannot write chunk {chunk}: the masters that allocated it were replaced by a restore");
+        let message = format!(
+            "cannot write chunk {chunk}: it was allocated by outdated masters, which a restore has since replaced"
+        );
         Err(WireError::new(ErrorCode::BadToken, message)
             .help("configure the client with the addresses of the restored masters"))
     }

@@ -123,13 +123,13 @@ impl Pipeline {
             Arc::clone(from).try_acquire_many_owned(units).map_err(|_| {
                 WireError::new(
                     ErrorCode::Busy,
-                    format!("cannot take more writes now: all memory for packets{whose} is in use"),
+                    format!("cannot accept more writes at the moment: the write memory{whose} is exhausted"),
                 )
-                .help("try again when a write has ended, or use another server")
+                .help("try again when other writes have finished, or use another chunkserver")
             })
         };
         Ok(Reserved {
-            _share: take(&share.0, " of this connection")?,
+            _share: take(&share.0, " for this connection")?,
             _all: take(&self.memory, "")?,
         })
     }
@@ -156,20 +156,20 @@ impl Pipeline {
             )
         };
         let Some(head) = spec.chain.first() else {
-            return Err(malformed("the chain is empty"));
+            return Err(malformed("the replication chain is empty"));
         };
         if spec.chain.len() > CHAIN_HOPS_MAX {
-            return Err(malformed("the chain is too long"));
+            return Err(malformed("the replication chain is too long"));
         }
         if spec.chain.iter().skip(1).any(|hop| hop.server == own) {
-            return Err(malformed("the chain comes back to its head"));
+            return Err(malformed("the replication chain contains this chunkserver twice"));
         }
         let grant = head.token.check(own, &self.masters.dialer().key, Mode::Write, now)?;
         if (grant.chunk, grant.generation) != (spec.chunk, spec.generation) {
             return Err(WireError::new(
                 ErrorCode::BadToken,
                 format!(
-                    "cannot write chunk {} generation {}: the token is for {} generation {}",
+                    "cannot write chunk {} generation {}: the token is for chunk {} generation {}",
                     spec.chunk, spec.generation, grant.chunk, grant.generation
                 ),
             ));
@@ -179,7 +179,7 @@ impl Pipeline {
             return Err(malformed("its maximum length is out of range"));
         }
         if spec.hint.0.len() > HINT_BYTES_MAX {
-            return Err(malformed("its hint is too long"));
+            return Err(malformed("its salvage hint is too long"));
         }
         Ok((own, grant))
     }
@@ -204,7 +204,7 @@ fn servers(spec: &WriteSpec) -> Vec<ServerId> {
 
 /// Returns the error for a request that this server does not carry out because it stops.
 pub(crate) fn stopping() -> WireError {
-    WireError::new(ErrorCode::Unreachable, "this chunkserver is stopping").help("use another one")
+    WireError::new(ErrorCode::Unreachable, "this chunkserver is stopping").help("use another chunkserver")
 }
 
 /// Returns the next server of the chain and the request for it, which is the same for the rest of the chain; `None` at its end.
@@ -219,5 +219,5 @@ fn rest_of(spec: &WriteSpec) -> Option<(ServerId, WriteSpec)> {
 /// Returns `error` with a note that it came from `server`.
 fn from_below(server: ServerId, error: WireError) -> WireError {
     let result = error.to_string();
-    error.tried(format!("server {server}"), result)
+    error.tried(format!("chunkserver number {server}"), result)
 }

@@ -89,7 +89,7 @@ impl Pipeline {
         });
         let answer = answer.map_err(Clone::clone);
         if let Err(error) = &answer {
-            tracing::debug!(chunk = %spec.chunk, %error, "a write was not opened");
+            tracing::debug!(chunk = %spec.chunk, %error, "cannot open write stream");
         }
         let sent = writer
             .connection
@@ -124,7 +124,8 @@ impl Pipeline {
                 }
                 // The writer is gone and does not wait for the reply.
                 () = writer.connection.closed() => {
-                    Err(WireError::new(ErrorCode::Unreachable, "the writer went away before its stream was open"))
+                    let message = "the writer disconnected before its write stream was opened";
+                    Err(WireError::new(ErrorCode::Unreachable, message))
                 }
             }
         };
@@ -154,9 +155,9 @@ impl Pipeline {
     /// Opens the stream on the next hop, and returns it with the window that this hop grants.
     async fn open_below(&self, server: ServerId, rest: WriteSpec) -> Result<(Stream, u64), WireError> {
         let deadline = Instant::now() + OPEN;
-        let failed = |code, what: &str| WireError::new(code, format!("server {server} {what}"));
-        let late = || failed(ErrorCode::Timeout, "did not open the stream within 5 s");
-        let gone = || failed(ErrorCode::Unreachable, "went away before it opened the stream");
+        let failed = |code, what: &str| WireError::new(code, format!("chunkserver number {server} {what}"));
+        let late = || failed(ErrorCode::Timeout, "did not open the write stream within 5 s");
+        let gone = || failed(ErrorCode::Unreachable, "disconnected before it opened the write stream");
         let connected = timeout_at(deadline, self.peers.connection(server, None)).await;
         let connection = connected.unwrap_or_else(|_| Err(late()))?;
         let exchange = async {
@@ -180,7 +181,7 @@ fn disk_too_slow(spec: &WriteSpec) -> WireError {
     let within = OPEN.as_secs();
     WireError::new(
         ErrorCode::Timeout,
-        format!("the disk did not begin chunk {} within {within} s", spec.chunk),
+        format!("timed out after {within} s while creating chunk {} on disk", spec.chunk),
     )
-    .help("write to a fresh chunk on other servers; check the disk")
+    .help("write the data to a new chunk on other chunkservers, and check this chunkserver's disks")
 }

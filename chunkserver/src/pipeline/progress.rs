@@ -20,9 +20,9 @@ pub(crate) struct Progress {
 /// How a peer has broken the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Violation {
-    #[error("{in_flight} bytes are in flight, the window is {window}")]
+    #[error("{in_flight} bytes are in flight, which exceeds the window of {window} bytes")]
     Window { in_flight: u64, window: u64 },
-    #[error("it acknowledges what it cannot have")]
+    #[error("it sent an invalid acknowledgement")]
     Ack,
 }
 

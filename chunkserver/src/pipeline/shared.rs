@@ -109,9 +109,12 @@ impl Pipeline {
         let mut places = appended.map(Vec::into_iter);
         for record in group {
             let place = match &mut places {
-                Ok(places) => places
-                    .next()
-                    .unwrap_or_else(|| Err(WireError::new(ErrorCode::Protocol, "the masters did not say"))),
+                Ok(places) => places.next().unwrap_or_else(|| {
+                    Err(WireError::new(
+                        ErrorCode::Protocol,
+                        "the masters' reply has no result for this record",
+                    ))
+                }),
                 Err(error) => Err(error.clone()),
             };
             let answer = place.map(|place| Response::Appended { chunk, place });
@@ -125,7 +128,10 @@ impl Pipeline {
     /// Writes the records of a batch along the chain, into the chunk of the first one.
     async fn store_group(&self, group: &[Record]) -> Result<SharedChunk, WireError> {
         let Some(Record { brought, grant, .. }) = group.first() else {
-            return Err(WireError::new(ErrorCode::Internal, "a group without records"));
+            return Err(WireError::new(
+                ErrorCode::Internal,
+                "internal error: a batch of appends contains no records",
+            ));
         };
         let spec = &brought.spec;
         let packet = Packet::joined(spec.chunk, group.iter().map(|record| &record.packet))?;
@@ -151,7 +157,9 @@ fn fail_records(group: Vec<Record>, error: &WireError) {
     for (position, record) in group.into_iter().enumerate() {
         let answer = match position {
             0 => error.clone(),
-            _ => unsettled(&format!("the chunk of another writer could not be written: {error}")),
+            _ => unsettled(&format!(
+                "it was batched into another writer's chunk, and writing that chunk failed: {error}"
+            )),
         };
         let _ = record.reply.send(Err(answer));
     }
@@ -159,5 +167,8 @@ fn fail_records(group: Vec<Record>, error: &WireError) {
 
 /// Returns an error that blames no server: the outcome is in doubt.
 fn unsettled(why: &str) -> WireError {
-    WireError::new(ErrorCode::Fenced, format!("the record may not be appended: {why}"))
+    WireError::new(
+        ErrorCode::Fenced,
+        format!("the record may not have been appended: {why}"),
+    )
 }

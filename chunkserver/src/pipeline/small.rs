@@ -26,7 +26,10 @@ fn patience(later: usize) -> Duration {
 pub(super) type Sealed = (u64, u32);
 
 fn no_result() -> WireError {
-    WireError::new(ErrorCode::Internal, "a chunk without a result")
+    WireError::new(
+        ErrorCode::Internal,
+        "internal error: a chunk write finished without a result",
+    )
 }
 
 /// A small chunk whose token and bytes were checked.
@@ -75,7 +78,7 @@ impl Pipeline {
         let (_, grant) = self.admit(spec)?;
         if payload.len() as u64 > SMALL_CHUNK_BYTES {
             let message = format!(
-                "chunk {} has {} bytes: too many for one request, open a stream",
+                "chunk {} has {} bytes, which is too large for a single request; use a write stream",
                 spec.chunk,
                 payload.len()
             );
@@ -105,7 +108,9 @@ impl Pipeline {
         });
         if chunks.len() > PUT_CHUNKS_MAX || length != payload.len() as u64 || !is_one_chain {
             let message = format!(
-                "{} chunks with {length} bytes in a request with {}: at most {PUT_CHUNKS_MAX} of one chain are possible",
+                "invalid batch of {} chunks with a total length of {length} bytes and a payload of {} bytes: the two \
+                 sizes must match, and a batch can hold at most {PUT_CHUNKS_MAX} chunks, all with the same \
+                 replication chain",
                 chunks.len(),
                 payload.len()
             );
@@ -167,7 +172,7 @@ impl Pipeline {
             match below? {
                 Some(theirs) if theirs != sealed => Err(WireError::new(
                     ErrorCode::Protocol,
-                    "the next server of the chain sealed something else",
+                    "the next chunkserver in the chain sealed the chunk with a different length or checksum",
                 )),
                 _ => Ok(sealed),
             }
@@ -204,7 +209,7 @@ impl Pipeline {
         let late = || {
             WireError::new(
                 ErrorCode::Timeout,
-                format!("server {server} did not answer within {wait:?}"),
+                format!("chunkserver number {server} did not respond within {wait:?}"),
             )
         };
         let connected = timeout_at(deadline, self.peers.connection(server, None)).await;

@@ -186,11 +186,11 @@ impl WriteStream {
                 Ok(Flow::GoOn) => self.start(),
                 Ok(Flow::Done) => return,
                 Ok(Flow::Abandoned) => {
-                    tracing::debug!(chunk = %self.id, bytes = self.progress.stored(), "a write was given up by its writer");
+                    tracing::debug!(chunk = %self.id, bytes = self.progress.stored(), "write aborted by the writer");
                     return self.close(None).await;
                 }
                 Err(failure) => {
-                    tracing::warn!(chunk = %self.id, hop = failure.hop, error = %failure.error, "a write failed");
+                    tracing::warn!(chunk = %self.id, hop = failure.hop, error = %failure.error, "write failed");
                     return self.close(Some(failure)).await;
                 }
             }
@@ -221,7 +221,7 @@ impl WriteStream {
             Event::Above(None) => return Ok(Flow::Abandoned),
             Event::Below(Some(frame)) => self.handle_downstream(&frame)?,
             Event::Below(None) => {
-                let error = WireError::new(ErrorCode::Unreachable, "the next server of the chain went away");
+                let error = WireError::new(ErrorCode::Unreachable, "the next chunkserver in the chain disconnected");
                 return Err(Failure::below(error));
             }
             Event::Stored(end) => self.progress.store(end?),
@@ -242,11 +242,14 @@ impl WriteStream {
                 self.sealing.own_done = true;
             }
             Event::Cancelled => {
-                let error = WireError::new(ErrorCode::Fenced, "the masters ordered this replica dropped");
+                let error = WireError::new(
+                    ErrorCode::Fenced,
+                    "the masters have instructed this chunkserver to delete the replica",
+                );
                 return Err(Failure::own(error));
             }
             Event::Idle => {
-                let error = WireError::new(ErrorCode::Timeout, "the writer was silent for too long");
+                let error = WireError::new(ErrorCode::Timeout, "timed out waiting for data from the writer");
                 return Err(Failure::own(error));
             }
         }
@@ -266,7 +269,7 @@ impl WriteStream {
     fn packet(&mut self, offset: u64, crcs: Vec<u32>, frame: Frame) -> Result<(), Failure> {
         let open = self.chunk.as_mut().filter(|_| self.sealing.asked.is_none());
         let Some(chunk) = open else {
-            return Err(violated(&"a packet follows the seal"));
+            return Err(violated(&"it sent data after sealing the chunk"));
         };
         self.progress
             .receive(frame.payload.len() as u64)
@@ -282,7 +285,7 @@ impl WriteStream {
     /// Checks a request to seal the chunk and forwards it. This server's replica is sealed when all bytes are on the disk.
     fn seal(&mut self, length: u64, crc: u32) -> Result<(), Failure> {
         let Some(chunk) = self.chunk.as_ref().filter(|_| self.sealing.asked.is_none()) else {
-            return Err(violated(&"a second seal"));
+            return Err(violated(&"it tried to seal the chunk twice"));
         };
         chunk.check_seal(length, crc)?;
         self.sealing.asked = Some((length, crc));
@@ -306,7 +309,7 @@ impl WriteStream {
         let wrong = |what: &dyn std::fmt::Display| {
             Failure::below(WireError::new(
                 ErrorCode::Protocol,
-                format!("the next server of the chain broke the protocol: {what}"),
+                format!("protocol violation by the next chunkserver in the chain: {what}"),
             ))
         };
         match decode::<FromServer>(&frame.message).map_err(|error| wrong(&error))? {
@@ -317,7 +320,7 @@ impl WriteStream {
                 self.downstream = None;
                 Ok(())
             }
-            FromServer::Sealed { .. } => Err(wrong(&"it sealed something else")),
+            FromServer::Sealed { .. } => Err(wrong(&"it sealed the chunk with a different length or checksum")),
             FromServer::Failed { hop, error } => Err(Failure {
                 hop: hop.saturating_add(1),
                 error,
@@ -427,6 +430,6 @@ impl WriteStream {
 fn violated(what: &dyn std::fmt::Display) -> Failure {
     Failure::own(WireError::new(
         ErrorCode::Protocol,
-        format!("the writer broke the protocol: {what}"),
+        format!("protocol violation by the writer: {what}"),
     ))
 }

@@ -57,7 +57,7 @@ pub(super) async fn run(
     };
     // Compactions are never urgent.
     let sealed = context.create(Priority::Normal, new, None, &mut pieces).await?;
-    tracing::info!(%chunk, %replica, pieces = order.pieces.len(), length, "chunk made of others");
+    tracing::info!(%chunk, %replica, pieces = order.pieces.len(), length, "replica created by compaction");
     Ok(sealed)
 }
 
@@ -65,14 +65,20 @@ pub(super) async fn run(
 fn check(order: &CompactOrder) -> Result<(), String> {
     let length = order.length();
     if length == 0 || length > CHUNK_BYTES_MAX || order.pieces.len() > COMPACTION_INPUTS_MAX {
-        return Err(format!("{} parts of {length} bytes make no chunk", order.pieces.len()));
+        return Err(format!(
+            "invalid compaction instruction: cannot build a chunk of {length} bytes from {} parts",
+            order.pieces.len()
+        ));
     }
     let lies_within = |piece: &CompactionInput| {
         let end = piece.offset.checked_add(piece.length);
         piece.length > 0 && end.is_some_and(|end| end <= piece.chunk_length)
     };
     match order.pieces.iter().find(|piece| !lies_within(piece)) {
-        Some(piece) => Err(format!("a part does not lie within chunk {}", piece.chunk)),
+        Some(piece) => Err(format!(
+            "invalid compaction instruction: a part is empty or extends beyond the end of chunk {}",
+            piece.chunk
+        )),
         None => Ok(()),
     }
 }
@@ -119,7 +125,7 @@ impl Pieces<'_> {
         if self.read.len() == piece.length {
             if piece.crc.is_some_and(|crc| crc != self.read.crc()) {
                 return Err(Failure::Wrong(format!(
-                    "a part of chunk {} has CRC {:08x}, the masters know another",
+                    "a part of chunk {} has checksum {:08x}, which differs from the checksum in the masters' metadata",
                     piece.chunk,
                     self.read.crc()
                 )));
@@ -192,7 +198,7 @@ async fn read(
     let end = from.saturating_add(payload.len() as u64);
     if from > offset || offset + length > end {
         return Err(Failure::Wrong(format!(
-            "bytes {from} to {end} came instead of {length} from {offset} on"
+            "requested {length} bytes at offset {offset}, but received bytes {from} to {end}"
         )));
     }
     let blocks = Packet::verify(piece.chunk, from, crcs, payload).map_err(|error| Failure::Wrong(error.to_string()))?;

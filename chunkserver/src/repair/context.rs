@@ -118,7 +118,7 @@ impl RepairContext {
             Err(Failure::Own(_)) if self.store.was_dropped(chunk, replica) => return None,
             Err(failure) => failure.to_string(),
         };
-        tracing::warn!(%chunk, %replica, why, "a replica could not be created");
+        tracing::warn!(%chunk, %replica, why, "cannot create replica");
         Some(OrderResult::ReplicationFailed { chunk, replica, why })
     }
 }
@@ -127,7 +127,8 @@ impl RepairContext {
 fn check_whole(known: Option<(u64, u32)>, length: u64, crc: u32) -> Result<(), Failure> {
     match known {
         Some((known_length, known_crc)) if (length, crc) != (known_length, known_crc) => Err(Failure::Wrong(format!(
-            "its {length} bytes have CRC {crc:08x}, the masters have {known_length} with {known_crc:08x}"
+            "the data has {length} bytes with checksum {crc:08x}, but the masters expect {known_length} bytes with \
+             checksum {known_crc:08x}"
         ))),
         _ => Ok(()),
     }

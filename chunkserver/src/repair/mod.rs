@@ -68,7 +68,7 @@ pub(crate) async fn run(orders: RepairOrders, context: RepairContext) {
                 }
                 Ok(Ended::Verified(difference)) => orders.report(difference),
                 // A panic ends the process; otherwise the worker itself is being stopped.
-                Err(error) => tracing::error!(%error, "a replication ended without a result"),
+                Err(error) => tracing::error!(%error, "replication task ended unexpectedly"),
             },
             () = orders.wait_ordered() => {}
         }

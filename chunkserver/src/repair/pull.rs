@@ -29,7 +29,9 @@ pub(super) async fn run(
     let order = latest.borrow().clone();
     let (chunk, replica, length) = (order.chunk, order.replica, order.length);
     if length == 0 || length > CHUNK_BYTES_MAX {
-        return Err(Failure::Wrong(format!("a chunk has no {length} bytes")));
+        return Err(Failure::Wrong(format!(
+            "invalid replication instruction: {length} bytes is not a valid chunk length"
+        )));
     }
     let known = (length, order.crc);
     if context.store.sealed(chunk, replica).await? == Some(known) {
@@ -126,7 +128,7 @@ impl Reader<'_> {
         };
         if (from, payload.len() as u64) != (offset, wanted) {
             return Err(Failure::Wrong(format!(
-                "{} bytes from {from} on came instead of {wanted} from {offset} on",
+                "requested {wanted} bytes at offset {offset}, but received {} bytes at offset {from}",
                 payload.len()
             )));
         }

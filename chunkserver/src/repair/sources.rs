@@ -25,7 +25,7 @@ const VERIFY: Duration = Duration::from_secs(120);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     /// The masters have ordered the replica dropped.
-    #[error("the replica was dropped")]
+    #[error("the replica was deleted on the masters' instruction")]
     Dropped,
     /// This server cannot store the replica.
     #[error(transparent)]
@@ -62,7 +62,8 @@ pub(super) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc)
         return Ok(());
     }
     Err(Failure::Wrong(format!(
-        "its index has {length} bytes with CRC {crc:08x}, the masters have {known_length} with {known_crc:08x}"
+        "its index records {length} bytes with checksum {crc:08x}, but the masters expect {known_length} bytes with \
+         checksum {known_crc:08x}"
     )))
 }
 
@@ -98,7 +99,10 @@ impl<'a> Attempts<'a> {
     /// Connects to a source; returns `None` if that fails.
     pub(super) async fn connect(&mut self, access: &ServerAccess) -> Option<Connection> {
         let connected = self.peers.connection(access.server, Some(access)).await;
-        let failed = |error| self.reasons.push(format!("c{}: {error}", access.server));
+        let failed = |error| {
+            self.reasons
+                .push(format!("chunkserver number {}: {error}", access.server))
+        };
         connected.map_err(failed).ok()
     }
 
@@ -108,11 +112,11 @@ impl<'a> Attempts<'a> {
     /// `failure`, if it is not the source's.
     pub(super) fn failed(&mut self, connection: Connection, source: Token, failure: Failure) -> Result<(), Failure> {
         let server = source.grant.server;
-        self.reasons.push(format!("c{server}: {failure}"));
+        self.reasons.push(format!("chunkserver number {server}: {failure}"));
         match failure {
             Failure::Source(error) => self.peers.drop_timed_out(server, &connection, &error),
             Failure::Wrong(what) => {
-                tracing::warn!(chunk = %self.chunk, from = %server, what, "a source's bytes are wrong");
+                tracing::warn!(chunk = %self.chunk, from = %server, what, "replication source returned incorrect data");
                 self.suspects.push(SuspectSource {
                     connection,
                     source,
@@ -128,7 +132,8 @@ impl<'a> Attempts<'a> {
     /// Returns the failure after every source was tried.
     pub(super) fn into_failure(mut self) -> Failure {
         if self.reasons.is_empty() {
-            self.reasons.push("no server is named to read it from".to_owned());
+            self.reasons
+                .push("the masters did not provide a chunkserver to copy it from".to_owned());
         }
         Failure::Wrong(format!("cannot read chunk {}: {}", self.chunk, self.reasons.join("; ")))
     }
@@ -151,15 +156,18 @@ impl SuspectSource {
                     chunk,
                     server,
                     replica: self.source.grant.replica,
-                    what: format!("its bytes are {length} with CRC {crc:08x}, sound and another chunk's"),
+                    what: format!(
+                        "the replica passes its own checksums ({length} bytes, checksum {crc:08x}), but does not \
+                         match the masters' metadata for this chunk"
+                    ),
                 })
             }
             Ok((answer, _)) => {
-                tracing::info!(%chunk, %server, ?answer, "a source has verified its replica");
+                tracing::info!(%chunk, %server, ?answer, "replication source finished verifying its replica");
                 None
             }
             Err(error) => {
-                tracing::debug!(%chunk, %server, %error, "cannot have a source verify its replica");
+                tracing::debug!(%chunk, %server, %error, "cannot ask the replication source to verify its replica");
                 None
             }
         }

@@ -81,22 +81,26 @@ impl ScrubCursor {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         if bytes.len() != BYTES {
-            return Err(format!("a scrub mark of {} bytes instead of {BYTES}", bytes.len()));
+            return Err(format!(
+                "the saved scrub position has {} bytes instead of {BYTES}",
+                bytes.len()
+            ));
         }
         let (mut body, mut own_crc) = bytes.split_at(BYTES - 4);
         if checksum::crc(body) != own_crc.get_u32() {
-            return Err("a scrub mark's checksum differs".to_owned());
+            return Err("checksum mismatch in the saved scrub position".to_owned());
         }
         let version = body.get_u8();
         if version != VERSION {
             return Err(format!(
-                "a scrub mark has version {version}; this program knows {VERSION}"
+                "the saved scrub position has format version {version}, but this release only supports version \
+                 {VERSION}"
             ));
         }
         let kind = match body.get_u8() {
             1 => Kind::Regular,
             2 => Kind::Asked,
-            other => return Err(format!("a scrub mark has kind {other}")),
+            other => return Err(format!("the saved scrub position has the unknown pass type {other}")),
         };
         let flags = body.get_u8();
         let _reserved = body.get_u8();

@@ -88,7 +88,10 @@ impl Scrub {
         if let Some(pass) = pass
             && let Err(error) = self.disk.set_scrub_mark(pass.mark().encode()).await
         {
-            tracing::warn!(%error, "how far the scrub is was not saved; it goes on from an earlier place");
+            tracing::warn!(
+                %error,
+                "cannot save scrub progress; after a restart, the scrub will resume from an earlier position"
+            );
         }
     }
 
@@ -107,7 +110,7 @@ impl Scrub {
                 Ok(()) => {}
                 Err(DiskError::Stopping) => return,
                 Err(error) => {
-                    tracing::debug!(%error, dir = %self.disk.dir.display(), "the scrub waits");
+                    tracing::debug!(%error, dir = %self.disk.dir.display(), "scrub step failed; retrying");
                     sleep(AGAIN).await;
                 }
             }
@@ -118,14 +121,14 @@ impl Scrub {
                 let _ = self.disk.forget_cached_index().await;
             }
         }
-        tracing::warn!(dir = %self.disk.dir.display(), "a disk out of service is not scrubbed");
+        tracing::warn!(dir = %self.disk.dir.display(), "scrub stopped because the disk is out of service");
     }
 
     /// Reads the cursor of an earlier run. If it cannot be read, only a pass is begun anew.
     async fn load(&self) -> Option<ScrubCursor> {
         let bytes = self.disk.scrub_mark().await.ok().flatten()?;
         let mark = ScrubCursor::decode(&bytes);
-        mark.inspect_err(|why| tracing::warn!(why, "the scrub begins anew"))
+        mark.inspect_err(|why| tracing::warn!(why, "cannot load scrub progress; starting a new pass"))
             .ok()
     }
 
@@ -184,7 +187,7 @@ impl Scrub {
             Next::Passed(chunk) => pass.read(chunk, 0, false),
             Next::SetAside(chunk, record) => {
                 self.room_for_reports().await;
-                let what = "it was set aside when it was found damaged or unreadable earlier";
+                let what = "the replica was quarantined earlier because it was damaged or unreadable";
                 self.store.report(chunk, record.replica, what);
                 pass.read(chunk, 0, false);
             }
@@ -220,8 +223,9 @@ impl Scrub {
                 if !masters_are_credible(self.differing, pass.mark().chunks) {
                     tracing::error!(
                         %chunk, what, differing = self.differing,
-                        "so many sound replicas differ that the masters may have lost their memory: this one is kept in \
-                         service; find out which master answers, and whether its directory was restored from a copy"
+                        "not quarantining replica: too many intact replicas differ from the masters' checksums, so \
+                         the masters may be running on outdated metadata; check which master is answering, and \
+                         whether its directory was restored from a copy"
                     );
                     return Ok(false);
                 }
@@ -250,7 +254,10 @@ impl Scrub {
             match self.masters.differs(chunk, record.replica, sum).await {
                 Ok(difference) => return difference,
                 Err(error) => {
-                    tracing::debug!(%chunk, %error, "the scrub waits for the masters");
+                    tracing::debug!(
+                        %chunk, %error,
+                        "scrub cannot get the expected checksum from the masters; retrying"
+                    );
                     sleep(AGAIN).await;
                 }
             }

@@ -22,7 +22,7 @@ pub(super) fn make_data_dirs(dir: &Path) -> Result<(), DiskError> {
     let data = dir.join(DATA);
     for low in 0..=u8::MAX {
         let sub = data.join(format!("{low:02x}"));
-        std::fs::create_dir_all(&sub).map_err(|e| DiskError::io("make", &sub, e))?;
+        std::fs::create_dir_all(&sub).map_err(|e| DiskError::io("create", &sub, e))?;
     }
     sync_dir(&data)
 }

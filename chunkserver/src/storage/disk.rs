@@ -42,7 +42,8 @@ const READ_THREADS: usize = 4;
 const RESERVE_MAX: u64 = 1 << 30;
 
 /// Why a disk takes no new chunks after a write to it has failed.
-pub(super) const WRITING_FAILED: &str = "writing to it failed; it takes no new chunks until the server is restarted";
+pub(super) const WRITING_FAILED: &str =
+    "a write to it failed, so it accepts no new chunks until the chunkserver is restarted";
 
 /// A directory that is locked and whose identity is read, but whose index is not open yet.
 #[derive(Debug)]
@@ -62,14 +63,14 @@ impl Claimed {
     /// although the directory holds chunks; [`DiskError::MissingMount`] if it is empty and its disk is not mounted.
     pub(crate) fn claim(dir: &Path) -> Result<Self, DiskError> {
         layout::require_mounted(dir)?;
-        std::fs::create_dir_all(dir).map_err(|e| DiskError::io("make", dir, e))?;
+        std::fs::create_dir_all(dir).map_err(|e| DiskError::io("create", dir, e))?;
         let lock = DirLock::acquire(dir)?;
         let identity = DiskIdentity::load(dir)?;
         let holds = |name: &str| dir.join(name).exists();
         if identity.is_none() && (holds(database::DIR_NAME) || holds(DATA)) {
             return Err(DiskError::Identity {
                 path: dir.join(FILE_NAME),
-                why: "it is missing from a directory that holds chunks".to_owned(),
+                why: "the file is missing, but the directory already contains chunkserver data".to_owned(),
             });
         }
         Ok(Self {
@@ -163,7 +164,7 @@ fn subtract(counter: &AtomicU64, less: u64) {
 /// Returns whether `dir` is on another device than the directory above it.
 fn is_mount_point(dir: &Path) -> Result<bool, DiskError> {
     let device = |path: &Path| {
-        let meta = std::fs::metadata(path).map_err(|e| DiskError::io("look at", path, e))?;
+        let meta = std::fs::metadata(path).map_err(|e| DiskError::io("stat", path, e))?;
         Ok(std::os::unix::fs::MetadataExt::dev(&meta))
     };
     Ok(device(dir)? != device(&dir.join(".."))?)
@@ -224,7 +225,7 @@ impl Disk {
             return Err(self.refusal(why));
         }
         if self.hangs.load(Ordering::Relaxed) {
-            return Err(self.refusal("it does not answer"));
+            return Err(self.refusal("it is not responding"));
         }
         self.index.lock().clone().ok_or(DiskError::Stopping)
     }
@@ -274,9 +275,9 @@ impl Disk {
         if self.hangs.swap(hangs, Ordering::Relaxed) != hangs {
             let dir = self.dir.display();
             if hangs {
-                tracing::error!(%dir, patience = ?self.timeout, "disk out of service: it does not answer");
+                tracing::error!(%dir, patience = ?self.timeout, "disk out of service: it is not responding");
             } else {
-                tracing::warn!(%dir, "the disk answers again and is in service");
+                tracing::warn!(%dir, "disk is responding again and is back in service");
             }
         }
     }
@@ -315,7 +316,7 @@ impl Disk {
         if self.is_draining() != drain {
             store_draining(&self.dir, drain)?;
             self.draining.store(drain, Ordering::Relaxed);
-            tracing::info!(dir = %self.dir.display(), drain, "an operator's change of the disk is carried out");
+            tracing::info!(dir = %self.dir.display(), drain, "disk drain state changed");
         }
         Ok(())
     }
@@ -338,7 +339,10 @@ impl Disk {
         let is_io = matches!(error, DiskError::Io { .. });
         self.counters.errors.fetch_add(is_io.into(), Ordering::Relaxed);
         if is_io && !self.failing.swap(true, Ordering::Relaxed) {
-            tracing::error!(dir = %self.dir.display(), %error, "the disk takes no new chunks until a restart");
+            tracing::error!(
+                dir = %self.dir.display(), %error,
+                "disk write failed; the disk accepts no new chunks until the chunkserver is restarted"
+            );
         }
     }
 
@@ -389,7 +393,7 @@ impl Disk {
             return Err(self.refusal(WRITING_FAILED));
         }
         if self.is_draining() {
-            return Err(self.refusal("it is being drained; it takes no new chunks"));
+            return Err(self.refusal("it is being drained and accepts no new chunks"));
         }
         let free = space.free;
         let spare = free.checked_sub(self.left_free()).filter(|spare| *spare >= bytes);
@@ -484,7 +488,7 @@ impl Disk {
         if let Some(mut index) = index.and_then(std::sync::Arc::into_inner)
             && let Err(error) = index.close()
         {
-            tracing::warn!(%error, "the index was not flushed; the next start replays its log");
+            tracing::warn!(%error, "cannot flush the index; its log will be replayed at the next start");
         }
     }
 }

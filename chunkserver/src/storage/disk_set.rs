@@ -112,7 +112,7 @@ pub(super) fn merge_identities(
         }
         if !ids.insert(own.disk) {
             return Err(refused(
-                "another data directory says that it is the same disk: one is a copy",
+                "another data directory has the same disk ID, so one of the two is a copy",
             ));
         }
         let Some(known) = &mut common else {
@@ -121,7 +121,9 @@ pub(super) fn merge_identities(
         };
         let conflict = known.server.zip(own.server).is_some_and(|(a, b)| a != b);
         if conflict || known.incarnation != own.incarnation {
-            return Err(refused("it belongs to another server than the other data directories"));
+            return Err(refused(
+                "this directory and the other data directories belong to different chunkservers",
+            ));
         }
         known.server = known.server.or(own.server);
         known.boot = known.boot.max(own.boot);

@@ -12,14 +12,14 @@ use super::error::DiskError;
 /// The file's name in the disk's directory.
 const FILE_NAME: &str = "draining";
 
-const WORDS: &str = "This disk is being emptied by an operator's word: it serves what it has and takes nothing new.\n\
-                     To have it serve again: gabion admin disk drain SERVER DISK --cancel --apply\n";
+const WORDS: &str = "An operator is draining this disk. It still serves reads, but accepts no new chunks.\n\
+                     To cancel the drain, run: gabion admin disk drain SERVER DISK --cancel --apply\n";
 
 /// Returns whether the disk in `dir` is being drained.
 pub(super) fn is_draining(dir: &Path) -> Result<bool, DiskError> {
     let path = dir.join(FILE_NAME);
     remove_leftover(&path)?;
-    path.try_exists().map_err(|e| DiskError::io("look for", &path, e))
+    path.try_exists().map_err(|e| DiskError::io("check for", &path, e))
 }
 
 /// Creates the file if `drain` is set and removes it otherwise, durably.

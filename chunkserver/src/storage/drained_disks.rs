@@ -41,7 +41,11 @@ impl Store {
         for disk in self.serving() {
             let (forgetting, gone) = (Arc::clone(disk), drained.clone());
             if let Err(error) = disk.writes.run(move || forgetting.forget_disks(&gone)).await {
-                tracing::warn!(dir = %disk.dir.display(), %error, "a drained disk will be missed if it is taken out");
+                tracing::warn!(
+                    dir = %disk.dir.display(), %error,
+                    "cannot remove drained disks from the stored disk list; they will be reported as missing if you \
+                     take them out"
+                );
             }
         }
     }

@@ -19,7 +19,7 @@ pub enum DiskError {
         holder: String,
     },
     /// The directory belongs to another cluster.
-    #[error("cannot use {dir}: it belongs to cluster {found}, this server to {expected}")]
+    #[error("cannot use {dir}: it belongs to cluster {found}, but this chunkserver's key is for cluster {expected}")]
     WrongCluster {
         /// The directory.
         dir: PathBuf,
@@ -37,7 +37,7 @@ pub enum DiskError {
         why: String,
     },
     /// The directory is empty, and a disk that is not mounted may belong there.
-    #[error("cannot use {dir} as a new disk: it is empty and no mount point, and {why}")]
+    #[error("cannot use {dir} as a new disk: it is empty and is not a mount point, and {why}")]
     NotMounted {
         /// The directory.
         dir: PathBuf,
@@ -56,7 +56,7 @@ pub enum DiskError {
         first: PathBuf,
     },
     /// The directory cannot be adopted as a new disk, as the operator asked.
-    #[error("cannot make {dir} a disk of this server: {why}")]
+    #[error("cannot adopt {dir} as a new disk: {why}")]
     Adopt {
         /// The directory.
         dir: PathBuf,
@@ -64,7 +64,7 @@ pub enum DiskError {
         why: String,
     },
     /// The index cannot be read or written. The disk is out of service until a restart.
-    #[error("the index of {dir} failed: {why}")]
+    #[error("index failure in {dir}: {why}")]
     Index {
         /// The disk's directory.
         dir: PathBuf,
@@ -80,13 +80,13 @@ pub enum DiskError {
         why: String,
     },
     /// The disk has not answered within the timeout. The operation may still complete.
-    #[error("a disk does not answer")]
+    #[error("a disk is not responding")]
     Timeout,
     /// No disk of this server is in service.
-    #[error("no disk is in service")]
+    #[error("this chunkserver has no disk in service")]
     NoDisk,
     /// More data would use up the reserve of free space.
-    #[error("disk {dir} has {free} bytes free, its reserve is {reserve}")]
+    #[error("disk {dir} is full: it has {free} bytes free and must keep {reserve} bytes in reserve")]
     NoSpace {
         /// The disk's directory.
         dir: PathBuf,
@@ -96,13 +96,13 @@ pub enum DiskError {
         reserve: u64,
     },
     /// The file system is full, has no inode left, or a quota is used up, in spite of the reserve.
-    #[error("cannot write {path}: the disk has no room for it, or no inode, or a quota is used up")]
+    #[error("cannot write {path}: the file system is out of space or inodes, or a disk quota is exceeded")]
     Full {
         /// The file or directory.
         path: PathBuf,
     },
     /// The range asked for is not in the chunk.
-    #[error("chunk {chunk} has {length} bytes: there is nothing at {offset}")]
+    #[error("offset {offset} is beyond the end of chunk {chunk}, which has {length} bytes")]
     Range {
         /// The chunk.
         chunk: ChunkId,
@@ -123,7 +123,7 @@ pub enum DiskError {
     },
     /// This process or machine had too few open files or too little memory, or the call was interrupted: it says nothing about
     /// the disk or the chunk.
-    #[error("cannot {what} {path} now: {why}")]
+    #[error("cannot {what} {path} at the moment: {why}")]
     ResourceExhausted {
         /// What was attempted: a verb phrase, such as `open`.
         what: &'static str,
@@ -141,7 +141,7 @@ pub enum DiskError {
         what: String,
     },
     /// The chunk's file could not be read or synced; the replica is set aside.
-    #[error("chunk {chunk} is set aside: {what}")]
+    #[error("the replica of chunk {chunk} is quarantined: {what}")]
     SetAside {
         /// The chunk.
         chunk: ChunkId,
@@ -149,7 +149,7 @@ pub enum DiskError {
         what: String,
     },
     /// This server has no record of the chunk.
-    #[error("chunk {chunk} is not on this server")]
+    #[error("this chunkserver has no replica of chunk {chunk}")]
     Missing {
         /// The chunk.
         chunk: ChunkId,
@@ -162,7 +162,7 @@ pub enum DiskError {
     },
     /// The write is forbidden by what is stored, for example a sealed replica or one of a higher generation, or because the
     /// replica was dropped.
-    #[error("chunk {chunk} is fenced: {why}")]
+    #[error("the write to chunk {chunk} was rejected: {why}")]
     Fenced {
         /// The chunk.
         chunk: ChunkId,
@@ -170,7 +170,7 @@ pub enum DiskError {
         why: String,
     },
     /// Another operation is changing the chunk.
-    #[error("chunk {chunk} is being written or dropped")]
+    #[error("chunk {chunk} is busy: its replica is being written or deleted")]
     InUse {
         /// The chunk.
         chunk: ChunkId,
@@ -184,7 +184,7 @@ pub enum DiskError {
         what: String,
     },
     /// The disk's threads have stopped, because the process is ending.
-    #[error("the server is stopping")]
+    #[error("the chunkserver is stopping")]
     Stopping,
 }
 
@@ -210,44 +210,51 @@ impl DiskError {
             Self::Locked { .. } => (ErrorCode::Conflict, "stop the other process, or use another directory"),
             Self::WrongCluster { .. } => (
                 ErrorCode::WrongCluster,
-                "check dirs and the key file; if a first start with the wrong key has created the directory, empty it",
+                "check the dirs setting and the key file; if the directory was only created by an earlier start with \
+                 the wrong key, empty it",
             ),
             Self::Identity { .. } => (
                 ErrorCode::StaleDirectory,
-                "check dirs; restore the file or use an empty directory",
+                "check the dirs setting; then restore the disk.id file, or use an empty directory instead",
             ),
             Self::NotMounted { .. } => (
                 ErrorCode::DiskFailed,
-                "mount the disk and start the server again; if that disk is gone for good, stop the server and run \
-                 gabion-chunkserver with its configuration and --adopt-disk DIRECTORY, then start it",
+                "mount the disk and restart the chunkserver; if the disk is permanently lost, stop the chunkserver, \
+                 run `gabion-chunkserver --config FILE --adopt-disk DIRECTORY`, and start it again",
             ),
             Self::MissingMount(_) => (ErrorCode::DiskFailed, MISSING_MOUNT_HELP),
-            Self::SameDirectory { .. } => (ErrorCode::InvalidArgument, "remove one of them from dirs"),
+            Self::SameDirectory { .. } => (ErrorCode::InvalidArgument, "remove one of them from the dirs setting"),
             Self::Adopt { .. } => (
                 ErrorCode::InvalidArgument,
-                "give an empty directory as it stands in dirs; the server's other disks must be mounted",
+                "pass an empty directory, spelled exactly as in the dirs setting, and make sure that the \
+                 chunkserver's other disks are mounted",
             ),
             Self::Index { .. } | Self::Failed { .. } | Self::Timeout | Self::NoDisk | Self::Io { .. } => (
                 ErrorCode::DiskFailed,
-                "use another replica; check the disk and the server's log",
+                "check the disk and the chunkserver's log; clients can use replicas on other chunkservers in the \
+                 meantime",
             ),
             Self::ResourceExhausted { .. } => (
                 ErrorCode::Busy,
-                "try again, or use another replica; the server needs more open files or memory",
+                "try again; if the error persists, raise the chunkserver's limit on open files or give it more memory",
             ),
-            Self::Range { .. } => (ErrorCode::InvalidArgument, "ask for bytes inside the chunk"),
+            Self::Range { .. } => (ErrorCode::InvalidArgument, "request a range that is within the chunk"),
             Self::NoSpace { .. } | Self::Full { .. } => {
-                (ErrorCode::NoSpace, "add chunkservers or disks, or remove files")
+                (ErrorCode::NoSpace, "add chunkservers or disks, or delete files")
             }
-            Self::Damaged { .. } | Self::SetAside { .. } => {
-                (ErrorCode::Corrupt, "use another replica; this one will be replaced")
-            }
-            Self::Missing { .. } => (ErrorCode::Missing, "ask a master where the chunk is"),
-            Self::Unsealed { .. } => (ErrorCode::Missing, "use another replica; this one was never completed"),
-            Self::Fenced { .. } => (ErrorCode::Fenced, "write to a fresh chunk"),
-            Self::InUse { .. } => (ErrorCode::Busy, "try again, or write to a fresh chunk"),
-            Self::Mismatch { .. } => (ErrorCode::ChecksumMismatch, "send the bytes again"),
-            Self::Stopping => (ErrorCode::Unreachable, "use another server"),
+            Self::Damaged { .. } | Self::SetAside { .. } => (
+                ErrorCode::Corrupt,
+                "read from another replica; the cluster replaces damaged replicas automatically",
+            ),
+            Self::Missing { .. } => (ErrorCode::Missing, "ask a master for the chunk's current location"),
+            Self::Unsealed { .. } => (
+                ErrorCode::Missing,
+                "read from another replica; this one was never completely written",
+            ),
+            Self::Fenced { .. } => (ErrorCode::Fenced, "write the data to a new chunk"),
+            Self::InUse { .. } => (ErrorCode::Busy, "try again, or write the data to a new chunk"),
+            Self::Mismatch { .. } => (ErrorCode::ChecksumMismatch, "send the data again"),
+            Self::Stopping => (ErrorCode::Unreachable, "use another chunkserver"),
         };
         WireError::new(code, self.to_string()).help(help)
     }

@@ -84,7 +84,7 @@ impl ChunkFile {
         };
         let reached = match reached {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => end,
-            other => other.map_err(|e| DiskError::io("allocate", &self.path, e))?,
+            other => other.map_err(|e| DiskError::io("allocate space for", &self.path, e))?,
         };
         self.allocated.store(reached, Ordering::Release);
         Ok(())
@@ -99,7 +99,7 @@ impl ChunkFile {
             && let Err(error) = rustix::fs::ftruncate(&self.file, from)
         {
             // It is freed when the chunk is sealed or dropped.
-            tracing::warn!(path = %self.path.display(), %error, "preallocated space is not given back");
+            tracing::warn!(path = %self.path.display(), %error, "cannot release preallocated space");
         }
         result
     }
@@ -120,7 +120,10 @@ impl ChunkFile {
             if written != Err(Errno::INVAL) {
                 return written.map_err(failed);
             }
-            tracing::info!(path = %self.path.display(), "O_DIRECT is refused here, writing through the page cache");
+            tracing::info!(
+                path = %self.path.display(),
+                "the file system rejected an O_DIRECT write; falling back to buffered writes"
+            );
             self.leave_direct()?;
         }
         write_all(&self.file, offset, parts.iter().map(|part| &part[..]).collect()).map_err(failed)
@@ -153,7 +156,7 @@ impl ChunkFile {
     fn leave_direct(&self) -> Result<(), DiskError> {
         let set = rustix::fs::fcntl_getfl(&self.file)
             .and_then(|flags| rustix::fs::fcntl_setfl(&self.file, flags - OFlags::DIRECT));
-        set.map_err(|e| DiskError::io("set flags of", &self.path, e))?;
+        set.map_err(|e| DiskError::io("turn off O_DIRECT for", &self.path, e))?;
         self.direct.store(false, Ordering::Relaxed);
         Ok(())
     }

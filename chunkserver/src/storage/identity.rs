@@ -77,9 +77,12 @@ impl DiskIdentity {
             let format = text.strip_prefix("gabion disk ").and_then(|rest| rest.lines().next());
             match format.and_then(|format| format.parse::<u32>().ok()) {
                 Some(format) if format > FORMAT => {
-                    format!("it seems to have format {format}, of a newer version: start that one")
+                    format!(
+                        "it appears to have format {format}, which requires a newer release of Gabion; run that \
+                         release instead"
+                    )
                 }
-                _ => format!("it is not a disk identity of format {FORMAT}"),
+                _ => format!("it is not a valid disk identity file (format {FORMAT})"),
             }
         };
         let identity = Self::fields(text).ok_or_else(unknown)?;
@@ -88,7 +91,7 @@ impl DiskIdentity {
         if identity.encode() == text && identity.disks.contains(&identity.disk) {
             Ok(identity)
         } else {
-            Err("its checksum or its list of disks is wrong".to_owned())
+            Err("the file is damaged: its checksum or its list of disks is invalid".to_owned())
         }
     }
 
@@ -134,7 +137,8 @@ impl DiskIdentity {
             path: path.clone(),
             why,
         };
-        let text = String::from_utf8(bytes).map_err(|_| damaged("it is not text".to_owned()))?;
+        let text =
+            String::from_utf8(bytes).map_err(|_| damaged("the file is damaged: it is not valid UTF-8".to_owned()))?;
         Self::decode(&text).map(Some).map_err(damaged)
     }
 
@@ -148,7 +152,10 @@ impl DiskIdentity {
     pub(crate) fn store_again(&self, dir: &Path) -> Result<(), DiskError> {
         match self.store(dir) {
             Err(error @ DiskError::Full { .. }) => {
-                tracing::warn!(%error, "the disk serves with the identity that it had");
+                tracing::warn!(
+                    %error,
+                    "cannot update disk.id because the disk is full; continuing with the existing file"
+                );
                 Ok(())
             }
             stored => stored,
@@ -187,7 +194,7 @@ mod tests {
     fn a_newer_format_is_named() {
         let newer = identity().encode().replace("disk 3", "disk 4");
         let why = DiskIdentity::decode(&newer).unwrap_err();
-        assert!(why.contains("format 4, of a newer version"), "{why}");
+        assert!(why.contains("format 4, which requires a newer release"), "{why}");
     }
 
     #[test]

@@ -240,7 +240,7 @@ impl Index {
                 // They may have been moved since the lookup.
                 None if last != Some(spot) => last = Some(spot),
                 None => {
-                    let what = "its bytes are gone from the log".to_owned();
+                    let what = "its data is missing from the disk's log".to_owned();
                     return Err(DiskError::Damaged { chunk, what });
                 }
             }
@@ -252,7 +252,7 @@ impl Index {
         self.shared.log.read(spot).map_err(|error| match error {
             DiskError::Io { path, why, .. } => {
                 let (at, path) = (spot.offset, path.display());
-                let what = format!("its bytes cannot be read at {at} of {path}: {why}");
+                let what = format!("cannot read its data at offset {at} of {path}: {why}");
                 DiskError::SetAside { chunk, what }
             }
             error => error,
@@ -281,7 +281,7 @@ impl Index {
             return Ok(Epoch::default());
         };
         let (Some(term), Some(leader), 16) = (u64_at(&value, 0), u64_at(&value, 8), value.len()) else {
-            return Err(self.failed("the epoch does not decode"));
+            return Err(self.failed("cannot decode the stored leader epoch"));
         };
         Ok(Epoch {
             term,
@@ -342,7 +342,7 @@ impl Index {
             }
         })?;
         if stranger {
-            return Err(self.failed("a key is no chunk id"));
+            return Err(self.failed("the index contains a key that is not a valid chunk ID"));
         }
         Ok(())
     }

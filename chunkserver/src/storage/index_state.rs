@@ -50,7 +50,7 @@ impl Shared {
     /// [`DiskError::Index`] if RocksDB could not be opened again.
     pub(super) fn rows(&self) -> Result<MappedRwLockReadGuard<'_, Rows>, DiskError> {
         let rows = RwLockReadGuard::try_map(self.rows.read(), Option::as_ref);
-        rows.map_err(|_| index_error(&self.dir, "it could not be opened again".to_owned()))
+        rows.map_err(|_| index_error(&self.dir, "the index could not be reopened".to_owned()))
     }
 
     /// Counts the live bytes in each segment of the log.
@@ -90,7 +90,7 @@ pub(super) fn open_to_write(
     let rows = Rows::new(disk_dir, open_db(disk_dir, make)?, false);
     let flushed = match rows.position()? {
         Some(position) => position,
-        None if !make => return Err(failed("it does not record its position in the log".to_owned())),
+        None if !make => return Err(failed("the index does not contain its log position".to_owned())),
         None => {
             let first = log.begin()?;
             rows.write(WriteBatch::default(), first).map_err(failed)?;

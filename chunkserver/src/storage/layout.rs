@@ -55,7 +55,7 @@ pub(super) fn device(dir: &Path) -> Option<u64> {
 pub(super) fn shared<'a>(devices: impl Iterator<Item = (&'a Path, u64)>) -> Vec<(&'a Path, String)> {
     let why = |first: &Path| {
         format!(
-            "it is on the same file system as {}, whose space counts once",
+            "it is on the same file system as {}, so their space is counted only once",
             first.display()
         )
     };

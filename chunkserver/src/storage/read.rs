@@ -157,7 +157,7 @@ impl Store {
             if bytes.len() as u64 == length {
                 return Ok(bytes);
             }
-            let what = format!("{} bytes are stored instead of {length}", bytes.len());
+            let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
             Err(DiskError::Damaged { chunk, what })
         });
         self.set_aside_on_damage(chunk, record, read.await).await
@@ -244,7 +244,7 @@ impl Store {
             State::Sealed => Ok(found),
             State::Open => Err(DiskError::Unsealed { chunk }),
             State::SetAside => {
-                let what = "it was found damaged earlier".to_owned();
+                let what = "an earlier check found it damaged".to_owned();
                 Err(DiskError::SetAside { chunk, what })
             }
         }
@@ -256,13 +256,13 @@ fn open_sealed(disk: &Disk, chunk: ChunkId, record: &Record) -> Result<Arc<File>
     let damaged = |what: String| DiskError::Damaged { chunk, what };
     let path = chunk_path(&disk.dir, chunk);
     let file = File::open(&path).map_err(|e| match e.kind() {
-        std::io::ErrorKind::NotFound => damaged("its file is gone".to_owned()),
+        std::io::ErrorKind::NotFound => damaged("the chunk file is missing".to_owned()),
         _ => DiskError::io("open", &path, e),
     })?;
-    let len = file.metadata().map_err(|e| DiskError::io("look at", &path, e))?.len();
+    let len = file.metadata().map_err(|e| DiskError::io("stat", &path, e))?.len();
     if len != record.length {
         return Err(damaged(format!(
-            "its file has {len} bytes instead of {}",
+            "the chunk file has {len} bytes instead of {}",
             record.length
         )));
     }
@@ -274,6 +274,6 @@ fn cannot_read(chunk: ChunkId, path: &Path, at: u64, error: std::io::Error) -> D
     if is_lack(&error) {
         return DiskError::io("read", path, error);
     }
-    let what = format!("its file cannot be read at {at}: {error}");
+    let what = format!("cannot read the chunk file at offset {at}: {error}");
     DiskError::SetAside { chunk, what }
 }

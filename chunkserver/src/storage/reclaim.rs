@@ -157,7 +157,7 @@ impl Cleaner {
                 Ok(()) | Err(DiskError::Stopping) => {}
                 Err(error) => {
                     let dir = self.shared.dir.display();
-                    tracing::warn!(%dir, %error, "space of removed small chunks stays taken for now");
+                    tracing::warn!(%dir, %error, "cannot reclaim the space of deleted small chunks at the moment");
                 }
             }
             wanted = woken.wait();
@@ -180,7 +180,7 @@ impl Cleaner {
             let removed = self.remove_dead()?;
             let left = self.shared.log.held(self.flushed).into_iter().map(|held| held.segment);
             self.stuck.extend(left.filter(|segment| chosen.contains(segment)));
-            tracing::info!(dir = %self.shared.dir.display(), bytes, removed, "segments of the log emptied");
+            tracing::info!(dir = %self.shared.dir.display(), bytes, removed, "reclaimed log segments");
         }
         Ok(())
     }
@@ -269,7 +269,10 @@ impl Cleaner {
                 match self.shared.log.read(spot) {
                     Ok(Some(blob)) => step.add(chunk, spot, blob),
                     Ok(None) => {}
-                    Err(error) => tracing::warn!(%chunk, %error, "a small chunk cannot be moved"),
+                    Err(error) => tracing::warn!(
+                        %chunk, %error,
+                        "cannot move a small chunk out of a log segment that is being reclaimed"
+                    ),
                 }
                 if step.is_full() {
                     moved += self.take(&mut step)?;

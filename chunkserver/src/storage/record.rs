@@ -141,28 +141,29 @@ impl Record {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         if bytes.len() < FIXED_BYTES {
-            return Err(format!("a record of {} bytes is too short", bytes.len()));
+            return Err(format!("the index record is too short ({} bytes)", bytes.len()));
         }
         let (mut body, mut own_crc) = bytes.split_at(bytes.len() - 4);
         if checksum::crc(body) != own_crc.get_u32() {
-            return Err("a record's checksum differs".to_owned());
+            return Err("checksum mismatch in the index record".to_owned());
         }
         let version = body.get_u8();
         if !(VERSION_PLAIN..=VERSION_HINTED).contains(&version) {
             return Err(format!(
-                "a record has version {version}; this program knows up to {VERSION_HINTED}"
+                "the index record has format version {version}, but this release only supports versions up to \
+                 {VERSION_HINTED}"
             ));
         }
         let state = match body.get_u8() {
             1 => State::Open,
             2 => State::Sealed,
             3 => State::SetAside,
-            other => return Err(format!("a record has state {other}")),
+            other => return Err(format!("the index record has the unknown state {other}")),
         };
         let place = match body.get_u8() {
             1 => Place::Blob,
             2 => Place::File,
-            other => return Err(format!("a record has place {other}")),
+            other => return Err(format!("the index record has the unknown storage type {other}")),
         };
         let _reserved = body.get_u8();
         let mut record = Self {
@@ -183,7 +184,7 @@ impl Record {
             |(_, hint): &(_, &[u8])| record.length <= CHUNK_BYTES_MAX && hint.is_empty() == (version == VERSION_PLAIN);
         let Some((crcs, hint)) = split.filter(is_sound) else {
             return Err(format!(
-                "a record of {} bytes has {} bytes of block checksums",
+                "the index record is inconsistent: it has a chunk length of {} bytes, but {} bytes of block checksums",
                 record.length,
                 body.len()
             ));

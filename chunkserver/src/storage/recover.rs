@@ -56,7 +56,7 @@ pub(super) fn recover(
             Some(chunk) if index.record(chunk)?.is_some() => {}
             Some(_) => found.orphans += 1,
             None => {
-                tracing::warn!(name = %name.display(), "a file that is no chunk lies among the chunks");
+                tracing::warn!(name = %name.display(), "ignoring unexpected file in the chunk directory");
                 found.strangers += 1;
             }
         }
@@ -75,8 +75,8 @@ fn see_record(dir: &Path, chunk: ChunkId, record: Record, found: &mut Recovered)
         (State::Sealed, Place::File) => {
             let what = match std::fs::metadata(chunk_path(dir, chunk)) {
                 Ok(meta) if meta.len() == record.length => return,
-                Ok(meta) => format!("its file has {} bytes instead of {}", meta.len(), record.length),
-                Err(e) => format!("its file cannot be looked at: {e}"),
+                Ok(meta) => format!("the chunk file has {} bytes instead of {}", meta.len(), record.length),
+                Err(e) => format!("cannot stat the chunk file: {e}"),
             };
             found.damaged.push((chunk, record, what));
         }

@@ -39,7 +39,10 @@ impl Store {
                 Some((holder, cancelled)) if *holder == replica => cancelled.cancel(),
                 _ => {}
             },
-            Err(error) => tracing::warn!(%chunk, %replica, %error, "a replica could not be dropped yet"),
+            Err(error) => tracing::warn!(
+                %chunk, %replica, %error,
+                "cannot delete replica; the deletion will be retried"
+            ),
         }
         None
     }
@@ -62,7 +65,7 @@ impl Store {
         }
         if here {
             self.0.damage.lock().remove(&chunk);
-            tracing::info!(%chunk, %replica, "replica dropped");
+            tracing::info!(%chunk, %replica, "replica deleted");
             return Ok(());
         }
         // A crash may leave a file without a record: of a write that was never acknowledged, or of an interrupted drop.

@@ -77,9 +77,13 @@ impl Disk {
         let (state, why) = match failed {
             Some(why) => (DiskState::OutOfService, why),
             None if self.is_failing() => (DiskState::Failing, WRITING_FAILED.to_owned()),
-            None if self.is_draining() => (DiskState::Draining, "an operator wants it empty".to_owned()),
+            None if self.is_draining() => (DiskState::Draining, "an operator is draining it".to_owned()),
             None if spare == 0 || !self.writable(space.free) => {
-                let why = format!("{} bytes are free, its reserve is {}", space.free, self.left_free());
+                let why = format!(
+                    "it has {} bytes free and must keep {} bytes in reserve",
+                    space.free,
+                    self.left_free()
+                );
                 (DiskState::Full, why)
             }
             None => (DiskState::Serving, warning.to_owned()),

@@ -24,7 +24,7 @@ pub(crate) fn check_blob(blob: Result<bytes::Bytes, DiskError>, record: &Record)
         }
         Ok(bytes) => Ok(ReplicaCheck::Damaged {
             offset: 0,
-            what: format!("{} bytes are stored instead of {}", bytes.len(), record.length),
+            what: format!("its stored data has {} bytes instead of {}", bytes.len(), record.length),
         }),
         Err(DiskError::Damaged { what, .. }) => Ok(ReplicaCheck::Damaged { offset: 0, what }),
         Err(DiskError::SetAside { what, .. }) => Ok(ReplicaCheck::Unreadable { what }),
@@ -67,14 +67,16 @@ impl Reread {
         let damaged = |offset, what: String| Ok(Err(ReplicaCheck::Damaged { offset, what }));
         let (file, direct) = match open_past_cache(path) {
             Ok(opened) => opened,
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return damaged(0, "its file is gone".to_owned()),
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
+                return damaged(0, "the chunk file is missing".to_owned());
+            }
             Err(e) => return unreadable(path, 0, e).map(Err),
         };
         match file.metadata() {
             Ok(meta) if meta.len() == record.length => {}
             Ok(meta) => {
                 let offset = meta.len().min(record.length) / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
-                let what = format!("its file has {} bytes instead of {}", meta.len(), record.length);
+                let what = format!("the chunk file has {} bytes instead of {}", meta.len(), record.length);
                 return damaged(offset, what);
             }
             Err(e) => return unreadable(path, 0, e).map(Err),
@@ -113,7 +115,7 @@ impl Reread {
         let verdict = match read {
             Ok(0) => Some(ReplicaCheck::Damaged {
                 offset: at,
-                what: "its file ends early".to_owned(),
+                what: "the chunk file is truncated".to_owned(),
             }),
             Ok(len) => {
                 let bad = self.check.take(record, &buffer.as_ref()[..len]);
@@ -133,7 +135,7 @@ fn unreadable(path: &Path, at: u64, error: std::io::Error) -> Result<ReplicaChec
     if is_lack(&error) {
         return Err(DiskError::io("read", path, error));
     }
-    let what = format!("its file cannot be read at {at}: {error}");
+    let what = format!("cannot read the chunk file at offset {at}: {error}");
     Ok(ReplicaCheck::Unreadable { what })
 }
 
@@ -188,7 +190,7 @@ impl Check {
             if stored != Some(&crc) {
                 return Some(ReplicaCheck::Damaged {
                     offset: self.at,
-                    what: "a block does not have its checksum".to_owned(),
+                    what: "block checksum mismatch".to_owned(),
                 });
             }
             self.running.append(crc, block.len() as u64);
@@ -206,7 +208,7 @@ impl Check {
         }
         ReplicaCheck::Damaged {
             offset: self.at,
-            what: "its blocks do not add up to its checksum".to_owned(),
+            what: "the block checksums do not match the checksum of the whole chunk".to_owned(),
         }
     }
 }

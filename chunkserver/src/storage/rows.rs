@@ -63,7 +63,7 @@ impl Rows {
 
     /// Returns the log position after the last row that RocksDB has; `None` in an index that never had a log.
     pub(super) fn position(&self) -> Result<Option<Position>, DiskError> {
-        let bad = || self.failed("its place in the log does not decode");
+        let bad = || self.failed("cannot decode the index's log position");
         let row = self.read_uncached(&position_key())?;
         row.map(|row| Position::decode(&row).ok_or_else(bad)).transpose()
     }
@@ -140,12 +140,14 @@ impl Rows {
     /// Returns the highest chunk id that has a record. It may be one that only the overlay has as deleted.
     pub(super) fn last_chunk(&self) -> Result<Option<ChunkId>, DiskError> {
         let (first, end) = KeyKind::Record.range();
-        let chunk = |key: Vec<u8>| chunk_of(&key).ok_or_else(|| self.failed("a key is no chunk id"));
+        let chunk = |key: Vec<u8>| {
+            chunk_of(&key).ok_or_else(|| self.failed("the index contains a key that is not a valid chunk ID"))
+        };
         self.last(&first, &end)?.map(chunk).transpose()
     }
 
     fn bad_spot(&self, chunk: ChunkId) -> DiskError {
-        self.failed(format!("chunk {chunk}: its place in the log does not decode"))
+        self.failed(format!("cannot decode the log position of chunk {chunk}"))
     }
 
     /// Returns whether the bytes of `chunk` are those at `spot`.

@@ -28,7 +28,7 @@ pub struct Space {
 impl Space {
     /// Returns the space of the file system that holds `dir`. It blocks until the disk answers.
     pub(crate) fn of(dir: &Path) -> Result<Self, DiskError> {
-        let stat = rustix::fs::statvfs(dir).map_err(|e| DiskError::io("look at the space of", dir, e))?;
+        let stat = rustix::fs::statvfs(dir).map_err(|e| DiskError::io("determine the free space of", dir, e))?;
         Ok(Self {
             total: stat.f_blocks * stat.f_frsize,
             free: stat.f_bavail * stat.f_frsize,

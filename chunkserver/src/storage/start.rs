@@ -78,7 +78,7 @@ pub fn adopt(dirs: &[PathBuf], cluster: ClusterId, dir: &Path) -> Result<DiskId,
     };
     let mut absent = Vec::new();
     if !dirs.iter().any(|configured| configured == dir) {
-        return Err(refused("the configuration does not name it in dirs"));
+        return Err(refused("it is not listed in the dirs setting"));
     }
     let claimed = claim(dirs, DISK_TIMEOUT, &mut absent)?;
     if let Some(at) = absent.iter().position(|(failed, _)| failed == dir) {
@@ -89,12 +89,13 @@ pub fn adopt(dirs: &[PathBuf], cluster: ClusterId, dir: &Path) -> Result<DiskId,
     let mut common = disk_set::merge_identities(&seen, cluster, roster.disks)?;
     if !claimed.iter().any(|disk| disk.identity.is_some()) {
         return Err(refused(
-            "no other directory holds a disk of this server: a start makes new disks of all",
+            "none of the directories holds an existing disk, so there is no need to adopt it; starting the \
+             chunkserver initialises all of them as new disks",
         ));
     }
     match claimed.iter().find(|disk| disk.dir == dir) {
         Some(disk) if disk.identity.is_none() => make_new(disk, &mut common).map(|own| own.disk),
-        _ => Err(refused("it is a disk of this server already")),
+        _ => Err(refused("it is already one of this chunkserver's disks")),
     }
 }
 
@@ -139,16 +140,16 @@ fn make_new(disk: &Claimed, common: &mut DiskIdentity) -> Result<DiskIdentity, D
     own.indexed = false;
     own.disks.insert(own.disk);
     own.store(&disk.dir)?;
-    tracing::info!(dir = %disk.dir.display(), disk = %own.disk, "new disk");
+    tracing::info!(dir = %disk.dir.display(), disk = %own.disk, "initialised new disk");
     common.disks.clone_from(&own.disks);
     Ok(own)
 }
 
 fn not_mounted(dir: &Path, missing: &BTreeSet<DiskId>) -> DiskError {
     let why = match (missing.first(), missing.len()) {
-        (None, _) => "another data directory cannot be looked at".to_owned(),
-        (Some(one), 1) => format!("disk {one} of this server is missing"),
-        (Some(first), all) => format!("disk {first} of this server and {} more are missing", all - 1),
+        (None, _) => "another data directory is inaccessible".to_owned(),
+        (Some(one), 1) => format!("this chunkserver's disk {one} is missing"),
+        (Some(first), all) => format!("this chunkserver's disk {first} and {} more are missing", all - 1),
     };
     DiskError::NotMounted {
         dir: dir.to_owned(),

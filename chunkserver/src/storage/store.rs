@@ -132,7 +132,7 @@ impl Store {
         store.record_recovery(&recovered);
         for (dir, why) in store.shared_disks() {
             let help = "check that every disk is mounted; if the sharing is intended, set allow_shared_disks = true";
-            tracing::warn!(dir = %dir.display(), why, help, "two data directories share a disk");
+            tracing::warn!(dir = %dir.display(), why, help, "two data directories are on the same file system");
         }
         Ok((store, recovered))
     }
@@ -150,7 +150,7 @@ impl Store {
     /// Logs and reports the damaged chunks that recovery has found.
     fn record_recovery(&self, recovered: &[Recovered]) {
         for (chunk, record, what) in recovered.iter().flat_map(|found| &found.damaged) {
-            tracing::error!(%chunk, replica = %record.replica, what, "damaged chunk");
+            tracing::error!(%chunk, replica = %record.replica, what, "found damaged replica at startup");
             self.report(*chunk, record.replica, what);
         }
     }
@@ -332,7 +332,7 @@ impl Store {
         let claim = self.claim(chunk, replica)?;
         // After the lock is taken: a drop that comes later finds the lock.
         if self.was_dropped(chunk, replica) {
-            let why = format!("replica {replica} was dropped");
+            let why = format!("replica {replica} has been deleted");
             return Err(DiskError::Fenced { chunk, why });
         }
         Ok(claim)
@@ -463,7 +463,7 @@ impl Store {
             if disk.serves()
                 && let Err(error) = disk.scrubs.run(move || tended.maintain_free_space()).await
             {
-                tracing::debug!(dir = %disk.dir.display(), %error, "the room on a disk was not looked after");
+                tracing::debug!(dir = %disk.dir.display(), %error, "free space maintenance failed");
             }
         }
     }
@@ -480,7 +480,7 @@ impl Store {
     /// Marks replica `replica` of `chunk` as set aside, durably, and reports `what` to the masters with the next heartbeat. Its
     /// bytes are kept.
     pub async fn set_aside(&self, chunk: ChunkId, replica: ReplicaNumber, what: &str) {
-        tracing::error!(%chunk, %replica, what, "chunk set aside");
+        tracing::error!(%chunk, %replica, what, "replica quarantined");
         self.report(chunk, replica, what);
         self.0.warm.forget(chunk);
         let store = self.clone();
@@ -502,7 +502,10 @@ impl Store {
             })
             .await;
         if let Err(error) = result {
-            tracing::warn!(%chunk, %error, "the damage is not recorded; the next read finds it again");
+            tracing::warn!(
+                %chunk, %error,
+                "cannot record the quarantine in the index; the next read will detect the damage again"
+            );
         }
     }
 
@@ -513,7 +516,7 @@ impl Store {
         if timeout(self.0.patience, self.0.tasks.wait()).await.is_ok() {
             self.forget_drained().await;
         } else {
-            tracing::warn!("a disk does not answer; what was begun on it is left as it is");
+            tracing::warn!("a disk is not responding; stopping without waiting for its pending operations");
         }
         for disk in &self.0.disks {
             let closing = Arc::clone(disk);
@@ -522,7 +525,7 @@ impl Store {
                 Ok(())
             });
             if let Err(error) = closed.await {
-                tracing::warn!(%error, "a disk was not closed");
+                tracing::warn!(%error, "cannot close disk cleanly");
             }
         }
     }

@@ -40,7 +40,7 @@ impl Store {
         let verdict = match self.read_again(chunk, &found, Duration::ZERO).await?.0 {
             // Good or good again: it is not served to readers, so the masters must not count on it.
             ReplicaCheck::Good { .. } if found.record.state == State::SetAside => ReplicaCheck::Unreadable {
-                what: "it was set aside when it was found damaged or unreadable earlier".to_owned(),
+                what: "the replica was quarantined earlier because it was damaged or unreadable".to_owned(),
             },
             other => other,
         };

@@ -87,20 +87,20 @@ impl NewChunk {
         let fenced = |why: String| Err(DiskError::Fenced { chunk: self.chunk, why });
         if stored.replica != self.replica {
             return fenced(format!(
-                "replica {} is here, not replica {}",
+                "this chunkserver has replica {} of the chunk, not replica {}",
                 stored.replica, self.replica
             ));
         }
         if stored.generation > self.generation {
             return fenced(format!(
-                "generation {} is here, {} is older",
+                "this chunkserver already has generation {}, which is newer than generation {}",
                 stored.generation, self.generation
             ));
         }
         match stored.state {
             State::Open => Ok(()),
-            State::Sealed => fenced("it is sealed".to_owned()),
-            State::SetAside => fenced("it is set aside".to_owned()),
+            State::Sealed => fenced("the chunk is already sealed".to_owned()),
+            State::SetAside => fenced("the replica is quarantined".to_owned()),
         }
     }
 
@@ -118,7 +118,7 @@ impl NewChunk {
         }
         self.check(stored)?;
         // An open record has a file: a chunk that was begun as a stream must be finished as one.
-        let why = "it was begun as a stream".to_owned();
+        let why = "the chunk was started as a write stream and must be finished as one".to_owned();
         Err(DiskError::Fenced { chunk: self.chunk, why })
     }
 }
@@ -141,7 +141,7 @@ impl Packet {
             None => Ok(Self { offset, crcs, bytes }),
             Some(block) => Err(DiskError::Mismatch {
                 chunk,
-                what: format!("block {block} of the packet at {offset} does not have its checksum"),
+                what: format!("checksum mismatch in block {block} of the packet at offset {offset}"),
             }),
         }
     }
@@ -165,7 +165,7 @@ impl Packet {
         // Blocks begin at other offsets: their CRCs are new, and are verified by those of the parts.
         let crcs = checksum::block_crcs(&bytes);
         if checksum::combine_blocks(&crcs, bytes.len() as u64) != checked.crc() {
-            let what = "what was put together does not have the checksum of its parts".to_owned();
+            let what = "the combined data does not match the checksums of its parts".to_owned();
             return Err(DiskError::Mismatch { chunk, what });
         }
         Ok(Self {
@@ -276,7 +276,8 @@ impl OpenChunk {
             return Err(DiskError::Mismatch {
                 chunk: self.new.chunk,
                 what: format!(
-                    "a packet of {len} bytes at {} does not follow {at} bytes of at most {}",
+                    "unexpected packet of {len} bytes at offset {}: the chunk has {at} bytes so far and can hold at \
+                     most {}",
                     packet.offset, self.new.bytes_max
                 ),
             });
@@ -319,7 +320,8 @@ impl OpenChunk {
         Err(DiskError::Mismatch {
             chunk: self.new.chunk,
             what: format!(
-                "a seal of {length} bytes with checksum {crc:08x} does not fit {} bytes with {:08x}",
+                "the seal request specifies {length} bytes with checksum {crc:08x}, but the chunkserver received {} \
+                 bytes with checksum {:08x}",
                 self.length(),
                 self.crc()
             ),
@@ -366,10 +368,13 @@ impl Store {
     /// Sets the file of an open chunk aside after a failed write or sync. The caller holds the chunk's lock. If the record cannot
     /// be written either, the open record stays, and no reader uses it.
     async fn poison(&self, disk: &Arc<Disk>, new: &HintedChunk, what: &str) {
-        tracing::error!(chunk = %new.chunk, replica = %new.replica, what, "the file failed and is set aside");
+        tracing::error!(
+            chunk = %new.chunk, replica = %new.replica, what,
+            "cannot write or sync chunk file; quarantining it"
+        );
         let record = new.record(State::SetAside, Place::File, Vec::new(), 0, 0);
         if let Err(error) = disk.commit(vec![put(new.chunk, record)]).await {
-            tracing::warn!(chunk = %new.chunk, %error, "the failure is not recorded");
+            tracing::warn!(chunk = %new.chunk, %error, "cannot record the quarantine in the index");
         }
     }
 }

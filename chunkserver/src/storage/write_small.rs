@@ -71,7 +71,7 @@ impl Store {
     async fn prepare(&self, new: HintedChunk, packet: Packet) -> Result<(Sealed, Option<Prepared>), DiskError> {
         let (chunk, length) = (new.chunk, packet.bytes().len() as u64);
         if packet.offset != 0 || length > SMALL_CHUNK_BYTES || length > new.bytes_max {
-            let what = format!("{length} bytes are too many for a small chunk");
+            let what = format!("{length} bytes is too large for a small chunk");
             return Err(DiskError::Mismatch { chunk, what });
         }
         let claim = self.claim_to_write(chunk, new.replica)?;

@@ -260,14 +260,17 @@ impl Writer {
     }
 
     fn log_space_regained(&self) {
-        tracing::info!(dir = %self.shared.dir.display(), "there is room again: the index takes writes");
+        tracing::info!(dir = %self.shared.dir.display(), "disk has free space again; the index is accepting writes");
     }
 
     /// Records that there was no space for an entry of the log, and returns the error.
     fn no_room(&self) -> DiskError {
         let (dir, wanted) = (self.shared.dir.display(), self.shared.log.segment_bytes());
         if self.shared.room_wanted.swap(wanted, Ordering::Relaxed) == 0 {
-            tracing::error!(%dir, wanted, "the index has no room: the disk is read-only until so many bytes are free");
+            tracing::error!(
+                %dir, wanted,
+                "no space left for the index; the disk is read-only until the wanted number of bytes is free"
+            );
         }
         full(&self.shared.dir)
     }
@@ -283,10 +286,13 @@ impl Writer {
             self.shared.room_wanted.store(wanted, Ordering::Relaxed);
             self.kept.release();
             let shown = dir.display();
-            tracing::error!(dir = %shown, why, wanted, "the index has no room: the disk is read-only until so many bytes are free");
+            tracing::error!(
+                dir = %shown, why, wanted,
+                "no space left for the index; the disk is read-only until the wanted number of bytes is free"
+            );
             full(&dir)
         } else {
-            tracing::error!(dir = %dir.display(), why, "the index cannot be written any more");
+            tracing::error!(dir = %dir.display(), why, "index write failed; the index accepts no further writes");
             DiskError::Index { dir, why }
         };
         self.failed = Some(error.clone());
@@ -320,7 +326,7 @@ impl Writer {
                 self.log_space_regained();
             }
             Err(error) => {
-                tracing::error!(%error, "the index cannot be opened again for writing");
+                tracing::error!(%error, "cannot reopen the index for writing");
                 match open_to_read(&self.shared.dir, &self.shared.log) {
                     Ok(opened) if may_pass(&error) => *rows = Some(opened.rows),
                     // Neither a full disk nor a lack of resources: a restart would not help either.

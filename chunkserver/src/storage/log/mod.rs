@@ -76,7 +76,7 @@ impl Tail {
         let failed = |why: String| DiskError::Index { dir: path(), why };
         let framed = entry
             .frame(rows)
-            .ok_or_else(|| failed("an entry is too long".to_owned()))?;
+            .ok_or_else(|| failed("a log entry is too long".to_owned()))?;
         let mut parts: Vec<&[u8]> = vec![&framed.head];
         parts.extend(entry.bytes().iter().map(Bytes::as_ref));
         parts.push(&framed.rows);

@@ -42,10 +42,10 @@ impl Log {
     ) -> Result<Position, DiskError> {
         let failed = |what: &str, at: Position| DiskError::Index {
             dir: self.path(at.segment),
-            why: format!("entry {} of its log, at {}, {what}", at.number, at.offset),
+            why: format!("log entry {} at offset {} {what}", at.number, at.offset),
         };
         if self.file(from.segment)?.is_none() {
-            return Err(failed("is gone with its segment", from));
+            return Err(failed("cannot be read because its segment file is missing", from));
         }
         self.read_from_disk(from.segment)?;
         let mut at = from;
@@ -69,7 +69,10 @@ impl Log {
             apply(&last.rows, last.after)?;
             return Ok(at);
         }
-        tracing::warn!(log = %self.path(at.segment).display(), number = last.header.at.number, "the log's last entry was cut short");
+        tracing::warn!(
+            log = %self.path(at.segment).display(), number = last.header.at.number,
+            "discarding an incomplete entry at the end of the log"
+        );
         Ok(last.header.at)
     }
 

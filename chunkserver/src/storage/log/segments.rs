@@ -105,11 +105,11 @@ impl Log {
             std::fs::remove_dir_all(&self.dir).map_err(|e| DiskError::io("remove", &self.dir, e))?;
         }
         *self.files.lock() = Files::default();
-        std::fs::create_dir(&self.dir).map_err(|e| DiskError::io("make", &self.dir, e))?;
+        std::fs::create_dir(&self.dir).map_err(|e| DiskError::io("create", &self.dir, e))?;
         let mut number = [0; 8];
         getrandom::fill(&mut number).map_err(|e| DiskError::Index {
             dir: self.dir.clone(),
-            why: format!("no random number for it: {e}"),
+            why: format!("cannot generate a random number for the new log: {e}"),
         })?;
         let first = Position::first(u64::from_be_bytes(number));
         self.make_locked(first.segment)?;
@@ -137,7 +137,7 @@ impl Log {
                 Some(number) if log.path(number).file_name() == Some(&name) => {
                     segments.insert(number, SegmentUsage::empty(number, size));
                 }
-                _ => tracing::warn!(name = %entry.path().display(), "a file that is no segment lies in the log"),
+                _ => tracing::warn!(name = %entry.path().display(), "ignoring unexpected file in the log directory"),
             }
         }
         *log.files.lock() = Files {
@@ -199,7 +199,7 @@ impl Log {
         if let Err(error) = made.and_then(|()| file.sync_all()) {
             // Even an empty file may take space that the disk does not have.
             let _ = std::fs::remove_file(&path);
-            return Err(DiskError::io("make", &path, error));
+            return Err(DiskError::io("create", &path, error));
         }
         sync_dir(&self.dir)?;
         let segment = SegmentUsage::empty(number, size);
