@@ -21,5 +21,5 @@ binary() {
   for dir in ${GABION_BIN:+"$GABION_BIN"} "$target_dir/release"; do
     if [ -x "$dir/$name" ]; then printf '%s\n' "$dir/$name"; return; fi
   done
-  command -v "$name" || fail "$name is not built" "build it: $top/ops/cargo build --release --workspace --bins"
+  command -v "$name" || fail "$name has not been built" "build it with: $top/ops/cargo build --release --workspace --bins"
 }

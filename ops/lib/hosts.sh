@@ -8,8 +8,8 @@
 has_hosts() { [ -f "$dir/hosts" ]; }
 
 need_hosts() {
-  { have ip && have bridge; } || fail "--hosts needs ip and bridge" "install iproute2"
-  [ "$(id -u)" = 0 ] || fail "--hosts needs root, for network namespaces" "run this with sudo, or leave --hosts out"
+  { have ip && have bridge; } || fail "--hosts requires the ip and bridge commands" "install iproute2"
+  [ "$(id -u)" = 0 ] || fail "--hosts requires root to create network namespaces" "run this script with sudo, or omit --hosts"
 }
 
 subnet_of() { printf '198.18.%s\n' "$(($1 / 256))"; } # BASE_PORT; clusters side by side are more than 256 ports apart

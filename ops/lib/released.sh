@@ -18,10 +18,10 @@ build_release() (
   if have flock; then flock 8; fi
   [ ! -d "$dir" ] || return 0
   if ! git -C "$top" cat-file -e "$commit^{commit}" 2>/dev/null; then
-    say "note: this clone lacks commit $commit, which an upgrade test starts from: git fetch --unshallow"
+    say "note: an upgrade test needs commit $commit, which is not in this clone; fetch it with: git fetch --unshallow"
     return 1
   fi
-  say "building the programs of $commit, once, in $build"
+  say "building release $commit in $build (first run only)"
   rm -rf "$build/source"
   mkdir -p "$build/source" "$build/programs" || return
   git -C "$top" archive "$commit" | tar -x -C "$build/source" || return

@@ -36,14 +36,14 @@ begin_rocksdb() {
   local checkout=$1 sources lz4 key
   [ -z "${ROCKSDB_LIB_DIR:-}" ] || return 0
   if [ "$(uname -sm)" != "Linux x86_64" ]; then
-    say "note: on $(uname -sm) RocksDB is built by its crate, which takes 40 minutes on two cores the first time"
+    say "note: the fast RocksDB build is not available on $(uname -sm); the standard build takes 40 minutes on two cores the first time"
     return 0
   fi
-  { sources=$(crate_sources "$checkout" librocksdb-sys) && lz4=$(crate_sources "$checkout" lz4-sys); } || fail "cargo cannot fetch the crates" "its message is above"
+  { sources=$(crate_sources "$checkout" librocksdb-sys) && lz4=$(crate_sources "$checkout" lz4-sys); } || fail "cargo cannot fetch the crates" "see cargo's error message above"
   key=$({ basename -a "$sources" "$lz4"; LC_ALL=C ${CXX:-c++} --version; declare -p rocksdb_flags rocksdb_units; } | cksum | cut -d ' ' -f 1)
   rocksdb_dir=$target_dir-rocksdb/${sources##*-}-$key
   if [ -f "$rocksdb_dir/failed" ]; then
-    say "note: RocksDB is built by its crate, since the quicker way has failed here before; to try it again: rm -r $rocksdb_dir"
+    say "note: using the standard RocksDB build, because the fast build failed here before; to try the fast build again, run: rm -r $rocksdb_dir"
     return 0
   fi
   export ROCKSDB_LIB_DIR=$rocksdb_dir
@@ -57,7 +57,7 @@ begin_rocksdb() {
 await_rocksdb() {
   [ -n "$rocksdb_job" ] || return 0
   if ! wait "$rocksdb_job"; then
-    say "note: RocksDB could not be built in this way (log: $rocksdb_dir/log); its crate does it, which takes 40 minutes on two cores"
+    say "note: the fast RocksDB build failed (see $rocksdb_dir/log); falling back to the standard build, which takes 40 minutes on two cores"
     touch "$rocksdb_dir/failed" || true
     unset ROCKSDB_LIB_DIR
   fi
@@ -95,11 +95,11 @@ build_rocksdb() {
   cp "$sources/build_version.cc" "$lz4"/lz4.[ch] "$lz4"/lz4hc.[ch] "$dir/units/" || return 1
   cd "$dir/units" || return 1
   names=(*.c *.cc)
-  say "RocksDB: ${#names[@]} parts to compile, the first time only"
+  say "RocksDB: compiling ${#names[@]} parts (first build only)"
   # At a lower priority than cargo: its crates wait for each other, these parts do not.
   while read -r _; do
     number=$((number + 1))
-    say "RocksDB: $number of ${#names[@]} parts after $((SECONDS - began)) s"
+    say "RocksDB: compiled $number of ${#names[@]} parts after $((SECONDS - began)) s"
   done < <(
     export CC=${CC:-cc} CXX=${CXX:-c++}
     # shellcheck disable=SC2016 # the inner shell expands it

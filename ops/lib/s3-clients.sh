@@ -9,7 +9,7 @@ need_s3_clients() {
   # Not by PATH, where other releases may come first.
   for program in aws s3cmd rclone restic; do
     [ -x "/usr/bin/$program" ] && continue
-    install_packages 'the S3 gateway is tested with them' 'awscli s3cmd rclone restic' 'awscli2 s3cmd rclone restic' \
+    install_packages 'to test the S3 gateway' 'awscli s3cmd rclone restic' 'awscli2 s3cmd rclone restic' \
       'aws-cli s3cmd rclone restic' 'aws-cli s3cmd rclone restic' 'aws-cli s3cmd rclone restic' \
       || say "note: aws, s3cmd, rclone or restic is missing; the tests that need them will be skipped"
     return
@@ -35,7 +35,7 @@ install_once() {
     node) npm install --prefix "$dir" --loglevel error --no-audit --no-fund --no-update-notifier --ignore-scripts "$@" ;;
   esac >&2
   then printf '%s\n' "$*" >"$dir/installed"
-  else rm -rf "$dir"; say "note: they cannot be installed; the tests that need them will be skipped"
+  else rm -rf "$dir"; say "note: these packages could not be installed; the tests that need them will be skipped"
   fi
 }
 

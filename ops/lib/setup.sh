@@ -9,7 +9,7 @@
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"
   elif have sudo; then sudo "$@"
-  else fail "cannot install packages: not root, and there is no sudo" "as root, run: $*"
+  else fail "cannot install packages: you are not root, and sudo is not available" "as root, run: $*"
   fi
 }
 
@@ -19,7 +19,7 @@ install_packages() {
   # shellcheck disable=SC2086 # lists of words
   if have apt-get; then
     say "installing $apt ($why) with apt-get"
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq >&2 || say "apt-get update failed; trying with the lists at hand"
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq >&2 || say "apt-get update failed; continuing with the existing package lists"
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $apt >&2
   elif have dnf; then say "installing $dnf ($why) with dnf"; as_root dnf install -y -q $dnf >&2
   elif have pacman; then say "installing $pacman ($why) with pacman"; as_root pacman -S --noconfirm --needed $pacman >&2
@@ -38,20 +38,20 @@ have_libclang() {
 }
 
 need_build_tools() {
-  have cargo || fail "there is no Rust compiler (cargo) on this machine" "install one: https://rustup.rs"
-  have c++ || have g++ || install_packages 'the C++ compiler RocksDB is built with' g++ gcc-c++ gcc gcc-c++ g++ \
-    || fail "there is no C++ compiler, and no package manager this script knows" "install g++ or clang++ and run this again"
-  have_libclang || install_packages 'RocksDB'"'"'s bindings are made with it' libclang-dev clang-devel clang clang-devel clang-dev \
-    || fail "there is no libclang, and no package manager this script knows" "install libclang (clang's development files) and run this again"
+  have cargo || fail "cannot find a Rust compiler (cargo) on this machine" "install one from https://rustup.rs"
+  have c++ || have g++ || install_packages 'to compile RocksDB' g++ gcc-c++ gcc gcc-c++ g++ \
+    || fail "a C++ compiler is missing and could not be installed automatically" "install g++ or clang++ and run this script again"
+  have_libclang || install_packages 'to generate the RocksDB bindings' libclang-dev clang-devel clang clang-devel clang-dev \
+    || fail "libclang is missing and could not be installed automatically" "install libclang (clang's development files) and run this script again"
 }
 
 need_check_tools() {
-  have shellcheck || install_packages 'it checks the scripts' shellcheck ShellCheck shellcheck ShellCheck shellcheck \
-    || say "note: shellcheck is not installed; the scripts are not checked"
+  have shellcheck || install_packages 'to check the shell scripts' shellcheck ShellCheck shellcheck ShellCheck shellcheck \
+    || say "note: shellcheck is not installed, so the shell scripts will not be checked"
 }
 
 need_fault_tools() {
-  { have ip && have mkfs.ext4 && have strace && have faketime; } || install_packages 'fault tests use it' \
+  { have ip && have mkfs.ext4 && have strace && have faketime; } || install_packages 'for the fault tests' \
     'iproute2 e2fsprogs strace faketime' 'iproute e2fsprogs strace libfaketime' \
     'iproute2 e2fsprogs strace libfaketime' 'iproute2 e2fsprogs strace libfaketime' \
     'iproute2 e2fsprogs strace libfaketime' \
@@ -59,7 +59,7 @@ need_fault_tools() {
 }
 
 need_mount_tools() {
-  { have python3 && have rsync && have sqlite3 && have vim && have make; } || install_packages 'tests run them in a mount' \
+  { have python3 && have rsync && have sqlite3 && have vim && have make; } || install_packages 'for the mount tests' \
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' 'python rsync sqlite vim make' \
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' \
     || say "note: python3, rsync, sqlite3, vim or make is missing; the tests that need them will be skipped"
@@ -67,14 +67,14 @@ need_mount_tools() {
   export PATH=$PATH:$1/bin
   if have fsx && have pjdfstest; then return; fi
   {
-    install_packages 'pjdfstest is linked with it' libacl1-dev libacl-devel acl libacl-devel acl-dev \
+    install_packages 'to build pjdfstest' libacl1-dev libacl-devel acl libacl-devel acl-dev \
       && cargo install --debug --root "$1" fsx@0.3.2 pjdfstest@0.2.2
   } || say "note: fsx or pjdfstest is missing; the tests that need them will be skipped"
 }
 
 # For the long test of alerts, which runs a Prometheus of its own.
 need_prometheus() {
-  { have prometheus && have promtool; } || install_packages 'for the test of alerts; a service that it starts is not needed' \
+  { have prometheus && have promtool; } || install_packages 'for the alert test; you can disable any service that the package starts' \
     prometheus golang-github-prometheus prometheus golang-github-prometheus-prometheus prometheus \
-    || say "note: Prometheus is not installed; the test of alerts will be skipped"
+    || say "note: Prometheus is not installed; the alert test will be skipped"
 }

@@ -1,4 +1,5 @@
-# Packs the files that ops/package has laid out, as they are. It behaves as the .deb, whose scripts in debian/ say why.
+# Packages the files that ops/package has staged, unchanged. The package behaves like the .deb; the scripts in debian/
+# explain the reasons.
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
@@ -13,8 +14,8 @@ Requires(pre): /usr/sbin/useradd
 Recommends: fuse3
 
 %description
-Gabion keeps files on the disks of many machines, several times each, and
-goes on when any of them fails. This package has its servers and its tools.
+Gabion replicates files across the disks of many machines and keeps working
+when any one of them fails. This package contains the servers and tools.
 
 %install
 mkdir -p "%{buildroot}/etc/gabion" "%{buildroot}/usr/sbin"

@@ -15,19 +15,77 @@ use crate::verify::{backup, masters, offline, replicas, tree};
 
 const AFTER_HELP: &str = "\
 Examples:
-  gabion-verify tree photos /photos        the same files, byte by byte, both ways
-  gabion-verify replicas                   every replica of every chunk of the cluster
-  gabion-verify replicas /photos           every replica of every chunk below /photos
-  gabion-verify masters                    all masters hold the same state
-  gabion-verify offline /srv/gabion/m1     a stopped server's directory
-  gabion-verify backup /var/backups/gabion the newest backup of the masters
+  # Compare a local directory with /photos, byte by byte
+  gabion-verify tree photos /photos
+  # Verify every replica in the cluster
+  gabion-verify replicas
+  # Verify the replicas of all files under /photos
+  gabion-verify replicas /photos
+  # Check that all masters have the same metadata
+  gabion-verify masters
+  # Check the data directory of a stopped server
+  gabion-verify offline /srv/gabion/m1
+  # Check the newest backup of the masters
+  gabion-verify backup /var/backups/gabion
 
-Exit codes: 0 all good, 7 something is damaged or differs, 8 something is missing or could not be looked at,
-2 usage, 3 not found, 5 unavailable for now, 6 not authorised, 130 interrupted.
+Exit codes:
+  0    No problems were found
+  2    Invalid usage
+  3    Not found
+  5    The cluster is temporarily unavailable
+  6    Not authorised
+  7    Something is damaged or differs
+  8    Something is missing or could not be checked
+  130  Interrupted
 
-A replica on a server that does not answer is no matter while its chunk has as many good ones as wanted.";
+A replica on an unresponsive chunkserver does not count as a problem if its chunk has the required number of intact
+replicas elsewhere.";
 
-/// Compares what should be in a Gabion cluster with what is there. Changes nothing; damage is reported to the masters.
+const TREE_HELP: &str = "\
+Files that exist on only one side are reported too.
+
+Examples:
+  # Download every file and compare it byte by byte
+  gabion-verify tree photos /photos
+  # Compare only sizes and checksums
+  gabion-verify tree --quick photos /photos";
+
+const REPLICAS_HELP: &str = "\
+Damaged and missing replicas are reported to the masters.
+
+Examples:
+  # Verify every replica in the cluster
+  gabion-verify replicas
+  # Verify the files under /photos, and print the findings as JSON
+  gabion-verify replicas /photos -o json";
+
+const MASTERS_HELP: &str = "\
+Examples:
+  # Compare the masters' metadata
+  gabion-verify masters
+  # Give lagging masters up to two minutes to catch up
+  gabion-verify masters --wait 2m";
+
+const OFFLINE_HELP: &str = "\
+You do not need a running cluster or a key.
+
+Examples:
+  # Check a stopped master
+  gabion-verify offline /var/lib/gabion-master
+  # Check one disk of a stopped chunkserver
+  gabion-verify offline /disk2/gabion";
+
+const BACKUP_HELP: &str = "\
+You do not need a running cluster or a key.
+
+Examples:
+  # Check the newest backup
+  gabion-verify backup /var/backups/gabion
+  # Check every backup in the directory
+  gabion-verify backup /var/backups/gabion --all";
+
+/// Verify the data and metadata of a Gabion cluster. The checks are read-only, except that damaged and missing replicas
+/// are reported to the masters
 #[derive(Debug, Parser)]
 #[command(name = "gabion-verify", version, after_help = AFTER_HELP, disable_help_subcommand = true)]
 struct Arguments {
@@ -40,41 +98,46 @@ struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 struct Common {
-    /// Client addresses of masters; one that is up will do [env: GABION_MASTERS]
+    /// Client addresses of the masters; one reachable master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     masters: Vec<String>,
-    /// File that holds this user's key [env: GABION_KEY_FILE]
+    /// Path to your key file [env: GABION_KEY_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// How long to try while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
+    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
     #[arg(long, global = true, value_name = "TIME")]
     wait: Option<Span>,
-    /// Findings as table, json or jsonl (a JSON document per line)
+    /// Output format: table, json or jsonl (one JSON document per line)
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
-    /// Print findings and errors only: no progress, no summary
+    /// Print only findings and errors, without progress or a summary
     #[arg(short, long, global = true)]
     quiet: bool,
-    /// Log on standard error (RUST_LOG chooses what)
+    /// Write log messages to standard error (set RUST_LOG to filter them)
     #[arg(short, long, global = true)]
     verbose: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Check {
-    /// Compare a local file or tree with one on the cluster, both ways, by content
+    /// Compare the contents of a local file or directory with its copy in the cluster
+    #[command(after_help = TREE_HELP)]
     Tree(tree::Arguments),
-    /// Have every server read its replicas again, and compare them with what the masters hold
+    /// Re-read replicas from disk and check them against the checksums in the masters' metadata
+    #[command(after_help = REPLICAS_HELP)]
     Replicas(replicas::Arguments),
-    /// Compare the masters' states with each other, at one index of their log
+    /// Check that all masters have the same metadata at the same log index
+    #[command(after_help = MASTERS_HELP)]
     Masters,
-    /// Check the directory of a stopped master or chunkserver with its own checksums
+    /// Check the data directory of a stopped master or chunkserver against the checksums stored in it
+    #[command(after_help = OFFLINE_HELP)]
     Offline {
-        /// The directory
+        /// The server's data directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
     /// Check that a backup of the masters is complete and can be restored
+    #[command(after_help = BACKUP_HELP)]
     Backup(backup::Arguments),
 }
 
@@ -103,13 +166,13 @@ fn run(arguments: Arguments) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::local("start", "the runtime", &error))?;
+        .map_err(|error| Failure::local("start", "the async runtime", &error))?;
     let ended = runtime.block_on(async {
         tokio::select! {
             ended = ask(common, check) => ended,
             stopped = process::stop_requested() => match stopped {
                 Ok(()) => Err(Failure::interrupted()),
-                Err(error) => Err(Failure::local("watch for", "signals", &error)),
+                Err(error) => Err(Failure::local("install", "signal handlers", &error)),
             },
         }
     });

@@ -11,20 +11,20 @@ use crate::rates::{self, Rates};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Append {
-    /// Bytes of each record.
+    /// Size of each record
     #[arg(long, default_value = "4KiB")]
     size: Size,
-    /// Records.
+    /// Number of records
     #[arg(long, default_value_t = 20_000)]
     count: u64,
-    /// Writers at once, each with one record in flight.
+    /// Number of concurrent writers, each with one record in flight
     #[arg(long, visible_alias = "clients", default_value_t = 16)]
     writers: usize,
-    /// Sessions with connections of their own that the writers are spread over, as so many processes would have. Records
-    /// of one session go together.
+    /// Number of sessions to spread the writers over. Each session has its own connections, like a separate process,
+    /// and batches its writers' records
     #[arg(long, default_value_t = 1)]
     sessions: usize,
-    /// Where one fdatasync is timed: on the disk of the servers.
+    /// Directory in which to measure fdatasync latency; choose one on the same disk as the servers
     #[arg(long, default_value = ".")]
     dir: std::path::PathBuf,
 }

@@ -26,13 +26,13 @@ const OPERATION_BYTES: u64 = 64 << 10;
 /// How many clients, and for how long.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct LoadArguments {
-    /// Clients that read 64 KiB at random places, each one after the other.
+    /// Number of clients that continuously read 64 KiB at random offsets
     #[arg(long, default_value_t = 2)]
     readers: usize,
-    /// Clients that write files of 64 KiB, each one after the other.
+    /// Number of clients that continuously write 64 KiB files
     #[arg(long, default_value_t = 2)]
     writers: usize,
-    /// Seconds of each phase that has no end of its own; the load runs as long before it is counted.
+    /// Duration of the warm-up and of each fixed-length phase, in seconds
     #[arg(long, default_value_t = 15)]
     seconds: u64,
 }
@@ -156,7 +156,9 @@ impl Load {
                 phases.extend(PhaseStats::by(phase, of.copied().collect()));
             }
             let p99 = phases.iter().find(|seen| seen.phase == reference);
-            let p99 = p99.with_context(|| format!("no {what} while {reference}"))?.p99_ms;
+            let p99 = p99
+                .with_context(|| format!("no results for \"{what}\" in the phase \"{reference}\""))?
+                .p99_ms;
             phases.iter_mut().for_each(|seen| seen.p99_ratio = seen.p99_ms / p99);
             clients.push(Clients {
                 what: what.to_owned(),

@@ -17,22 +17,23 @@ use crate::roofline::{self, Crc};
 /// How much is written or read, and where.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Sizes {
-    /// Bytes of each stream.
+    /// Amount of data per stream
     #[arg(long, default_value = "1GiB")]
     pub(crate) size: Size,
-    /// Streams at once.
+    /// Number of concurrent streams
     #[arg(long, default_value_t = 1)]
     pub(crate) streams: usize,
-    /// Rounds; medians are shown.
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 5)]
     pub(crate) rounds: usize,
-    /// Where the roofline stores: on the disk of the chunkservers.
+    /// Directory for the baseline's files; choose one on the same disk as the chunkservers
     #[arg(long, default_value = ".")]
     pub(crate) dir: PathBuf,
-    /// Reads come from the disk, not from page cache.
+    /// Read from disk instead of the page cache
     #[arg(long)]
     pub(crate) cold: bool,
-    /// The directory of the cluster if ops/cluster made it: adds the CPU its processes took, and allows --cold.
+    /// The directory of a cluster created by ops/cluster or gabion-local. This adds the servers' CPU time to the
+    /// results, and is required for --cold
     #[arg(long, env = "GABION_BENCH_CLUSTER")]
     pub(crate) cluster: Option<PathBuf>,
 }
@@ -45,7 +46,7 @@ impl Scratch {
     /// Creates the directory in `dir`.
     pub(crate) fn new(dir: &Path) -> Result<Self> {
         let scratch = dir.join(format!("gabion-bench-{}", std::process::id()));
-        std::fs::create_dir_all(&scratch).with_context(|| format!("making {}", scratch.display()))?;
+        std::fs::create_dir_all(&scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
         Ok(Self(scratch))
     }
 
@@ -228,7 +229,7 @@ fn remote(stream: usize) -> Result<FsPath> {
 }
 
 const COLD_NEEDS_CLUSTER: &str =
-    "--cold needs --cluster DIR (or --local): only then can the servers' files be dropped from the page cache";
+    "--cold requires --cluster DIR or --local, because it has to evict the chunkservers' files from the page cache";
 
 /// Returns the row for the rounds of one step, compared with `base`, if given.
 fn row(what: &str, bytes: u64, steps: &[Step], base: Option<&Row>) -> Row {

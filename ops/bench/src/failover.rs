@@ -24,19 +24,19 @@ use crate::s3::SmallObjects;
 /// Which processes are hit, and how.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Failover {
-    /// The directory of the cluster, made by ops/cluster.
+    /// The directory of a cluster created by ops/cluster or gabion-local
     #[arg(long, env = "GABION_BENCH_CLUSTER", default_value = ".gabion")]
     pub(crate) cluster: PathBuf,
-    /// How often a process is hit.
+    /// Number of faults to inject
     #[arg(long, default_value_t = 20)]
     pub(crate) kills: usize,
-    /// Who is hit.
+    /// The kind of node to inject faults into
     #[arg(long, value_enum, default_value = "leader")]
     pub(crate) victim: Victim,
-    /// What happens to it.
+    /// The kind of fault to inject
     #[arg(long, value_enum, default_value = "kill")]
     pub(crate) fault: Fault,
-    /// Write and read through an S3 gateway, without repeating any request.
+    /// Write and read through an S3 gateway, without retrying failed requests
     #[arg(long)]
     s3: bool,
 }
@@ -46,23 +46,24 @@ const WATCH: Duration = Duration::from_secs(3);
 /// Number of files that the reader reads in turn.
 const READ_FILES: u64 = 50;
 
-/// Who is hit.
+/// The kind of node to inject faults into
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Victim {
-    /// The leading master.
+    /// The current leader
     Leader,
-    /// The chunkservers, each in turn.
+    /// Each chunkserver in turn
     Chunkserver,
 }
 
-/// What happens to it.
+/// The kind of fault to inject
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Fault {
-    /// SIGKILL.
+    /// Kill the process with SIGKILL
     Kill,
-    /// SIGSTOP.
+    /// Pause the process with SIGSTOP
     Stop,
-    /// Its packets are dropped. Needs a cluster made by `ops/cluster up --hosts`, and root; --local makes one.
+    /// Drop all of the node's network packets. This requires root, and a cluster created with --local or `ops/cluster
+    /// up --hosts`
     Cut,
 }
 
@@ -88,7 +89,7 @@ impl<'a> InjectedFault<'a> {
         };
         match fault {
             Fault::Kill => nodes.kill(node)?,
-            Fault::Stop => kill_process(struck.pid, Signal::STOP).with_context(|| format!("stopping {node}"))?,
+            Fault::Stop => kill_process(struck.pid, Signal::STOP).with_context(|| format!("cannot pause {node}"))?,
             Fault::Cut => nodes.run("cut", node)?,
         }
         Ok(struck)
@@ -100,7 +101,7 @@ impl<'a> InjectedFault<'a> {
         }
         match self.fault {
             Fault::Kill => self.nodes.run("start", self.node),
-            Fault::Stop => kill_process(self.pid, Signal::CONT).with_context(|| format!("letting {} go on", self.node)),
+            Fault::Stop => kill_process(self.pid, Signal::CONT).with_context(|| format!("cannot resume {}", self.node)),
             Fault::Cut => self.nodes.run("join", self.node),
         }
     }
@@ -109,7 +110,10 @@ impl<'a> InjectedFault<'a> {
 impl Drop for InjectedFault<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.recover() {
-            note(format_args!("warning: {} is left as it is: {error:#}", self.node));
+            note(format_args!(
+                "warning: cannot undo the fault injected into {}: {error:#}",
+                self.node
+            ));
         }
     }
 }
@@ -167,7 +171,7 @@ pub(crate) async fn run(client: Client, arguments: &Failover, script: &Path) -> 
     }
     stop.store(true, Ordering::Relaxed);
     let stalls = |(finished, failed): Finished| {
-        ensure!(!finished.is_empty(), "not one operation was done: nothing was measured");
+        ensure!(!finished.is_empty(), "no operation succeeded, so nothing was measured");
         Ok(Loop {
             seconds: faults.iter().map(|fault| longest_gap(&finished, *fault)).collect(),
             done: finished.len() as u64,
@@ -185,7 +189,7 @@ pub(crate) async fn run(client: Client, arguments: &Failover, script: &Path) -> 
 async fn victim(client: &Client, arguments: &Failover, round: usize) -> Result<String> {
     let status = client.operator().status().await?;
     match arguments.victim {
-        Victim::Leader => Ok(format!("m{}", status.leader.context("no master leads")?)),
+        Victim::Leader => Ok(format!("m{}", status.leader.context("the cluster has no leader")?)),
         Victim::Chunkserver => {
             let servers = &status.servers;
             ensure!(!servers.is_empty(), "no chunkserver is registered");
@@ -278,7 +282,7 @@ pub(crate) async fn healthy(client: &Client) -> Result<()> {
         }
         ensure!(
             Instant::now() < deadline,
-            "a master or chunkserver that came back did not catch up within 30 s"
+            "a master or chunkserver did not recover within 30 s after the fault ended"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

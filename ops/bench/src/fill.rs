@@ -21,22 +21,22 @@ use crate::report;
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Fill {
-    /// The directory of the cluster, made by ops/cluster.
+    /// The directory of a cluster created by ops/cluster or gabion-local
     #[arg(long, env = "GABION_BENCH_CLUSTER", default_value = ".gabion")]
     cluster: PathBuf,
-    /// Files.
+    /// Number of files to create
     #[arg(long, default_value_t = 100_000)]
     files: u64,
-    /// Bytes of each file; each that is not empty has a chunk with three replicas.
+    /// Size of each file; every non-empty file has a chunk with three replicas
     #[arg(long, default_value = "0")]
     size: Size,
-    /// Clients at once, each with one file in flight.
+    /// Number of concurrent clients, each with one file in flight
     #[arg(long, default_value_t = 256)]
     clients: usize,
-    /// Sessions with connections of their own that the clients are spread over.
+    /// Number of sessions to spread the clients over; each session has its own connections
     #[arg(long, default_value_t = 4)]
     sessions: usize,
-    /// Leave the files there.
+    /// Keep the files after the benchmark
     #[arg(long)]
     keep: bool,
 }
@@ -166,7 +166,10 @@ async fn snapshot(client: &Client) -> Result<f64> {
     let began = Instant::now();
     // Each check is a request to the leader, which is short compared with the time that a snapshot takes.
     while client.operator().status().await?.snapshot < Some(wanted) {
-        ensure!(began.elapsed() < SNAPSHOT, "the leader made no snapshot in time");
+        ensure!(
+            began.elapsed() < SNAPSHOT,
+            "timed out waiting for the leader to create a Raft snapshot"
+        );
         // Requested again each time: while the leader builds a snapshot of its own accord, which contains less, it
         // begins no other.
         client.admin(Admin::Snapshot).await?;
@@ -182,9 +185,9 @@ async fn restart(client: &Client, nodes: &Nodes, path: &FsPath, masters: &[(Stri
     let starting: Vec<_> = masters.iter().map(|(node, _)| nodes.start(node)).collect();
     let looked_up = tokio::time::timeout(RESTART, client.stat(path)).await;
     let seconds = began.elapsed().as_secs_f64();
-    looked_up.context("the masters did not serve again in time")??;
+    looked_up.context("timed out waiting for the masters to restart")??;
     for started in starting {
-        started.await.context("starting a master")??;
+        started.await.context("cannot start a master")??;
     }
     Ok(seconds)
 }
@@ -196,7 +199,7 @@ fn bytes_below(dir: &Path) -> Result<u64> {
     for entry in walkdir::WalkDir::new(dir) {
         let metadata = entry
             .and_then(|entry| entry.metadata())
-            .context("measuring a master's directory")?;
+            .context("cannot measure the size of a master's directory")?;
         if metadata.is_file() && seen.insert(metadata.ino()) {
             // Blocks, not lengths, so that allocated space counts before it is written.
             bytes += metadata.blocks() * 512;
@@ -236,7 +239,8 @@ pub(crate) fn show(format: Format, filled: &Filled) -> String {
         })
         .text();
     format!(
-        "{filling}{masters}{} files; a snapshot made in {:.2} s; all masters killed, serving again after {:.2} s\n",
+        "{filling}{masters}{} files; a Raft snapshot took {:.2} s; after all masters were killed, they were serving \
+         again in {:.2} s\n",
         filled.files, filled.snapshot_seconds, filled.restart_seconds
     )
 }

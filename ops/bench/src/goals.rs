@@ -21,7 +21,7 @@ use crate::report::{self, Row};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct All {
-    /// Some parts only. All of them take more than a quarter of an hour.
+    /// Run only these benchmarks. Running all of them takes more than 15 minutes
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
 }
@@ -29,29 +29,29 @@ pub(crate) struct All {
 /// What belongs together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Part {
-    /// Large files written.
+    /// Writing large files
     Write,
-    /// Large files read, from page cache and from the disk.
+    /// Reading large files, from the page cache and from disk
     Read,
-    /// 4 KiB files.
+    /// Writing and reading 4 KiB files
     Small,
-    /// Names: create, stat, list.
+    /// Metadata operations: create, stat and list
     Names,
-    /// Ranges at random places.
+    /// Random reads
     Random,
-    /// 50 leading masters killed.
+    /// Killing the leader 50 times
     Leader,
-    /// Chunkservers killed, stopped and cut off. Needs root.
+    /// Killing, pausing and cutting off chunkservers (requires root)
     Chunkserver,
-    /// A million files.
+    /// Creating a million files
     Files,
-    /// Records appended to one file.
+    /// Appending records to one file
     Append,
-    /// Leading masters stopped and cut off. Needs root.
+    /// Pausing and cutting off the leader (requires root)
     SilentLeader,
-    /// Repair after a chunkserver is killed.
+    /// Repairing chunks after a chunkserver is killed
     Repair,
-    /// A tree removed, and its space reclaimed.
+    /// Deleting a directory tree and reclaiming its space
     Reclaim,
 }
 
@@ -220,8 +220,11 @@ async fn measure(step: &Step, shape: Shape, script: &Path) -> Result<StepResult>
 /// Compares throughput and CPU with the roofline with CRCs, which is what the last row refers to.
 fn moved(what: &str, said: &str) -> Result<StepResult> {
     let rows: Vec<Row> = report::read(said)?;
-    let last = rows.last().context("a row was measured")?;
-    let (ratio, cpu) = last.ratio.zip(last.cpu_ratio).context("both ratios are known")?;
+    let last = rows.last().context("the benchmark returned no results")?;
+    let (ratio, cpu) = last
+        .ratio
+        .zip(last.cpu_ratio)
+        .context("the results do not include the throughput and CPU ratios")?;
     Ok(StepResult::new(report::throughput(Format::Table, &rows))
         .at_least(&format!("{what}: MiB/s, of the roofline's"), ratio, 0.9)
         .at_most(&format!("{what}: CPU, of the roofline's"), cpu, 1.25))
@@ -232,7 +235,7 @@ fn rate<'a>(rates: &'a [Rates], what: &str, clients: usize) -> Result<&'a Rates>
     let found = rates
         .iter()
         .find(|rate| rate.what.starts_with(what) && rate.clients == clients);
-    found.with_context(|| format!("{what} by {clients} clients was not measured"))
+    found.with_context(|| format!("the results do not include {what} with {clients} clients"))
 }
 
 fn small(said: &str) -> Result<StepResult> {
@@ -257,7 +260,10 @@ fn names(said: &str) -> Result<StepResult> {
 
 fn random(said: &str) -> Result<StepResult> {
     let rows: Vec<Row> = report::read(said)?;
-    let ratio = rows.last().and_then(|row| row.ratio).context("a ratio is known")?;
+    let ratio = rows
+        .last()
+        .and_then(|row| row.ratio)
+        .context("the results do not include a ratio")?;
     let what = "random reads of 64 KiB, of pread + TCP alone";
     Ok(StepResult::new(report::throughput(Format::Table, &rows)).at_least(what, ratio, 0.8))
 }

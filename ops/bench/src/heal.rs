@@ -24,13 +24,14 @@ use crate::{data, roofline};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct RepairArguments {
-    /// The directory of the cluster, made by ops/cluster with more chunkservers than a file has replicas.
+    /// The directory of a cluster created by ops/cluster or gabion-local, with at least four chunkservers
     #[arg(long, env = "GABION_BENCH_CLUSTER", default_value = ".gabion")]
     cluster: PathBuf,
-    /// Bytes stored before.
+    /// Size of the file to upload before the chunkserver is killed
     #[arg(long, default_value = "2GiB")]
     size: Size,
-    /// Replicas of the stored file. With 2, the killed server leaves chunks with one replica, which are repaired sooner.
+    /// Number of replicas for the file. With 2, killing a chunkserver leaves some chunks with a single replica, and
+    /// such chunks are repaired sooner
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=3))]
     replicas: u8,
     #[command(flatten)]
@@ -76,12 +77,13 @@ const TIMEOUT: Duration = Duration::from_secs(1800);
 pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &Path) -> Result<RepairResult> {
     ensure!(
         arguments.size.0 >= 64 << 20 && arguments.size.0.is_multiple_of(1 << 20),
-        "--size must be a multiple of 1 MiB, 64 MiB or more"
+        "--size must be a multiple of 1 MiB, and at least 64 MiB"
     );
     let servers = client.operator().status().await?.servers.len();
     ensure!(
         servers > 3,
-        "a fourth chunkserver must be there to take the lost replicas"
+        "this benchmark needs at least four chunkservers, so that the lost replicas can be re-replicated; try --local \
+         3x4"
     );
     let top = FsPath::parse(&format!("/gabion-bench/heal-{}", std::process::id()))?;
     let healed = measure(client, arguments, &top, script).await;
@@ -140,7 +142,10 @@ async fn heal(client: &Client, nodes: &Nodes, path: &FsPath, mut load: Option<&m
     let (victim, bytes) = fullest(client, path).await?;
     let status = operator.status().await?;
     let server = status.servers.iter().find(|server| server.server == victim);
-    let node = server.context("the server is registered")?.name.clone();
+    let node = server
+        .context("the chunkserver to kill is not registered with the masters")?
+        .name
+        .clone();
     let killed;
     if let Some(load) = &mut load {
         let for_ms = MAINTENANCE.as_millis() as u64;
@@ -202,7 +207,10 @@ async fn all_there(client: &Client) -> Result<bool> {
 async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while !is_so().await? {
-        ensure!(Instant::now() < deadline, "what must come did not within half an hour");
+        ensure!(
+            Instant::now() < deadline,
+            "timed out after 30 minutes waiting for the cluster to reach the next stage of the repair"
+        );
         tokio::time::sleep(LOOK).await;
     }
     Ok(())

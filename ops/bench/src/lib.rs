@@ -57,15 +57,30 @@ use gabion_protocol::output::note;
 
 use crate::report::mib;
 
-/// Measures a running Gabion cluster beside the roofline of its machine.
+const AFTER_HELP: &str = "\
+Examples:
+  # Measure upload throughput with four concurrent streams
+  gabion-bench write --size 1GiB --streams 4
+  # Measure small files, and print the results as JSON
+  gabion-bench small --count 20000 -o json
+  # Kill the leader of a temporary cluster ten times
+  gabion-bench --local 3x3 failover --kills 10
+  # Check upload and download performance against the targets
+  gabion-bench all --only write,read";
+
+/// Benchmark a running Gabion cluster
 ///
-/// Point it at a cluster as you point gabion: GABION_MASTERS and GABION_KEY_FILE, or eval "$(gabion-local env)".
+/// Throughput is compared with a baseline, the roofline: the same data moved over this machine's disk and loopback
+/// network without Gabion.
+///
+/// gabion-bench finds the cluster in the same way as gabion. Set GABION_MASTERS and GABION_KEY_FILE, or run eval
+/// "$(gabion-local env)". Alternatively, use --local to benchmark a temporary cluster.
 #[derive(Debug, Parser)]
-#[command(name = "gabion-bench", version)]
+#[command(name = "gabion-bench", version, after_help = AFTER_HELP)]
 struct Arguments {
     #[command(subcommand)]
     what: Benchmark,
-    /// table, or json for programs.
+    /// Output format: table or json
     #[arg(
         short = 'o',
         long = "output",
@@ -74,48 +89,74 @@ struct Arguments {
         global = true
     )]
     format: Format,
-    /// Start a cluster of our own in the current directory for this measurement: masters x chunkservers.
+    /// Run the benchmark on a temporary cluster in the current directory, with this many masters x chunkservers
     #[arg(long, value_name = "3x3", global = true)]
     local: Option<local::Shape>,
-    /// The script that makes clusters and starts their processes; outside a checkout, gabion-local.
+    /// The script that creates clusters and starts their nodes; outside a source checkout, gabion-local is used instead
     #[arg(long, default_value = nodes::DEFAULT_SCRIPT, global = true)]
     script: PathBuf,
 }
 
 #[derive(Debug, Subcommand)]
 enum Benchmark {
-    /// All that is expected of Gabion, one after the other on clusters of its own: figure, expectation, and whether it holds.
+    /// Run the standard benchmarks, each on its own temporary cluster, and compare the results with their targets
     All(goals::All),
-    /// What the machine allows: three relays storing with O_DIRECT + fdatasync; sendfile back into a file.
+    /// Measure this machine's baseline without Gabion: writes through three relays that use O_DIRECT and fdatasync, and
+    /// reads with sendfile
     Roofline(data::Sizes),
-    /// Uploads, three replicas, synced, beside the relays.
+    /// Measure upload throughput (three replicas, synced) against the baseline
+    #[command(after_help = "\
+Examples:
+  # Upload four files of 256 MiB concurrently
+  gabion-bench write --size 256MiB --streams 4")]
     Write(data::Sizes),
-    /// Verified downloads, beside sendfile.
+    /// Measure download throughput (checksums verified) against the baseline
+    #[command(after_help = "\
+Examples:
+  # Read from disk, on a temporary cluster
+  gabion-bench --local 3x3 read --size 1GiB --cold")]
     Read(data::Sizes),
-    /// Verified downloads with 1, 2, 4, 8 and 16 reads in flight, interleaved.
+    /// Compare download throughput with 1, 2, 4, 8 and 16 reads in flight
     InFlight(data::Sizes),
-    /// Small files a second, three replicas each, synced; and read back, verified.
+    /// Measure how many small files per second can be written (three replicas, synced) and read back
+    #[command(after_help = "\
+Examples:
+  # Write and read 20,000 files of 16 KiB
+  gabion-bench small --size 16KiB --count 20000")]
     Small(small::Small),
-    /// Records a second that many writers append to one file, three replicas each, synced.
+    /// Measure how many records per second concurrent writers can append to one file (three replicas, synced)
     Append(append::Append),
-    /// Range reads at random places of a file, beside pread and loopback TCP alone.
+    /// Measure random reads from one file against a baseline of pread and loopback TCP
     Random(random::Random),
-    /// Names a second: create, stat, list, rename, delete.
+    /// Measure metadata operations per second: create, stat, list, rename and delete
+    #[command(after_help = "\
+Examples:
+  # Run once with one client and once with 256
+  gabion-bench meta --clients 1,256")]
     Meta(meta::Meta),
-    /// Large files, small files and names through a mount, beside the client library.
+    /// Compare a mount with the client library for large files, small files and metadata operations
     Mount(mount::Mount),
-    /// Large and small objects and listings through an S3 gateway, beside the same through the client library.
+    /// Compare the S3 gateway with the client library for large objects, small objects and listings
     S3(s3::S3),
-    /// Stalls of a writer and a reader of 4 KiB files while leading masters or chunkservers are killed, stopped
-    /// or cut off.
+    /// Measure how long a writer and a reader of 4 KiB files stall when the leader or a chunkserver is killed, paused
+    /// or cut off from the network
+    #[command(after_help = "\
+Examples:
+  # Pause a chunkserver nine times
+  gabion-bench --local 3x3 failover --victim chunkserver --fault stop --kills 9")]
     Failover(failover::Failover),
-    /// Many files: what the masters need of memory and disk, and how long a restart of all of them takes.
+    /// Create many files, then measure the masters' memory and disk usage and the time it takes to restart all of them
     Fill(fill::Fill),
-    /// A chunkserver is killed: how fast its replicas are made anew, and what clients notice. Needs four or more.
+    /// Kill a chunkserver, and measure the speed of the repair and its effect on clients (needs at least four
+    /// chunkservers)
+    #[command(after_help = "\
+Examples:
+  # Use a temporary cluster with four chunkservers
+  gabion-bench --local 3x4 heal --size 1GiB")]
     Heal(heal::RepairArguments),
-    /// A tree of small files is removed: how fast it is reclaimed, and what clients notice.
+    /// Delete a tree of small files, and measure how fast its space is reclaimed and the effect on clients
     Reclaim(reclaim::Reclaim),
-    /// CPU and memory of each process of a cluster made by ops/cluster.
+    /// Show the CPU and memory usage of each node in a local cluster
     Usage(UsageArguments),
 }
 
@@ -131,10 +172,10 @@ impl Benchmark {
 
 #[derive(Debug, Clone, Args)]
 struct UsageArguments {
-    /// The directory of the cluster, made by ops/cluster.
+    /// The directory of a cluster created by ops/cluster or gabion-local
     #[arg(long, env = "GABION_BENCH_CLUSTER", default_value = ".gabion")]
     cluster: PathBuf,
-    /// Seconds to watch.
+    /// How long to measure, in seconds
     #[arg(long, default_value_t = 10)]
     seconds: u64,
 }
@@ -243,7 +284,7 @@ async fn watch(arguments: &UsageArguments) -> Result<Vec<Watched>> {
     let usages = || -> Result<Vec<_>> { processes.iter().map(|(_, pid)| machine::usage(*pid)).collect() };
     let before = usages()?;
     tokio::time::sleep(Duration::from_secs(arguments.seconds)).await;
-    let after = usages().context("a process ended while it was watched")?;
+    let after = usages().context("a node exited during the measurement")?;
     Ok(processes
         .into_iter()
         .zip(before.into_iter().zip(after))

@@ -54,7 +54,7 @@ impl std::str::FromStr for Shape {
             .split_once('x')
             .and_then(|(masters, chunkservers)| Some((masters.parse().ok()?, chunkservers.parse().ok()?)));
         let Some((masters, chunkservers)) = numbers else {
-            bail!("\"{text}\" is not masters x chunkservers, such as 3x3");
+            bail!("expected the number of masters and chunkservers, such as 3x3, but got \"{text}\"");
         };
         Ok(Self { masters, chunkservers })
     }
@@ -74,7 +74,10 @@ pub(crate) async fn run(shape: Shape, hosts: Hosts, script: &Path) -> Result<Exi
     let dir = std::env::current_dir()?.join(format!("gabion-bench-cluster-{}", std::process::id()));
     let nodes = Nodes::new(&dir, script);
     if hosts == Hosts::Own && nodes.is_gabion_local() {
-        bail!("gabion-local cannot cut nodes off: run this in a checkout, or name its ops/cluster with --script");
+        bail!(
+            "gabion-local cannot cut nodes off from the network; run this benchmark in a source checkout, or pass the \
+             path of ops/cluster with --script"
+        );
     }
     let cluster = Local(nodes);
     cluster.up(shape, hosts)?;
@@ -98,13 +101,17 @@ impl Measurement {
     /// Starts `command` as a measurement.
     pub(crate) fn start(command: Command) -> Result<Self> {
         let started = tokio::process::Command::from(command).spawn();
-        Ok(Self(started.context("starting a measurement")?))
+        Ok(Self(started.context("cannot start the benchmark process")?))
     }
 
     /// Returns all that the process writes to its piped standard output.
     pub(crate) async fn said(&mut self) -> Result<String> {
         let mut said = String::new();
-        let mut output = self.0.stdout.take().context("its output is not piped")?;
+        let mut output = self
+            .0
+            .stdout
+            .take()
+            .context("the output of the benchmark process was not captured")?;
         output.read_to_string(&mut said).await?;
         Ok(said)
     }
@@ -112,14 +119,18 @@ impl Measurement {
     /// Returns the first line of its piped standard output, which stays open. What came together with the line is lost.
     pub(crate) async fn first_line(&mut self) -> Result<String> {
         let mut line = String::new();
-        let output = self.0.stdout.as_mut().context("its output is not piped")?;
+        let output = self
+            .0
+            .stdout
+            .as_mut()
+            .context("the output of the benchmark process was not captured")?;
         BufReader::new(output).read_line(&mut line).await?;
         Ok(line)
     }
 
     /// Waits until the process has ended, and returns its exit status.
     pub(crate) async fn end(mut self) -> Result<ExitStatus> {
-        self.0.wait().await.context("waiting for a measurement")
+        self.0.wait().await.context("cannot wait for the benchmark process")
     }
 }
 
@@ -140,7 +151,7 @@ struct Local(Nodes);
 impl Local {
     fn script(&self, words: &[&str]) -> Result<String> {
         let (output, script) = (self.0.command(words).output(), self.0.script.display());
-        let output = output.with_context(|| format!("running {script} (--script says where it is)"))?;
+        let output = output.with_context(|| format!("cannot run {script} (use --script to specify its path)"))?;
         ensure!(
             output.status.success(),
             "{script} {} failed:\n{}",
@@ -165,7 +176,7 @@ impl Drop for Local {
     fn drop(&mut self) {
         if let Err(error) = self.script(&["down"]) {
             note(format_args!(
-                "warning: {error:#}; what is left is in {}",
+                "warning: {error:#}; the temporary cluster was left in {}",
                 self.0.dir.display()
             ));
             return;
@@ -181,7 +192,7 @@ fn free_base_port() -> Result<u16> {
     (20_000..60_000)
         .step_by(1000)
         .find(|base| (1..10).all(|n| is_free(base + n) && is_free(base + 100 + n) && is_free(base + 200 + n)))
-        .context("no free ports for a cluster of our own")
+        .context("cannot find free ports for the temporary cluster")
 }
 
 /// Returns the command line for the child: all of it except `--local` and its value.

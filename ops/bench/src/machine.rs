@@ -16,7 +16,7 @@ pub(crate) struct Usage {
 /// Returns what the process `pid` has used so far.
 pub(crate) fn usage(pid: u32) -> Result<Usage> {
     let stat =
-        std::fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid} is gone"))?;
+        std::fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid} has exited"))?;
     // The command name may contain spaces, so fields are counted after its closing parenthesis.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
     let number = |field: Option<&str>| field.and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
@@ -31,16 +31,22 @@ pub(crate) fn usage(pid: u32) -> Result<Usage> {
 
 /// Returns the nodes of a cluster made by `ops/cluster`, with their process ids.
 pub(crate) fn cluster_processes(dir: &Path) -> Result<Vec<(String, u32)>> {
-    let nodes = std::fs::read_to_string(dir.join("nodes"))
-        .with_context(|| format!("{} is no cluster made by ops/cluster", dir.display()))?;
+    let nodes = std::fs::read_to_string(dir.join("nodes")).with_context(|| {
+        format!(
+            "{} does not contain a cluster created by ops/cluster or gabion-local",
+            dir.display()
+        )
+    })?;
     let process = |node: &str| Ok((node.to_owned(), node_pid(dir, node)?));
     nodes.lines().map(process).collect()
 }
 
 /// Returns the process id of `node` of the cluster in `dir`. Fails if it does not run.
 pub(crate) fn node_pid(dir: &Path, node: &str) -> Result<u32> {
-    let pid = std::fs::read_to_string(dir.join(node).join("pid")).with_context(|| format!("{node} does not run"))?;
-    pid.trim().parse().with_context(|| format!("{node}'s pid file"))
+    let pid = std::fs::read_to_string(dir.join(node).join("pid")).with_context(|| format!("{node} is not running"))?;
+    pid.trim()
+        .parse()
+        .with_context(|| format!("the pid file of {node} is invalid"))
 }
 
 /// Touches `bytes` of new memory and frees it: the first touch of a page after boot is slow on virtual machines, and
@@ -57,14 +63,14 @@ pub(crate) fn touch_free_memory(bytes: usize) {
 pub(crate) fn make_cluster_cold(dir: &Path) -> Result<()> {
     let mut found = false;
     for entry in walkdir::WalkDir::new(dir) {
-        let entry = entry.context("looking for the chunkservers' files")?;
+        let entry = entry.context("cannot list the chunkservers' files")?;
         let is_data = entry.path().components().any(|part| part.as_os_str() == "data");
         if is_data && entry.file_type().is_file() {
             crate::roofline::make_cold(entry.path())?;
             found = true;
         }
     }
-    anyhow::ensure!(found, "{} holds no chunkserver's data", dir.display());
+    anyhow::ensure!(found, "{} does not contain any chunkserver data", dir.display());
     Ok(())
 }
 

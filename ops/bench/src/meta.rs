@@ -16,16 +16,16 @@ use crate::rates::{self, Rates};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Meta {
-    /// Clients at once; several numbers, one run each.
+    /// Number of concurrent clients; with a comma-separated list, the benchmark runs once for each number
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     clients: Vec<usize>,
-    /// Sessions with connections of their own that the clients are spread over.
+    /// Number of sessions to spread the clients over; each session has its own connections
     #[arg(long, default_value_t = 4)]
     sessions: usize,
-    /// Files each run creates; a single client makes a tenth of them.
+    /// Number of files to create in each run; a run with a single client creates a tenth as many
     #[arg(long, default_value_t = 20_000)]
     count: u64,
-    /// Where one fdatasync is timed: on the disk of the masters.
+    /// Directory in which to measure fdatasync latency; choose one on the same disk as the masters
     #[arg(long, default_value = ".")]
     dir: std::path::PathBuf,
 }
@@ -57,7 +57,7 @@ pub(crate) async fn run(client: &Client, arguments: &Meta) -> Result<Vec<Rates>>
 pub(crate) fn fdatasync(dir: &Path) -> Result<Rates> {
     const TIMES: usize = 200;
     let path = dir.join(format!("gabion-bench-fdatasync-{}", std::process::id()));
-    let mut file = std::fs::File::create(&path).with_context(|| format!("making {}", path.display()))?;
+    let mut file = std::fs::File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
     let timed = (|| {
         file.write_all(&vec![0; TIMES * 4096])?;
         file.sync_all()?;

@@ -22,19 +22,19 @@ const MIB: usize = 1 << 20;
 /// What is measured. The defaults take about a minute.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Mount {
-    /// Bytes of the large file.
+    /// Size of the large file
     #[arg(long, default_value = "512MiB")]
     size: Size,
-    /// Files of 4 KiB in each round.
+    /// Number of 4 KiB files per round
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Entries of the directory that is listed.
+    /// Number of entries in the directory to list
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     entries: u64,
-    /// Rounds, of which the median counts.
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     rounds: u64,
-    /// Where the local file and the mount point are made.
+    /// Directory in which to create the local file and the mount point
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }
@@ -75,8 +75,8 @@ impl Mounted {
             .arg(&path)
             .status();
         ensure!(
-            status.context("starting gabion-mount")?.success(),
-            "nothing was mounted"
+            status.context("cannot run gabion-mount")?.success(),
+            "gabion-mount could not mount the cluster"
         );
         Ok(Self { path, program })
     }

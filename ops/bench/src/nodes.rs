@@ -55,7 +55,7 @@ impl Nodes {
     /// Runs the command `word` of the script for `node`, and blocks until it has ended. Fails if the script does.
     pub(crate) fn run(&self, word: &str, node: &str) -> Result<()> {
         let (status, script) = (self.command(&[word, node]).status(), self.script.display());
-        let status = status.with_context(|| format!("running {script}"))?;
+        let status = status.with_context(|| format!("cannot run {script}"))?;
         ensure!(status.success(), "{script} {word} {node} failed");
         Ok(())
     }
@@ -69,12 +69,13 @@ impl Nodes {
 
     /// Returns the process id of `node`. Fails if it does not run.
     pub(crate) fn pid(&self, node: &str) -> Result<Pid> {
-        Pid::from_raw(machine::node_pid(&self.dir, node)?.try_into()?).context("a pid is not 0")
+        Pid::from_raw(machine::node_pid(&self.dir, node)?.try_into()?)
+            .context("the node's pid file contains the invalid process ID 0")
     }
 
     /// Sends `node` SIGKILL. Fails if it does not run.
     pub(crate) fn kill(&self, node: &str) -> Result<()> {
-        kill_process(self.pid(node)?, Signal::KILL).with_context(|| format!("killing {node}"))
+        kill_process(self.pid(node)?, Signal::KILL).with_context(|| format!("cannot kill {node}"))
     }
 }
 

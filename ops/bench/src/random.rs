@@ -23,25 +23,25 @@ use crate::report::Row;
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Random {
-    /// Bytes of each range.
+    /// Size of each read
     #[arg(long, default_value = "64KiB")]
     range: Size,
-    /// Ranges begin anywhere, not at multiples of their length.
+    /// Read at arbitrary offsets instead of multiples of the read size
     #[arg(long)]
     unaligned: bool,
-    /// Reads in flight.
+    /// Number of concurrent reads
     #[arg(long, default_value_t = 16)]
     in_flight: usize,
-    /// Reads of each round.
+    /// Number of reads per round
     #[arg(long, default_value_t = 8000)]
     count: usize,
-    /// Bytes of the file.
+    /// Size of the file
     #[arg(long, default_value = "512MiB")]
     size: Size,
-    /// Rounds; medians are shown.
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Where the roofline's file is: on the disk of the chunkservers.
+    /// Directory for the baseline's file; choose one on the same disk as the chunkservers
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }
@@ -51,7 +51,7 @@ pub(crate) async fn run(client: &Client, arguments: &Random) -> Result<Vec<Row>>
     let (range, size) = (arguments.range.0, arguments.size.0);
     ensure!(
         range > 0 && range <= 1 << 20 && size >= range && size.is_multiple_of(1 << 20),
-        "--range must be 1 B to 1 MiB, --size a multiple of 1 MiB that holds it"
+        "--range must be between 1 B and 1 MiB, and --size must be a multiple of 1 MiB that is at least as large"
     );
     ensure!(
         arguments.in_flight > 0 && arguments.count > 0 && arguments.rounds > 0,
@@ -104,7 +104,7 @@ fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
     std::thread::scope(|scope| {
         let mut threads = Vec::new();
         for _ in 0..arguments.in_flight {
-            let client = TcpStream::connect(address).context("connecting to ourselves")?;
+            let client = TcpStream::connect(address).context("cannot open a loopback connection")?;
             let (server, _) = listener.accept()?;
             threads.push(scope.spawn(move || serve(server, source, range)));
             let next = &next;
@@ -152,7 +152,10 @@ async fn gabion(file: &FileReader, offsets: &Arc<[u64]>, arguments: &Random) -> 
         readers.spawn(async move {
             while let Some(offset) = offsets.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let bytes = file.read_at(*offset, range).await?;
-                ensure!(bytes.len() as u64 == range, "a range came short");
+                ensure!(
+                    bytes.len() as u64 == range,
+                    "a read returned fewer bytes than requested"
+                );
             }
             Ok(())
         });

@@ -18,10 +18,10 @@ use crate::{data, rates};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Reclaim {
-    /// Files of the tree, 4 KiB each.
+    /// Number of 4 KiB files in the tree
     #[arg(long, default_value_t = 100_000)]
     files: u64,
-    /// Clients that write them.
+    /// Number of concurrent clients that create the files
     #[arg(long, default_value_t = 64)]
     clients: usize,
     #[command(flatten)]
@@ -75,7 +75,8 @@ pub(crate) async fn run(client: &Client, arguments: &Reclaim) -> Result<Reclaime
     ensure!(arguments.clients > 0, "--clients must be at least 1");
     ensure!(
         arguments.files >= FILES_MIN,
-        "--files must be at least {FILES_MIN}: fewer cannot be told from what clients write meanwhile"
+        "--files must be at least {FILES_MIN}; a smaller tree cannot be distinguished from the files that the clients \
+         write during the benchmark"
     );
     let top = FsPath::parse(&format!("/gabion-bench/reclaim-{}", std::process::id()))?;
     let reclaimed = measure(client, arguments, &top).await;
@@ -145,7 +146,10 @@ async fn watch(client: &Client, load: &mut Load, of: Of, files: u64, answered: I
     let whole = files * times;
     let mut began = None;
     loop {
-        ensure!(answered.elapsed() < PATIENCE, "{what}: not all within an hour");
+        ensure!(
+            answered.elapsed() < PATIENCE,
+            "the step \"{what}\" did not finish within an hour"
+        );
         tokio::time::sleep(LOOK).await;
         let written = load.written() * times;
         let (chunks, replicas) = held(client).await?;
@@ -185,7 +189,7 @@ pub(crate) fn show(format: Format, reclaimed: &Reclaimed) -> String {
         .rounded("per second", 0, |step| step.per_second)
         .text();
     let answer = format!(
-        "removal of {} files answered after {:.1} ms\n",
+        "the request to delete {} files returned after {:.1} ms\n",
         reclaimed.files, reclaimed.answer_ms
     );
     format!("{answer}\n{steps}\n{}", beside::table(&reclaimed.clients))

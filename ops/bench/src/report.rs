@@ -98,7 +98,7 @@ pub(crate) fn read<T: serde::de::DeserializeOwned>(document: &str) -> Result<T> 
     struct Document<T> {
         results: T,
     }
-    let document: Document<T> = serde_json::from_str(document).context("reading a measurement's results")?;
+    let document: Document<T> = serde_json::from_str(document).context("cannot parse the benchmark's results")?;
     Ok(document.results)
 }
 

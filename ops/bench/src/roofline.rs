@@ -44,7 +44,7 @@ pub(crate) fn write(source: &Path, dir: &Path, stream: usize, crc: Crc) -> Resul
     let mut next = None;
     let mut relays = Vec::new();
     for hop in (0..3).rev() {
-        let listener = TcpListener::bind("127.0.0.1:0").context("listening for a relay")?;
+        let listener = TcpListener::bind("127.0.0.1:0").context("cannot open a loopback port for a relay")?;
         let address = listener.local_addr()?;
         let (path, pool) = (stored(dir, stream, hop), pool.clone());
         relays.push(thread::spawn(move || relay(&listener, next, &path, &pool, crc)));
@@ -108,7 +108,7 @@ fn store(path: &Path, packets: &mpsc::Receiver<std::sync::Arc<(Buffer, usize)>>)
         .custom_flags(O_DIRECT)
         .open(path)
         .or_else(|_| options.open(path))
-        .with_context(|| format!("making {}", path.display()))?;
+        .with_context(|| format!("cannot create {}", path.display()))?;
     let mut at = 0;
     for packet in packets {
         // The source is a whole number of packets, so each is aligned.
@@ -130,7 +130,7 @@ pub(crate) fn read(dir: &Path, stream: usize, to: &Path, crc: Crc) -> Result<()>
         let (mut at, len) = (0, file.metadata()?.len());
         while at < len {
             let sent = rustix::fs::sendfile(&socket, &file, Some(&mut at), PACKET_BYTES)?;
-            ensure!(sent > 0, "the stored file ended early");
+            ensure!(sent > 0, "the baseline's file is shorter than expected");
         }
         Ok(())
     });
@@ -172,5 +172,5 @@ fn acknowledged(socket: &mut TcpStream) -> Result<()> {
     let mut byte = [0];
     socket
         .read_exact(&mut byte)
-        .context("waiting for a relay's acknowledgement")
+        .context("a relay did not acknowledge the data")
 }

@@ -32,19 +32,20 @@ const SESSIONS: usize = 4;
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct S3 {
-    /// Bytes of the large object, which is held in memory and sent in one request.
+    /// Size of the large object, which is held in memory and sent in a single request
     #[arg(long, default_value = "256MiB")]
     size: Size,
-    /// Objects of 4 KiB.
+    /// Number of 4 KiB objects
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Clients at once for those, each with one request in flight.
+    /// Number of concurrent clients for the 4 KiB objects, each with one request in flight
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
-    /// How often everything is measured.
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Measure the S3 server at http://HOST:PORT too, in a new bucket, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    /// Also benchmark the S3 server at http://HOST:PORT, in a new bucket. Its credentials are read from
+    /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     #[arg(long, value_name = "URL")]
     compare: Option<String>,
 }
@@ -80,7 +81,7 @@ type Way = (String, Vec<Target>);
 pub(crate) async fn run(client: &Client, arguments: &S3) -> Result<Vec<Row>> {
     ensure!(
         (1..=5 << 30).contains(&arguments.size.0),
-        "--size must be from 1 byte to 5GiB, which one request can store"
+        "--size must be between 1 byte and 5GiB, the limit for a single request"
     );
     let top = FsPath::parse(&format!("/gabion-bench/s3-{}", std::process::id()))?;
     let directory = top.join("native")?;
@@ -98,7 +99,8 @@ async fn compare(top: &FsPath, directory: &FsPath, arguments: &S3) -> Result<Vec
     let (_gateway, url, key) = start_gateway(top).await?;
     let mut buckets = vec![("gateway", Arc::new(Bucket::create(&url, &name, key).await?))];
     if let Some(url) = &arguments.compare {
-        let variable = |name| std::env::var(name).with_context(|| format!("--compare needs {name}"));
+        let variable =
+            |name| std::env::var(name).with_context(|| format!("--compare requires the environment variable {name}"));
         let key = AccessKey {
             access_key_id: variable("AWS_ACCESS_KEY_ID")?,
             secret_access_key: variable("AWS_SECRET_ACCESS_KEY")?,
@@ -161,13 +163,13 @@ async fn start_gateway(root: &FsPath) -> Result<(Measurement, String, AccessKey)
         Measurement::start(command).with_context(|| format!("cannot run {}", program.display()))
     };
     let key = start(&["keys", "add", "bench", "--json"])?.said().await?;
-    let key = serde_json::from_str(&key).context("the gateway made no key")?;
+    let key = serde_json::from_str(&key).context("cannot create an access key for the S3 gateway")?;
     let mut gateway = start(&["--listen", "127.0.0.1:0", "--quiet", "--now"])?;
     let line = gateway.first_line().await?;
     let url = line
         .trim_end()
         .strip_prefix("S3 endpoint: ")
-        .context("the gateway did not start")?;
+        .context("the S3 gateway did not start")?;
     Ok((gateway, url.to_owned(), key))
 }
 

@@ -10,16 +10,16 @@ use crate::rates::{self, Rates};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Small {
-    /// Bytes of each file.
+    /// Size of each file
     #[arg(long, default_value = "4KiB")]
     size: Size,
-    /// Files.
+    /// Number of files
     #[arg(long, default_value_t = 5000)]
     count: u64,
-    /// Clients at once, each with one file in flight.
+    /// Number of concurrent clients, each with one file in flight
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// Sessions with connections of their own that the clients are spread over.
+    /// Number of sessions to spread the clients over; each session has its own connections
     #[arg(long, default_value_t = 4)]
     sessions: usize,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Small {
 pub(crate) async fn run(client: &Client, arguments: &Small) -> Result<Vec<Rates>> {
     ensure!(
         arguments.size.0 <= 64 << 20,
-        "--size is for small files; measure large ones with write and read"
+        "--size must be at most 64 MiB; use the write and read benchmarks for larger files"
     );
     ensure!(
         arguments.count > 0 && arguments.clients > 0,

@@ -53,14 +53,20 @@ impl fmt::Display for Cluster {
 impl Cluster {
     /// Returns the cluster in `dir`, or in the user's default directory. Fails if there is neither.
     pub(crate) fn at(dir: Option<PathBuf>) -> Result<Self, Failure> {
-        let dir = dir
-            .or_else(default_dir)
-            .ok_or_else(|| Failure::usage("HOME is not set", "say where the cluster lives: --dir DIR"))?;
-        let dir = std::path::absolute(&dir).map_err(cannot("find", &dir))?;
+        let dir = dir.or_else(default_dir).ok_or_else(|| {
+            Failure::usage(
+                "cannot determine the cluster's directory because HOME is not set",
+                "specify the directory with --dir DIR",
+            )
+        })?;
+        let dir = std::path::absolute(&dir).map_err(cannot("resolve", &dir))?;
         if dir.to_str().is_none() {
             return Err(Failure::usage(
-                format!("{} is not UTF-8, so settings cannot name it", dir.display()),
-                "choose another directory: --dir DIR",
+                format!(
+                    "the path {} is not valid UTF-8, so it cannot be used in configuration files",
+                    dir.display()
+                ),
+                "choose another directory with --dir DIR",
             ));
         }
         Ok(Self { dir })
@@ -99,7 +105,10 @@ impl Cluster {
             Failure::code(
                 ErrorCode::NotFound,
                 format!("there is no cluster in {}{why}", self.dir.display()),
-                format!("name another directory with --dir, or make one: {}", self.hint("up")),
+                format!(
+                    "specify another directory with --dir, or create a cluster with: {}",
+                    self.hint("up")
+                ),
             )
         };
         if !list.exists() {
@@ -114,7 +123,9 @@ impl Cluster {
                     .is_some_and(|number| number.parse::<u16>().is_ok())
         };
         if text.trim().is_empty() || !text.split_whitespace().all(is_node) {
-            return Err(missing(": its file \"nodes\" is no list of m1, c1, …"));
+            return Err(missing(
+                ": its \"nodes\" file is not a list of node names such as m1 and c1",
+            ));
         }
         Ok(text.split_whitespace().map(|name| Node::new(self, name)).collect())
     }
@@ -227,7 +238,7 @@ impl<'a> Node<'a> {
         let value = table.get(key).and_then(toml::Value::as_str);
         value
             .map(str::to_owned)
-            .ok_or_else(|| invalid(format!("{} has no setting {key}", self.name)))
+            .ok_or_else(|| invalid(format!("the configuration of {} has no {key} setting", self.name)))
     }
 
     /// Returns the file among the arguments of [`Self::command`] that no other node has.
@@ -289,8 +300,8 @@ pub(crate) fn program(name: &str) -> Result<PathBuf, Failure> {
     candidates.find(|program| program.is_file()).ok_or_else(|| {
         Failure::code(
             ErrorCode::NotFound,
-            format!("the program {name} is neither beside gabion-local nor on PATH"),
-            "install it, or name its directory in GABION_BIN",
+            format!("cannot find the program {name} in the directory of gabion-local or on PATH"),
+            "install it, or set GABION_BIN to the directory that contains it",
         )
     })
 }

@@ -105,7 +105,7 @@ pub(crate) async fn start(node: &Node<'_>, restarts: bool) -> Result<Pid, Failur
             .stderr(log)
             .spawn()
     };
-    let failed = |error| Failure::local("start the supervisor of", &node.name, &error);
+    let failed = |error| Failure::local("start the supervisor for", &node.name, &error);
     let mut line = String::new();
     if let Some(output) = spawn().map_err(failed)?.stdout.take() {
         BufReader::new(output).read_line(&mut line).await.map_err(failed)?;
@@ -119,7 +119,7 @@ pub(crate) fn start_failure(node: &Node<'_>) -> Failure {
         ErrorCode::Unreachable,
         format!("{} did not start:\n{}", node.name, last_error(node)),
         format!(
-            "its settings are in {}; its log: {}",
+            "check its configuration in {}, and read its log with: {}",
             node.config().display(),
             node.cluster.hint(&format!("logs {}", node.name))
         ),
@@ -155,9 +155,9 @@ pub(crate) async fn stop(node: &Node<'_>, how: Stop) -> Result<(), Failure> {
         if began.elapsed() > STOP_TIMEOUT {
             return Err(Failure::code(
                 ErrorCode::Timeout,
-                format!("{} did not end within {} s", node.name, STOP_TIMEOUT.as_secs()),
+                format!("{} did not stop within {} s", node.name, STOP_TIMEOUT.as_secs()),
                 format!(
-                    "read {}, or kill it: {}",
+                    "check its log in {}, or kill it with: {}",
                     node.log().display(),
                     node.cluster.hint(&format!("kill {}", node.name))
                 ),

@@ -76,14 +76,14 @@ fn add_gateway(cluster: &Cluster) -> Result<(), Failure> {
         .and_then(|first| first.port().checked_add(GATEWAY_PORT - 1));
     let port = port.ok_or_else(|| {
         Failure::usage(
-            format!("no port for a gateway follows from m1's address {first}"),
-            "run gabion-s3 by itself",
+            format!("cannot derive a port for the S3 gateway from m1's address {first}"),
+            "run gabion-s3 separately, and choose its address with --listen",
         )
     })?;
     issue_key(cluster, GATEWAY, Role::Client, GATEWAY)?;
     write(
         &gateway.config(),
-        &format!("# What gabion-local gives gabion-s3 as --listen.\nlisten = \"127.0.0.1:{port}\"\n"),
+        &format!("# gabion-local passes this address to gabion-s3 as --listen.\nlisten = \"127.0.0.1:{port}\"\n"),
     )?;
     nodes.push(gateway);
     write_node_list(cluster, &nodes)
@@ -103,7 +103,7 @@ fn key_failure(error: KeyFileError) -> Failure {
     Failure::code(
         ErrorCode::WrongKey,
         error.to_string(),
-        "correct that, or choose another directory: --dir DIR",
+        "fix the key file, or choose another directory with --dir DIR",
     )
 }
 
@@ -154,8 +154,8 @@ impl<'a> Layout<'a> {
         shape.base_port.map(at).or_else(first_free).ok_or_else(|| {
             Failure::code(
                 ErrorCode::Busy,
-                "no range of ports from 7000 to 32500 is free",
-                "name one: --base-port P",
+                "cannot find a free range of ports between 7000 and 32500",
+                "choose a range with --base-port P",
             )
         })
     }

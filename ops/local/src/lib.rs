@@ -45,7 +45,7 @@ pub fn main() -> ExitCode {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let ended = runtime
-        .map_err(|error| Failure::local("start", "the runtime", &error))
+        .map_err(|error| Failure::local("start", "the async runtime", &error))
         .and_then(|runtime| runtime.block_on(Box::pin(run(arguments))));
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -85,7 +85,7 @@ async fn run(arguments: Arguments) -> Result<(), Failure> {
 async fn start(cluster: &Cluster, name: &str, restarts: bool) -> Result<(), Failure> {
     let node = cluster.node(name)?;
     if let Some(pid) = control::server_of(&node) {
-        note(format!("{name} runs already (pid {pid})"));
+        note(format!("{name} is already running (pid {pid})"));
     }
     control::start(&node, restarts).await.map(drop)
 }
@@ -93,7 +93,7 @@ async fn start(cluster: &Cluster, name: &str, restarts: bool) -> Result<(), Fail
 async fn stop(cluster: &Cluster, name: &str, how: Stop) -> Result<(), Failure> {
     let node = cluster.node(name)?;
     if control::server_of(&node).is_none() {
-        note(format!("{name} does not run"));
+        note(format!("{name} is not running"));
     }
     control::stop(&node, how).await
 }
@@ -106,7 +106,7 @@ async fn remove(cluster: &Cluster, apply: bool) -> Result<(), Failure> {
         note(format!("removed {cluster}"));
     } else {
         note(format!(
-            "would stop {cluster} and delete all its files for good: {}",
+            "this would stop {cluster} and permanently delete all its files; to do so, run: {}",
             cluster.hint("remove --apply")
         ));
     }

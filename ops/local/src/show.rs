@@ -64,8 +64,8 @@ pub(crate) async fn leader(cluster: &Cluster) -> Result<(), Failure> {
     let none = || {
         Failure::code(
             ErrorCode::NoLeader,
-            "no master leads",
-            format!("look: {}", cluster.hint("status")),
+            "the cluster has no leader",
+            format!("check which masters are running: {}", cluster.hint("status")),
         )
     };
     print(&format!("m{}", status.leader.ok_or_else(none)?))
@@ -99,7 +99,7 @@ pub(crate) fn environment(cluster: &Cluster, with_s3: bool) -> Result<(), Failur
         Failure::code(
             ErrorCode::NotFound,
             format!("{cluster} has no S3 gateway"),
-            format!("add one: {}", cluster.hint("up --s3")),
+            format!("add one with: {}", cluster.hint("up --s3")),
         )
     };
     let endpoint = format!("http://{}", cluster.node(GATEWAY).map_err(none)?.setting("listen")?);

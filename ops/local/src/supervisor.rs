@@ -92,9 +92,9 @@ pub(crate) fn close_inherited_descriptors() {
 /// Runs `node` until it is to stay down. Fails if it has a supervisor already, or its program cannot be run.
 pub(crate) async fn run(node: &Node<'_>, restarts: bool) -> Result<(), Failure> {
     // In a session of its own, the signals of the user's terminal do not reach the node.
-    rustix::process::setsid().map_err(|error| Failure::local("leave", "the terminal", &error.into()))?;
+    rustix::process::setsid().map_err(|error| Failure::local("detach from", "the terminal", &error.into()))?;
     // Before the lock, by which others find this process.
-    let mut requests = Requests::watch().map_err(|error| Failure::local("watch for", "signals", &error))?;
+    let mut requests = Requests::watch().map_err(|error| Failure::local("install", "signal handlers", &error))?;
     let path = node.supervisor_lock();
     let lock = File::create(&path).map_err(cannot("create", &path))?;
     fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive)
@@ -109,16 +109,18 @@ pub(crate) async fn run(node: &Node<'_>, restarts: bool) -> Result<(), Failure> 
         };
         match End::of(status) {
             End::Stopped => break "was stopped by a signal".to_owned(),
-            End::Refused => break format!("stays down, because a restart would not help:\n{}", last_error(node)),
+            End::Refused => {
+                break format!(
+                    "failed and will not be restarted, because it would fail again:\n{}",
+                    last_error(node)
+                );
+            }
             End::Died if !restarts => break format!("died ({status})"),
             End::Died => delay = restart_delay(delay, began.elapsed()),
         }
-        record(
-            node,
-            &format!("died ({status}), and is started again after {}", text::span(delay)),
-        );
+        record(node, &format!("died ({status}); restarting in {}", text::span(delay)));
         if tokio::time::timeout(delay, requests.next()).await.is_ok() {
-            break format!("was stopped after it had died ({status})");
+            break format!("died ({status}), and was stopped before it could restart");
         }
     };
     record(node, &last_event);

@@ -44,15 +44,15 @@ pub(crate) async fn in_foreground(cluster: &Cluster, shape: &Shape, restarts: bo
         // Ctrl-C would stop what this command has not started.
         return Err(Failure::code(
             ErrorCode::Conflict,
-            format!("{cluster} runs already"),
+            format!("{cluster} is already running"),
             format!(
-                "use it: eval \"$({})\"; or stop it: {}",
+                "to use it, run: eval \"$({})\"; to stop it, run: {}",
                 cluster.hint("env"),
                 cluster.hint("down")
             ),
         ));
     }
-    let no_signals = |error| Failure::local("watch for", "signals", &error);
+    let no_signals = |error| Failure::local("install", "signal handlers", &error);
     let mut hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     let ended = tokio::select! {
         // Signals are watched before anything is started.
@@ -72,7 +72,7 @@ pub(crate) async fn in_foreground(cluster: &Cluster, shape: &Shape, restarts: bo
 pub(crate) async fn down(cluster: &Cluster) -> Result<(), Failure> {
     control::stop_all(&cluster.nodes()?, Stop::Gracefully).await?;
     note(format!(
-        "{cluster} is stopped; its data stays until: {}",
+        "{cluster} is stopped; its data is kept until you delete it with: {}",
         cluster.hint("remove")
     ));
     Ok(())
@@ -118,8 +118,8 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
             failures.iter().for_each(show::failure);
             return Err(Failure::code(
                 ErrorCode::NoQuorum,
-                format!("too few masters of {cluster} have started"),
-                "correct what is said above, and start it again",
+                format!("too few masters started for {cluster} to have a quorum"),
+                "fix the errors shown above, and start the cluster again",
             ));
         }
         let Some(awaited) = awaited else { break };
@@ -128,10 +128,10 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
             return Err(Failure::code(
                 ErrorCode::Timeout,
                 format!(
-                    "{cluster} does not serve after {} s: {awaited}",
+                    "{cluster} is still not ready after {} s: {awaited}",
                     START_TIMEOUT.as_secs()
                 ),
-                format!("look: {}", cluster.hint("status")),
+                format!("check the state of its nodes: {}", cluster.hint("status")),
             ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -172,7 +172,7 @@ async fn awaited(cluster: &Cluster, running: &[(Pid, Node<'_>)]) -> Option<Strin
             Kind::Gateway => gateway_is_healthy(node).await == Some(true),
         };
         if !serves {
-            return Some(format!("{} does not answer", node.name));
+            return Some(format!("{} is not responding", node.name));
         }
     }
     None

@@ -51,7 +51,8 @@ impl<'a> Verifier<'a> {
             }
             () = self.is_gone(server) => {
                 let what = format!(
-                    "cannot verify chunk {} on {}: it does not answer, and the masters count it as lost",
+                    "cannot verify chunk {} on {}: the chunkserver is not responding, and the masters have marked it \
+                     as lost",
                     extent.chunk,
                     self.client.server_label(server)
                 );
@@ -89,7 +90,7 @@ impl<'a> Verifier<'a> {
         let servers = match self.client.operator().status().await {
             Ok(status) => status.servers,
             Err(error) => {
-                tracing::debug!(%error, "cannot ask the masters which servers are lost");
+                tracing::debug!(%error, "cannot ask the masters which chunkservers are lost");
                 return false;
             }
         };

@@ -14,10 +14,10 @@ use super::{Severity, cell};
 /// The arguments of `gabion-verify backup`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// The directory that `gabion admin backup create` has written
+    /// The backup directory, as written by `gabion admin backup create`
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Verify this backup [default: the newest]
+    /// Verify the backup with this number [default: the newest]
     #[arg(long, value_name = "N", conflicts_with = "all")]
     number: Option<u64>,
     /// Verify every backup in the directory

@@ -63,12 +63,18 @@ impl Answers {
     fn summary(&self) -> String {
         let answered = self.masters.iter().filter(|answer| answer.hash.is_some()).count() as u64;
         let total = self.masters.len() as u64;
-        let verdict = match (self.equal, answered) {
-            (_, 0) => "no master could be asked".to_owned(),
-            (true, _) => format!("{answered} of {} have the same state", text::count(total, "master")),
-            (false, _) => "the masters' states DIFFER: keep all their directories, and stop writing".to_owned(),
-        };
-        format!("{verdict} at log index {}", self.index)
+        let index = self.index;
+        match (self.equal, answered) {
+            (_, 0) => format!("no master reported its state at log index {index}"),
+            (true, _) => format!(
+                "{answered} of {} have the same state at log index {index}",
+                text::count(total, "master")
+            ),
+            (false, _) => format!(
+                "the masters' states DIFFER at log index {index}; stop writing to the cluster, and keep the data \
+                 directories of all masters"
+            ),
+        }
     }
 
     fn table(&self) -> Table {
@@ -111,14 +117,14 @@ async fn ask(client: &Client, master: MasterId, address: &str, index: u64, deadl
         address: address.to_owned(),
         hash: None,
         applied: None,
-        error: Some("no answer in time".to_owned()),
+        error: Some("timed out".to_owned()),
     };
     while let Ok(reply) = timeout_at(deadline, client.operator().state_hash(master, index)).await {
         match reply {
             Ok((hash, applied)) => {
                 answer.applied = Some(applied);
                 answer.hash = hash.map(|hash| hex(&hash));
-                answer.error = Some(format!("has not hashed index {index} yet"));
+                answer.error = Some(format!("has not reported a hash for log index {index} yet"));
             }
             Err(error) => answer.error = Some(error.to_string()),
         }

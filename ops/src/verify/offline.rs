@@ -92,7 +92,7 @@ impl Report {
         let harmless = (self.findings.len() as u64 + self.findings_more).saturating_sub(damaged);
         let verdict = match (damaged, harmless) {
             (0, 0) => "all good".to_owned(),
-            (0, harmless) => format!("no damage, {} of no harm", text::count(harmless, "finding")),
+            (0, harmless) => format!("no damage, {}", text::count(harmless, "harmless finding")),
             (damaged, _) => format!("{damaged} DAMAGED"),
         };
         format!(
@@ -137,8 +137,11 @@ fn verify(directory: &Path) -> Result<Report, Failure> {
     std::fs::metadata(directory).map_err(|error| Failure::local("read", directory.display(), &error))?;
     Err(Failure::code(
         ErrorCode::NotFound,
-        format!("{} is no directory of a master or chunkserver", directory.display()),
-        "name what the server's configuration calls dir, or one of its dirs",
+        format!(
+            "{} is not the data directory of a master or chunkserver",
+            directory.display()
+        ),
+        "pass the directory from a master's dir setting, or one of the directories from a chunkserver's dirs setting",
     ))
 }
 
@@ -165,7 +168,8 @@ fn in_use(directory: &Path, holder: &str) -> Failure {
     Failure::code(
         ErrorCode::Conflict,
         format!("{} is in use by {}", directory.display(), text::printable(holder)),
-        "stop that server first, or check the running cluster: gabion-verify masters, gabion-verify replicas",
+        "stop that server first, or check the running cluster with `gabion-verify masters` and `gabion-verify \
+         replicas`",
     )
 }
 

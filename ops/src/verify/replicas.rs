@@ -171,10 +171,10 @@ struct Report<'a> {
 /// What is checked.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// The file or directory to check with all below it
+    /// The file or directory to verify; directories are verified recursively
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     path: FsPath,
-    /// Files checked at the same time
+    /// Number of files to verify in parallel
     #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
     jobs: u8,
 }
@@ -305,7 +305,7 @@ async fn has_moved(client: &Client, extent: &Extent, verdicts: &[Result<ReplicaC
 
 fn too_few(path: &FsPath, entry: &Entry, extent: &Extent) -> Option<Finding> {
     let known = extent.replicas.len();
-    let what = || format!("{known} of {} replicas", entry.replicas);
+    let what = || format!("only {known} of {} replicas", entry.replicas);
     (known < usize::from(entry.replicas)).then(|| Finding::new(path, Some(extent), Kind::TooFew, what()))
 }
 
@@ -329,7 +329,9 @@ async fn check_replica(
             .await;
         match sent {
             Ok(()) => finding.reported = true,
-            Err(error) => finding.what.push_str(&format!(" (not reported: {error})")),
+            Err(error) => finding
+                .what
+                .push_str(&format!(" (could not be reported to the masters: {error})")),
         }
     }
     Some(finding)
@@ -341,10 +343,16 @@ fn classify(verdict: &ReplicaCheck, length: u64, crc: u32) -> Option<(Kind, Stri
         ReplicaCheck::Good { length: l, crc: c } if (*l, *c) == (length, crc) => None,
         ReplicaCheck::Good { length: l, crc: c } => Some((
             Kind::Differs,
-            format!("{l} bytes with crc32 {c:08x}, the masters have {length} with {crc:08x}"),
+            format!(
+                "the replica has {l} bytes with crc32 {c:08x}, but the masters expect {length} bytes with crc32 \
+                 {crc:08x}"
+            ),
         )),
-        ReplicaCheck::Missing => Some((Kind::Missing, "its server does not have it".to_owned())),
-        ReplicaCheck::Unsealed { length: l } => Some((Kind::Unsealed, format!("never sealed, {l} of {length} bytes"))),
+        ReplicaCheck::Missing => Some((Kind::Missing, "the chunkserver does not have this replica".to_owned())),
+        ReplicaCheck::Unsealed { length: l } => Some((
+            Kind::Unsealed,
+            format!("the replica was never sealed and has {l} of {length} bytes"),
+        )),
         ReplicaCheck::Damaged { offset, what } => Some((Kind::Damaged, format!("at byte {offset}: {what}"))),
         ReplicaCheck::Unreadable { what } => Some((Kind::Unreadable, what.clone())),
     }
@@ -381,7 +389,7 @@ fn summary(found: &Found, took: &str) -> String {
     }
     let servers: Vec<_> = spare.keys().map(|server| text::printable(server)).collect();
     format!(
-        "{looked_at}: {verdict} (not checked: {} on {}, beyond those wanted)",
+        "{looked_at}: {verdict} ({} on {} could not be checked, but enough intact replicas exist elsewhere)",
         text::count(spare.values().sum(), "replica"),
         servers.join(", ")
     )
@@ -460,7 +468,9 @@ missing  c2      0-1-2a  /a    at byte 65536: a block does not have its checksum
         found.findings.clear();
         assert!(summary(&found, "x").ends_with(": all good"));
         found.spare.insert("c4".to_owned(), 7);
-        assert!(summary(&found, "x").ends_with(": all good (not checked: 7 replicas on c4, beyond those wanted)"));
+        assert!(summary(&found, "x").ends_with(
+            ": all good (7 replicas on c4 could not be checked, but enough intact replicas exist elsewhere)"
+        ));
     }
 
     #[test]

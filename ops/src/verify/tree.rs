@@ -35,13 +35,13 @@ pub struct Arguments {
     /// The local file or directory
     #[arg(value_name = "LOCAL")]
     local: PathBuf,
-    /// The remote file or directory
+    /// The file or directory in the cluster
     #[arg(value_name = "REMOTE", value_parser = remote_path)]
     remote: FsPath,
-    /// Compare lengths and checksums only: do not fetch the cluster's bytes
+    /// Compare only sizes and checksums, without downloading the files
     #[arg(long)]
     quick: bool,
-    /// Files compared at the same time
+    /// Number of files to compare in parallel
     #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
     jobs: u8,
 }
@@ -52,7 +52,7 @@ pub struct Arguments {
 /// [`Failure`] with exit code 7 if something differs, 8 if something is on one side only or could not be read.
 pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Failure> {
     let (depth, how) = match arguments.quick {
-        true => (Depth::Checksums, "by length and crc32"),
+        true => (Depth::Checksums, "by size and crc32"),
         false => (Depth::Bytes, "byte by byte"),
     };
     let comparing = Comparing {

@@ -44,7 +44,7 @@ impl Target {
         };
         ensure!(
             received as u64 == expected,
-            "{operation:?} brought {received}, not {expected}"
+            "{operation:?} returned {received} bytes or keys instead of {expected}"
         );
         Ok(())
     }
