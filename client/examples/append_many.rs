@@ -37,6 +37,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let content = client.read(&path).await?;
     let lines = content.iter().filter(|byte| **byte == b'\n').count();
-    println!("{} records appended, {path} has {lines}", TASKS * RECORDS);
+    println!("appended {} records; {path} has {lines} lines", TASKS * RECORDS);
     Ok(())
 }

@@ -56,6 +56,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     });
     let lengths: Vec<u64> = uploads.buffer_unordered(AT_ONCE).try_collect().await?;
-    println!("\n{count} files with {} bytes are in {to}", lengths.iter().sum::<u64>());
+    println!(
+        "\nuploaded {count} files ({} bytes) to {to}",
+        lengths.iter().sum::<u64>()
+    );
     Ok(())
 }

@@ -28,9 +28,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // Errors say what they are.
     match client.create(&path, CreateOptions::default()).await {
-        Err(error) if error.is_already_exists() => println!("{path} is not replaced unless we say so"),
+        Err(error) if error.is_already_exists() => println!("{path} already exists, and is replaced only on request"),
         Err(error) => return Err(error.into()),
-        Ok(_) => println!("somebody has removed {path}"),
+        Ok(_) => println!("another client has removed {path}"),
     }
     Ok(())
 }

@@ -50,7 +50,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     for name in before.keys().filter(|name| !now.contains_key(*name)) {
         let content = client.read(&monday.join(name)?).await?;
-        println!("{name} is deleted, and was: {}", String::from_utf8_lossy(&content));
+        println!(
+            "{name} was deleted; it contained: {}",
+            String::from_utf8_lossy(&content)
+        );
     }
     Ok(())
 }

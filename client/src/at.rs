@@ -54,9 +54,11 @@ impl Client {
             .await
         {
             Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => {
-                let error = WireError::new(ErrorCode::WrongVersion, "this needs a cluster at feature level 2");
+                let error = WireError::new(ErrorCode::WrongVersion, "this operation requires feature level 2");
                 Err(error
-                    .help("update all masters, then raise the level: gabion admin upgrade finish --apply")
+                    .help(
+                        "upgrade all masters, then raise the feature level with `gabion admin upgrade finish --apply`",
+                    )
                     .into())
             }
             answer => answer.map(drop),
@@ -124,7 +126,7 @@ impl At {
     pub async fn quota(&self, path: &FsPath) -> Result<QuotaReport, Error> {
         let query = Query::Quota { path: path.clone() };
         let answer = self.inner.masters.query_from(Some(self.base), query).await;
-        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot get the quota of {path}"))
+        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot read the quota of {path}"))
     }
 
     /// Creates a directory and returns it.

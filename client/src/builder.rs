@@ -8,7 +8,7 @@ use crate::{Client, Config, Error, Settings};
 /// Configures and connects a [`Client`]. What is not set here comes from the environment and the configuration files
 /// ([`Config::discover`]), unless [`Self::without_env`] is called.
 #[derive(Debug, Clone, Default)]
-#[must_use = "a builder does nothing before `connect`"]
+#[must_use = "a builder does nothing until you call `connect`"]
 pub struct ClientBuilder {
     settings: Settings,
     bandwidth: Option<u64>,

@@ -163,7 +163,7 @@ impl Client {
             mode: options.mode,
         };
         let answer = self.inner.masters.command(op).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot make the directory {path}"))
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot create the directory {path}"))
     }
 
     /// Returns the entry of the file, directory or symlink at `path`. A symlink at the end of `path` is not followed;

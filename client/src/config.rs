@@ -141,13 +141,13 @@ impl Config {
             .ok_or_else(|| {
                 missing(
                     "no masters are configured",
-                    "set GABION_MASTERS=host:port,host:port or --masters",
+                    "set GABION_MASTERS=host:port,host:port, or pass --masters",
                 )
             })?;
         if let Some(wrong) = masters.iter().find(|address| !is_address(address)) {
             return Err(missing(
                 &format!("{wrong:?} is not an address of the form host:port"),
-                "give masters as host:port, separated by commas; IPv6 addresses as [address]:port",
+                "list the masters as host:port, separated by commas; write an IPv6 address as [address]:port",
             ));
         }
         let key_file = settings
@@ -160,16 +160,19 @@ impl Config {
             None => {
                 return Err(missing(
                     "no key file is configured",
-                    "set GABION_KEY_FILE=path or --key-file",
+                    "set GABION_KEY_FILE to the path of your key file, or pass --key-file",
                 ));
             }
         };
         let wait = match (settings.wait, variable("GABION_WAIT")) {
             (Some(wait), _) => wait,
             (None, Some(text)) => {
-                let span: Span = text
-                    .parse()
-                    .map_err(|why: String| missing(&format!("GABION_WAIT: {why}"), "set GABION_WAIT=30s"))?;
+                let span: Span = text.parse().map_err(|why: String| {
+                    missing(
+                        &format!("GABION_WAIT: {why}"),
+                        "set GABION_WAIT to a duration, such as 30s",
+                    )
+                })?;
                 span.0
             }
             (None, None) => file.wait.map_or(WAIT, |span| span.0),
@@ -187,9 +190,9 @@ impl Config {
             KeyOwner::One(identity) => Ok(identity.clone()),
             KeyOwner::Root => Err(WireError::new(
                 ErrorCode::WrongKey,
-                "the key file holds the cluster's root key, which belongs on masters only",
+                "the key file contains the cluster's root key, which only masters may use",
             )
-            .help("issue a key for this user: gabion-master keys issue --root ROOT --role client --id NAME --out FILE")
+            .help("issue a client key with `gabion-master keys issue --root ROOT --role client --id NAME --out FILE`")
             .into()),
         }
     }
@@ -220,8 +223,12 @@ fn read_first(files: &[PathBuf]) -> Result<File, Error> {
     let Some(path) = files.iter().find(|path| path.exists()) else {
         return Ok(File::default());
     };
-    let mut file: File = config::load(Some(path), &[])
-        .map_err(|error| missing(&error.to_string(), &format!("correct {}", path.display())))?;
+    let mut file: File = config::load(Some(path), &[]).map_err(|error| {
+        missing(
+            &error.to_string(),
+            &format!("fix the configuration file {}", path.display()),
+        )
+    })?;
     // A relative key file lies beside the file that names it.
     if let (Some(key_file), Some(directory)) = (&file.key_file, path.parent()) {
         file.key_file = Some(directory.join(key_file));
@@ -238,7 +245,7 @@ fn load_key(path: &Path) -> Result<KeyFile, Error> {
             }
         };
         WireError::new(code, error.to_string())
-            .help("set GABION_KEY_FILE or --key-file to the key file issued for you")
+            .help("set GABION_KEY_FILE or --key-file to the path of the key file that was issued to you")
             .into()
     })
 }

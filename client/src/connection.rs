@@ -57,7 +57,7 @@ fn start(address: String, dialer: Dialer) -> Dialed {
         task.await.unwrap_or_else(|error| {
             Err(WireError::new(
                 ErrorCode::Internal,
-                format!("a dial was cut short: {error}"),
+                format!("the connection attempt was aborted: {error}"),
             ))
         })
     }

@@ -109,7 +109,7 @@ impl Client {
     ) -> Result<Response, Error> {
         let what = || match sources {
             [source] => format!("cannot copy {source} to {to}"),
-            _ => format!("cannot make {to} of other files"),
+            _ => format!("cannot concatenate files into {to}"),
         };
         let refused = match fits_one_step(sources) {
             false => None,
@@ -134,7 +134,7 @@ impl Client {
                 match self.resolve(&source).await? {
                     (found, _) if no_symlinks && found != source => Err(Error::new(
                         ErrorCode::NotDirectory,
-                        format!("{source} leads over a symbolic link"),
+                        format!("the path {source} contains a symlink"),
                     )),
                     (_, entry) => Ok(entry),
                 }
@@ -202,7 +202,7 @@ impl Client {
                 let copied = self.take_over(&mut draft, source, version).await?;
                 // Only the file that was looked up is known to be reached without a symlink.
                 if copied != original.ino && change.is_some_and(|change| change.no_symlinks) {
-                    let message = format!("{source} was replaced meanwhile");
+                    let message = format!("{source} was replaced during the copy");
                     return Err(WireError::new(ErrorCode::Conflict, message));
                 }
             }

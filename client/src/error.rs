@@ -73,7 +73,7 @@ impl Error {
         };
         let wire = WireError::new(code, format!("{what}: {error}")).action(Action::GiveUp);
         let details = match code {
-            ErrorCode::NoSpace => wire.help("free space on this machine, then run the command again"),
+            ErrorCode::NoSpace => wire.help("free up disk space on this machine, then run the command again"),
             _ => wire,
         };
         // The error itself cannot be copied. One of the system is its number, of others the text is left.
@@ -294,8 +294,11 @@ pub(crate) fn unexpected_from_chunkserver() -> WireError {
 }
 
 fn unexpected(who: &str) -> WireError {
-    WireError::new(ErrorCode::Protocol, format!("{who} answered a different question"))
-        .help("update the older of the two programs, or report this as a defect")
+    WireError::new(
+        ErrorCode::Protocol,
+        format!("{who} sent a response that does not match the request"),
+    )
+    .help("if the client and the server run different releases, upgrade the older one; otherwise, report this as a bug")
 }
 
 /// Adds to an error what the caller wanted.

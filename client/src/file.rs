@@ -79,7 +79,7 @@ impl Client {
     pub async fn open_exclusive(&self, path: &FsPath) -> Result<File, Error> {
         let mut target = self.target(path).await?;
         let lease = take_lease(&target).await;
-        let lease = lease.map_err(|error| retold(format!("cannot become the only writer of {path}"), path, error))?;
+        let lease = lease.map_err(|error| retold(format!("cannot open {path} for exclusive writing"), path, error))?;
         target.lease = Some(lease);
         let file = File::new(target);
         tokio::spawn(renew(Arc::downgrade(&file.0)));
@@ -91,10 +91,10 @@ impl Client {
         if found.is_in_snapshot() {
             // The masters would not refuse: from here on they get the inode number, which is the same inside and
             // outside of the snapshot.
-            let message = format!("cannot write to {path}: it is in a snapshot, which never changes");
+            let message = format!("cannot write to {path}: it is in a snapshot, and snapshots are read-only");
             let error = WireError::new(ErrorCode::ReadOnly, message);
             return Err(error
-                .help("copy what you need out of it, and change that: gabion cp")
+                .help("copy the file out of the snapshot with `gabion cp`, then change the copy")
                 .into());
         }
         self.target_of(path, Some(FileName::absolute(found)), &entry)
@@ -247,7 +247,7 @@ impl File {
     /// removed or replaced, and any error of reaching the masters ([`Error`]). After an error the new number may hold
     /// for some of the chunks.
     pub async fn set_replicas(&self, replicas: u8) -> Result<(), Error> {
-        let what = || format!("set the replicas of {}", self.path());
+        let what = || format!("set the replica count of {}", self.path());
         let mut from = 0;
         loop {
             match self.command(Change::SetReplicas { replicas, from }, what).await? {
@@ -337,9 +337,9 @@ async fn renew(file: std::sync::Weak<Shared>) {
         };
         match take_lease(&target).await {
             Ok(_) => {}
-            Err(error) if error.is_transient() => tracing::warn!(%error, "cannot renew a write lease"),
+            Err(error) if error.is_transient() => tracing::warn!(%error, "failed to renew a write lease; will retry"),
             Err(error) => {
-                tracing::warn!(%error, path = %target.path, "a write lease is lost");
+                tracing::warn!(%error, path = %target.path, "lost a write lease");
                 return;
             }
         }

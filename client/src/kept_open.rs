@@ -16,7 +16,7 @@ const RENEW: Duration = Duration::from_millis(KEEP_OPEN_MS / 15);
 
 /// Keeps a file that was removed with [`ChangeOptions::keep_open`]. When this is dropped, the file is deleted.
 #[derive(Debug)]
-#[must_use = "the file is given up when this is dropped"]
+#[must_use = "the file is deleted when this value is dropped"]
 pub struct KeptOpen {
     _ends_task: oneshot::Sender<()>,
 }
@@ -31,7 +31,7 @@ impl KeptOpen {
                     Ok(_) => {}
                     // The next write says so.
                     Err(error) if error.code == ErrorCode::NotFound => return,
-                    Err(error) => tracing::warn!(%error, "cannot keep a removed file open"),
+                    Err(error) => tracing::warn!(%error, "failed to keep a deleted file open"),
                 }
             }
             // Best effort: without renewals the file goes by itself.

@@ -19,7 +19,7 @@ pub(crate) async fn on_disk_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|_| Err(Error::interrupted("cannot use a local file")))
+    done.unwrap_or_else(|_| Err(Error::interrupted("cannot access a local file")))
 }
 
 /// Returns the CRC-32 of the `length` bytes at `offset` of a local file, or `None` if the file ends before. It is

@@ -89,14 +89,14 @@ pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
     let refuse = |why: String| {
         Error::new(
             ErrorCode::InvalidArgument,
-            format!("the key is not a file's path: {why}"),
+            format!("the object key is not a valid file path: {why}"),
         )
     };
     for name in key.strip_suffix('/').unwrap_or(key).split('/') {
         match name {
             "" => {
                 return Err(refuse(
-                    "it is empty, begins with a slash, or has two in a row".to_owned(),
+                    "it is empty, begins with a slash, or contains consecutive slashes".to_owned(),
                 ));
             }
             SNAPSHOT_DIRECTORY => return Err(refuse(format!("the name {name} is reserved for snapshots"))),

@@ -34,6 +34,6 @@ impl Client {
             path: directory.clone(),
         };
         let answer = self.inner.masters.query(query).await;
-        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot get the quota of {directory}"))
+        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot read the quota of {directory}"))
     }
 }

@@ -101,7 +101,7 @@ impl Servers {
     /// Returns a name for messages: `c1 127.0.0.1:7101`.
     pub(crate) fn label(&self, id: ServerId) -> String {
         self.get(id).map_or_else(
-            || format!("chunkserver {id}"),
+            || format!("chunkserver number {id}"),
             |server| {
                 let access = server.access.lock();
                 format!("{} {}", access.name, access.address)

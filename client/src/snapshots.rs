@@ -23,7 +23,7 @@ impl Client {
         };
         let answer = self.inner.masters.command(op).await;
         unpack!(answer, Response::Snapshot(info) => info)
-            .context(|| format!("cannot make the snapshot {directory}@{name}"))
+            .context(|| format!("cannot create the snapshot {directory}@{name}"))
     }
 
     /// Removes the snapshot `name` of a directory. The space that only this snapshot took is freed in the background.

@@ -60,7 +60,7 @@ impl Client {
             modified_ms: options.modified_ms,
         };
         let answer = self.inner.masters.command(Op::Link(change)).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot make the link {path}"))
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot create the symlink {path}"))
     }
 
     /// Returns the target of the symlink at `path`, as it was written.
@@ -71,7 +71,7 @@ impl Client {
     pub async fn read_link(&self, path: &FsPath) -> Result<String, Error> {
         let entry = self.stat(path).await?;
         entry.target().map(str::to_owned).ok_or_else(|| {
-            let message = format!("cannot read the link {path}: it is none");
+            let message = format!("cannot read the symlink {path}: it is not a symlink");
             WireError::new(ErrorCode::InvalidArgument, message).into()
         })
     }
@@ -99,7 +99,7 @@ impl Client {
             replace: false,
             ..options
         };
-        let what = || format!("cannot make {path}");
+        let what = || format!("cannot create {path}");
         let mut at = path.clone();
         // A symlink that is created or changed there meanwhile costs another iteration.
         for _ in 0..=LINKS_MAX {
@@ -117,7 +117,7 @@ impl Client {
         }
         Err(WireError::new(
             ErrorCode::Conflict,
-            "others make and remove it all the time",
+            "other clients keep creating and removing it",
         ))
         .context(what)
     }

@@ -15,7 +15,7 @@ use crate::{Client, CopyOptions, Error};
 /// that, the copy is given up. If the whole client is gone, the masters reclaim what was built when the copy's lease
 /// ends.
 #[derive(Debug)]
-#[must_use = "a copy that is not finished does not appear"]
+#[must_use = "the copy does not appear until it is finished"]
 pub struct TreeCopier {
     inner: Arc<Inner>,
     session: Arc<Session>,
@@ -118,7 +118,7 @@ impl TreeCopier {
         self.is_finished = true;
         self.inner.leases.close(self.progress.copy);
         let aborted = self.send_abort().await;
-        aborted.context(|| format!("cannot give up the copy of {}", self.source))
+        aborted.context(|| format!("cannot abort the copy of {}", self.source))
     }
 
     /// Returns a future that has the masters delete the copy, and that may outlive the copier.

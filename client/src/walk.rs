@@ -105,7 +105,7 @@ impl Directory {
     fn path_of(&self, entry: &Entry) -> Result<FsPath, Error> {
         let (path, name) = (&self.path, &entry.name);
         path.join(name).map_err(|why| {
-            let message = format!("{path} holds the name {name:?}, which cannot be part of a path: {why}");
+            let message = format!("{path} contains an entry with the invalid name {name:?}: {why}");
             Error::new(ErrorCode::InvalidPath, message)
         })
     }

@@ -26,7 +26,7 @@ pub(crate) fn storing(attributes: &Attributes, tags: &TagSet) -> Result<ChangeOp
             (_, Some((_, header))) => format!("{HEADER_PREFIX}{header}"),
             (_, None) => {
                 return Err(not_supported(format!(
-                    "Gabion does not store the attribute {attribute:?}"
+                    "Gabion does not support the attribute {attribute:?}"
                 )));
             }
         };

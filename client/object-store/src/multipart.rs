@@ -22,15 +22,18 @@ fn child(directory: &FsPath, id: &str) -> Result<FsPath> {
 fn unknown(id: &str) -> Error {
     Error::NotFound {
         path: id.to_owned(),
-        source: "the object has no such upload or part".into(),
+        source: "this object has no such multipart upload or part".into(),
     }
 }
 
 impl GabionStore {
     /// Returns the directory of the store's uploads. It lies outside, because every file inside is an object.
     fn uploads(&self) -> Result<FsPath> {
-        let no_outside =
-            || convert::not_supported("parts are kept beside the store: open one below the root of the cluster");
+        let no_outside = || {
+            convert::not_supported(
+                "multipart uploads store their parts next to the store's directory, so that directory cannot be /",
+            )
+        };
         let (above, name) = self.root.parent_and_name().ok_or_else(no_outside)?;
         above
             .join(UPLOADS)
@@ -96,7 +99,7 @@ impl MultipartStore for GabionStore {
         let made = made.map_err(|error| convert::error(location, error))?;
         // The object is there, and must not be reported as failed.
         if let Err(error) = self.client.delete_all(&directory).await {
-            tracing::warn!(%directory, %error, "the parts of a completed upload stay behind");
+            tracing::warn!(%directory, %error, "failed to delete the parts of a completed multipart upload");
         }
         Ok(convert::put_result(&made))
     }

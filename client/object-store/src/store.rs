@@ -65,7 +65,7 @@ impl GabionStore {
         client.require_change_options().await?;
         let (root, entry) = client.resolve(root).await?;
         if !entry.is_directory() {
-            let message = format!("cannot keep objects in {root}: it is not a directory");
+            let message = format!("cannot store objects in {root}: it is not a directory");
             return Err(gabion_client::Error::new(ErrorCode::NotDirectory, message));
         }
         Ok(Self {
@@ -167,7 +167,7 @@ impl GabionStore {
     /// Tidies up after a change that was made, and must not be reported as failed. No listing shows what stays.
     async fn remove_empty_parents(&self, removed: &FsPath) {
         if let Err(error) = objects::remove_empty_parents(&self.client, &self.root, removed).await {
-            tracing::warn!(%removed, %error, "empty directories stay behind");
+            tracing::warn!(%removed, %error, "failed to remove empty parent directories");
         }
     }
 
@@ -184,7 +184,7 @@ impl GabionStore {
 fn onto_itself(location: &Path, may_replace: bool) -> Result<()> {
     may_replace.then_some(()).ok_or_else(|| Error::AlreadyExists {
         path: location.to_string(),
-        source: "source and target are the same".into(),
+        source: "the source and the target are the same object".into(),
     })
 }
 
@@ -223,7 +223,7 @@ impl ObjectStore for GabionStore {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         if options.version.is_some() {
             return Err(convert::not_supported(
-                "Gabion keeps snapshots of directories, not versions of objects",
+                "Gabion does not support object versions; use directory snapshots instead",
             ));
         }
         let (reader, file) = if options.head {

@@ -53,7 +53,10 @@ async fn writer_after(task: Option<PartTask>) -> Result<FileWriter, Error> {
 }
 
 fn ended() -> Error {
-    Error::new(ErrorCode::Interrupted, "the upload was completed or given up")
+    Error::new(
+        ErrorCode::Interrupted,
+        "the upload has already been completed or aborted",
+    )
 }
 
 #[async_trait]

@@ -59,7 +59,7 @@ impl Operator {
         };
         let answer = self.inner.masters.admin(request).await;
         unpack!(answer, Response::Done => ())
-            .context(|| format!("cannot change what a disk of chunkserver number {server} is there for"))
+            .context(|| format!("cannot start or cancel the drain of a disk on chunkserver number {server}"))
     }
 
     /// Returns what the masters have recorded about one chunk.
@@ -78,7 +78,7 @@ impl Operator {
     /// error of reaching the masters ([`Error`]).
     pub async fn inspect_chunk(&self, chunk: ChunkId) -> Result<ChunkReport, Error> {
         let answer = self.inner.masters.admin(Admin::InspectChunk { chunk }).await;
-        unpack!(answer, Response::ChunkReport(report) => *report).context(|| format!("cannot look at chunk {chunk}"))
+        unpack!(answer, Response::ChunkReport(report) => *report).context(|| format!("cannot inspect chunk {chunk}"))
     }
 
     /// Makes the chunkservers of a chunk read their replicas again, and gives the chunk priority over all others in

@@ -26,7 +26,7 @@ impl Operator {
         let query = Query::ServerPlan { server };
         let answer = self.inner.masters.query(query).await;
         unpack!(answer, Response::ServerPlan(plan) => *plan)
-            .context(|| format!("cannot look at chunkserver number {server}"))
+            .context(|| format!("cannot inspect chunkserver number {server}"))
     }
 
     /// Changes the admin state of a chunkserver: in service, draining, in maintenance, or removed.
@@ -61,7 +61,7 @@ impl Operator {
         let answer = self.inner.masters.command(op).await;
         answer
             .map(drop)
-            .context(|| format!("cannot change the condition of chunkserver number {server}"))
+            .context(|| format!("cannot change the admin state of chunkserver number {server}"))
     }
 
     /// Returns how full the chunkservers are and which replicas would be moved between them. The leader scans replicas
@@ -71,7 +71,7 @@ impl Operator {
     /// Any error of reaching the masters ([`Error`]).
     pub async fn balance_plan(&self) -> Result<BalancePlan, Error> {
         let answer = self.inner.masters.query(Query::BalancePlan).await;
-        unpack!(answer, Response::BalancePlan(plan) => *plan).context(|| "cannot look how full the chunkservers are")
+        unpack!(answer, Response::BalancePlan(plan) => *plan).context(|| "cannot read the rebalancing plan")
     }
 
     /// Starts balance, which moves replicas from full chunkservers to emptier ones.
@@ -93,6 +93,6 @@ impl Operator {
     pub(crate) async fn set_balance(&self, runs: bool) -> Result<(), Error> {
         let answer = self.inner.masters.command(Op::SetBalance { runs }).await;
         let verb = if runs { "start" } else { "stop" };
-        answer.map(drop).context(|| format!("cannot {verb} balance"))
+        answer.map(drop).context(|| format!("cannot {verb} rebalancing"))
     }
 }

@@ -14,7 +14,8 @@ impl Operator {
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn inventories(&self) -> Result<Vec<ServerInventory>, Error> {
         let answer = self.inner.masters.admin(Admin::InventoryStatus).await;
-        unpack!(answer, Response::Inventories(servers) => servers).context(|| "cannot read what the chunkservers hold")
+        unpack!(answer, Response::Inventories(servers) => servers)
+            .context(|| "cannot read the inventory status of the chunkservers")
     }
 
     /// Accepts that a chunkserver holds so many replicas that no row of the masters names. The masters stop removing

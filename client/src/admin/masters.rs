@@ -69,7 +69,7 @@ impl Operator {
             None => self.successor().await?,
         };
         let request = Admin::TransferLeader { to };
-        self.request(request, "cannot hand leadership over").await
+        self.request(request, "cannot transfer leadership").await
     }
 
     /// Returns the voting follower with the longest log, preferably one that answers; `None` if there is no such follower.
@@ -94,7 +94,7 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn build_snapshot(&self) -> Result<(), Error> {
-        self.request(Admin::Snapshot, "cannot build a snapshot").await
+        self.request(Admin::Snapshot, "cannot create a Raft snapshot").await
     }
 
     /// Makes every master hash its state at the same log index, and returns that index. [`Self::state_hash`] reads the
@@ -104,7 +104,7 @@ impl Operator {
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn mark_hash(&self) -> Result<u64, Error> {
         let answer = self.inner.masters.admin(Admin::MarkHash).await;
-        unpack!(answer, Response::Marked { index } => index).context(|| "cannot order a state hash")
+        unpack!(answer, Response::Marked { index } => index).context(|| "cannot ask the masters to hash their metadata")
     }
 
     /// Returns the hash of one master's state at the log index `index`, which [`Self::mark_hash`] has marked, and the
@@ -116,6 +116,6 @@ impl Operator {
     pub async fn state_hash(&self, master: MasterId, index: u64) -> Result<(Option<[u8; 32]>, u64), Error> {
         let answer = self.inner.masters.query_one(master, Query::StateHash { index }).await;
         unpack!(answer, Response::StateHash { hash, applied } => (hash, applied))
-            .context(|| format!("cannot read the state hash of m{master}"))
+            .context(|| format!("cannot read the metadata hash of m{master}"))
     }
 }

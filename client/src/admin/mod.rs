@@ -75,7 +75,7 @@ impl Client {
     /// [`ErrorCode::WrongRole`] without the key of an operator, the reason why the leader refuses `request`, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn admin(&self, request: Admin) -> Result<(), Error> {
-        self.operator().request(request, "cannot change the cluster").await
+        self.operator().request(request, "cannot run the admin request").await
     }
 }
 
@@ -115,7 +115,7 @@ impl Operator {
     /// Any error of reaching the masters ([`Error`]).
     pub async fn replicas_in_progress(&self) -> Result<u64, Error> {
         let answer = self.inner.masters.query(Query::Repairs).await;
-        unpack!(answer, Response::Repairs { copying } => copying).context(|| "cannot get the state of repair")
+        unpack!(answer, Response::Repairs { copying } => copying).context(|| "cannot read the repair status")
     }
 
     /// Returns the state of compaction.
@@ -125,7 +125,7 @@ impl Operator {
     pub async fn compaction_status(&self) -> Result<CompactionStatus, Error> {
         let answer = self.inner.masters.query(Query::Merges).await;
         unpack!(answer, Response::Merges { done, under_way, waiting } => CompactionStatus { done, under_way, waiting })
-            .context(|| "cannot get the state of compaction")
+            .context(|| "cannot read the compaction status")
     }
 
     /// Returns how many bytes will soon be free on the chunkservers, approximately: replicas of removed and replaced
@@ -135,7 +135,7 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn reclaimable(&self) -> Result<Option<u64>, Error> {
-        let what = || "cannot get how much space is being reclaimed";
+        let what = || "cannot read how much space is being reclaimed";
         match self.inner.masters.query(Query::Reclaimable).await {
             Err(error) if error.code == ErrorCode::Protocol => Ok(None),
             answer => unpack!(answer, Response::Reclaimable { bytes } => Some(bytes)).context(what),
@@ -155,8 +155,11 @@ impl Operator {
         let (servers, server) = (&self.inner.servers, replica.server);
         let what = || format!("cannot verify chunk {} on {}", extent.chunk, servers.label(server));
         if servers.is_given_up(server) {
-            let error = WireError::new(ErrorCode::Unreachable, "the server did not answer a short while ago")
-                .help("start it or see what holds it up (gabion admin status), then verify again");
+            let error = WireError::new(
+                ErrorCode::Unreachable,
+                "the chunkserver did not respond to a recent request",
+            )
+            .help("check the chunkserver with `gabion admin status`, start it if it is down, and verify again");
             return Err(error).context(what);
         }
         loop {
@@ -183,7 +186,7 @@ impl Operator {
             if error.code == ErrorCode::Unreachable
                 && let Err(error) = servers.refresh(&self.inner.masters, server).await
             {
-                tracing::debug!(%error, %server, "cannot ask the masters for a server's address");
+                tracing::debug!(%error, %server, "failed to look up a chunkserver's address");
             }
         }
     }
@@ -209,7 +212,7 @@ impl Operator {
             if silent >= SILENT_PROBES {
                 return Err(WireError::new(
                     ErrorCode::Timeout,
-                    "the server takes requests and answers none, not even probes",
+                    "the chunkserver accepts requests but does not respond to them or to probes",
                 ));
             }
         }
@@ -235,6 +238,6 @@ impl Operator {
         let answer = self.inner.masters.command(op).await;
         answer
             .map(drop)
-            .context(|| format!("cannot report chunk {chunk} on server {server}"))
+            .context(|| format!("cannot report the damaged replica of chunk {chunk} on chunkserver number {server}"))
     }
 }

@@ -43,14 +43,14 @@ impl StateExport {
             .ask_about_export(self.master, BackupRequest::Read { export, file, offset })
             .await;
         unpack!(answer, Response::Recovery(RecoveryAnswer::Part(bytes)) => bytes)
-            .context(|| format!("cannot read the state of m{}", self.master))
+            .context(|| format!("cannot read the metadata export from m{}", self.master))
     }
 
     /// Tells the master to remove the copy. If the master cannot be reached, it does that by itself later.
     pub async fn release(self) {
         let request = BackupRequest::Release { export: self.number };
         if let Err(error) = self.operator.ask_about_export(self.master, request).await {
-            tracing::debug!(%error, "cannot release the copy of a master's state");
+            tracing::debug!(%error, "failed to release a master's metadata export");
         }
     }
 }
@@ -77,7 +77,7 @@ impl Operator {
                 answer => unpack!(answer, Response::Recovery(RecoveryAnswer::Export(page)) => page),
             };
             // The master waits a moment before it answers that the copy is not ready.
-            let Some(page) = answer.context(|| format!("cannot copy the state of m{master}"))? else {
+            let Some(page) = answer.context(|| format!("cannot export the metadata of m{master}"))? else {
                 continue;
             };
             files.extend(page.files);
@@ -119,7 +119,7 @@ impl Operator {
     pub async fn restore_status(&self) -> Result<Option<RestoreStatus>, Error> {
         let answer = self.inner.masters.admin(Admin::Restore(RestoreRequest::Status)).await;
         unpack!(answer, Response::Recovery(RecoveryAnswer::Status(status)) => status)
-            .context(|| "cannot read the state of the restore")
+            .context(|| "cannot read the restore status")
     }
 
     /// Returns a page of the files that lack a chunk, and the `after` of the next page, which is `None` after the last one. The
@@ -134,7 +134,7 @@ impl Operator {
             .admin(Admin::Restore(RestoreRequest::MissingFiles { after }))
             .await;
         unpack!(answer, Response::Recovery(RecoveryAnswer::Missing { files, next }) => (files, next))
-            .context(|| "cannot list the files that lack chunks")
+            .context(|| "cannot list the files with missing chunks")
     }
 
     /// Finishes the last restore. From then on the cluster deletes chunks that belong to no file, so they cannot be salvaged.

@@ -31,7 +31,7 @@ impl Operator {
         };
         let answer = self.inner.masters.admin(request).await;
         unpack!(answer, Response::ScrubStarted { begun, waiting } => ScrubStarted { begun, waiting })
-            .context(|| "cannot begin a scrub")
+            .context(|| "cannot start a scrub")
     }
 
     /// Returns how far the scrub pass of each chunkserver is.
@@ -40,6 +40,6 @@ impl Operator {
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn scrub_status(&self) -> Result<Vec<ServerScrub>, Error> {
         let answer = self.inner.masters.admin(Admin::ScrubStatus).await;
-        unpack!(answer, Response::ScrubStatus(servers) => servers).context(|| "cannot read how far scrubs are")
+        unpack!(answer, Response::ScrubStatus(servers) => servers).context(|| "cannot read the scrub status")
     }
 }

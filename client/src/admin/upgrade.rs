@@ -23,7 +23,7 @@ impl Operator {
     pub async fn programs(&self) -> Result<Programs, Error> {
         let request = Request::Admin(Admin::Programs);
         let mut answers = self.inner.masters.ask_each(&request, PROGRAMS_MAX);
-        let mut best = Err(WireError::new(ErrorCode::Unreachable, "no master is known"));
+        let mut best = Err(WireError::new(ErrorCode::Unreachable, "no master address is known"));
         while let Some((_, answer)) = answers.next().await {
             let is_final = match &answer {
                 Ok(Response::Programs(programs)) => programs.is_from_leader,

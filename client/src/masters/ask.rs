@@ -15,7 +15,7 @@ use super::request::{may_be_repeated, needs_leader};
 use super::{Masters, SILENT, can_retry_elsewhere};
 use crate::policy::route::{Route, repeat_after};
 
-const WAIT_LONGER: &str = "see gabion admin status, or wait longer (--wait 60s)";
+const WAIT_LONGER: &str = "check the cluster with `gabion admin status`, or allow more time with `--wait 60s`";
 
 impl Masters {
     /// Boxed, like all long functions that programs await: an `async fn` is compiled again with each program that
@@ -296,10 +296,10 @@ impl<'a> PendingRequest<'a> {
         if let Some(leader) = self.silent_leader(&endpoints) {
             let error = WireError::new(
                 ErrorCode::Timeout,
-                format!("the leader did not answer within {} s", self.wait.as_secs()),
+                format!("the leader did not respond within {} s", self.wait.as_secs()),
             )
             .why(format!(
-                "{leader} is up, and busy or waiting for chunkservers or for the other masters"
+                "{leader} is running, but it is busy or is waiting for chunkservers or other masters"
             ))
             .help(WAIT_LONGER);
             return self.with_tried(error, &endpoints);
@@ -310,20 +310,25 @@ impl<'a> PendingRequest<'a> {
         let error = if up == 0 {
             WireError::new(ErrorCode::Unreachable, "no master can be reached")
                 .why(format!(
-                    "none of {total} masters answered within {} s",
+                    "none of the {total} masters responded within {} s",
                     self.wait.as_secs()
                 ))
-                .help("check the addresses (GABION_MASTERS) and that the masters run")
+                .help(
+                    "check that the masters are running, and that the addresses in GABION_MASTERS or --masters are \
+                     correct",
+                )
         } else if up * 2 <= total {
-            WireError::new(ErrorCode::NoQuorum, "the masters have no majority")
+            WireError::new(ErrorCode::NoQuorum, "the masters have no quorum")
                 .why(format!(
-                    "{up} of {total} masters are up; a majority is needed to decide anything"
+                    "only {up} of {total} masters responded, and a quorum requires more than half of them"
                 ))
                 .help("start the masters that are down")
         } else {
-            WireError::new(ErrorCode::NoLeader, "no master is leader")
-                .why(format!("{up} of {total} masters are up, an election is running"))
-                .help("wait a few seconds (--wait 30s), or start the masters that are down")
+            WireError::new(ErrorCode::NoLeader, "the masters have no leader")
+                .why(format!(
+                    "{up} of {total} masters are up, and an election is in progress"
+                ))
+                .help("try again in a few seconds or with `--wait 30s`, and start any masters that are down")
         };
         self.with_tried(error, &endpoints)
     }
@@ -355,9 +360,9 @@ impl<'a> PendingRequest<'a> {
             .zip(endpoints)
             .fold(error, |error, (tried, endpoint)| {
                 let answer = match (&tried.error, tried.asked) {
-                    (_, Some(asked)) => format!("no answer within {} ms", asked.elapsed().as_millis()),
+                    (_, Some(asked)) => format!("no response within {} ms", asked.elapsed().as_millis()),
                     (Some(refusal), None) => match (&refusal.leader, refusal.tried.first()) {
-                        (Some(leader), _) => format!("follower, names {leader} as the leader"),
+                        (Some(leader), _) => format!("is a follower and reports that {leader} is the leader"),
                         (None, Some(own)) => own.result.clone(),
                         (None, None) => refusal.message.clone(),
                     },

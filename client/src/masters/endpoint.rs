@@ -85,7 +85,7 @@ impl Endpoint {
         }
         if is_too_new(request, peer.level) {
             let message = format!(
-                "{} runs an older release, which does not know this request",
+                "{} runs an older release that does not support this request",
                 self.label()
             );
             return Err(WireError::new(ErrorCode::Protocol, message));

@@ -41,11 +41,11 @@ pub(super) fn says_nothing(code: ErrorCode) -> bool {
 
 /// Returns the error for a command that failed with `error` and may have been carried out all the same.
 pub(crate) fn outcome_unknown(error: WireError) -> WireError {
-    let message = format!("{}; it may have been done all the same", error.message);
+    let message = format!("{}; the operation may still have been applied", error.message);
     let told = WireError::new(ErrorCode::OutcomeUnknown, message).action(Action::GiveUp);
     WireError {
         tried: error.tried,
         why: error.why,
-        ..told.help("look whether it was done before you do it again")
+        ..told.help("check whether the operation took effect before you retry it")
     }
 }

@@ -88,7 +88,7 @@ fn can_retry_elsewhere(code: ErrorCode) -> bool {
 /// Returns the error for a command that was refused because its session has expired.
 fn session_expired() -> WireError {
     WireError::new(ErrorCode::Fenced, "the session with the masters has expired")
-        .why("this client was idle, suspended or cut off for longer than timing.session")
+        .why("this client was idle, suspended or disconnected for longer than the masters' setting timing.session")
         .help("run the command again")
 }
 
@@ -275,14 +275,14 @@ impl Masters {
         };
         let endpoint = endpoint.ok_or_else(|| {
             WireError::new(ErrorCode::NotFound, format!("there is no master m{master}"))
-                .help("see the masters: gabion admin status")
+                .help("list the masters with `gabion admin status`")
         })?;
         let doubts = InDoubt::default();
         let answer = tokio::time::timeout(self.wait, endpoint.ask(&self.dialer, &request, &doubts, self.wait)).await;
         answer.unwrap_or_else(|_| {
             Err(WireError::new(
                 ErrorCode::Timeout,
-                format!("no answer from {} within {} s", endpoint.label(), self.wait.as_secs()),
+                format!("no response from {} within {} s", endpoint.label(), self.wait.as_secs()),
             ))
         })
     }
@@ -303,7 +303,7 @@ impl Masters {
                 let silent = |_| {
                     Err(WireError::new(
                         ErrorCode::Timeout,
-                        format!("no answer from {}", endpoint.label()),
+                        format!("no response from {}", endpoint.label()),
                     ))
                 };
                 (endpoint.id(), answer.unwrap_or_else(silent))

@@ -89,7 +89,9 @@ impl Session {
         let (sequence, answered_below) = tokio::time::timeout(deadline, taken).await.map_err(|_| {
             WireError::new(
                 ErrorCode::Timeout,
-                format!("{REPLY_SLOTS} commands of this client are unanswered"),
+                format!(
+                    "timed out because {REPLY_SLOTS} earlier requests from this client are still waiting for a response"
+                ),
             )
         })?;
         Ok(CommandPermit {

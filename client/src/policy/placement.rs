@@ -64,15 +64,16 @@ pub(crate) fn shortage(servers: &[ServerInfo], needed: usize, chunk_bytes: u64) 
     let full = passed_over.iter().filter(|(_, (_, is_full))| *is_full).count();
     // Space is the reason only if nothing else keeps too many chunkservers out.
     let error = if usable + full >= needed {
-        let message = format!("{usable} chunkservers have room for a chunk, {needed} are needed");
+        let message =
+            format!("not enough chunkservers have free space for a chunk ({usable} available, {needed} required)");
         WireError::new(ErrorCode::NoSpace, message)
-            .why("the servers that are well are full")
-            .help("remove files, or add chunkservers")
+            .why("the healthy chunkservers are full")
+            .help("delete files, or add chunkservers")
     } else {
-        let message = format!("{usable} chunkservers can take a replica, {needed} are needed");
+        let message = format!("not enough chunkservers can store a replica ({usable} available, {needed} required)");
         WireError::new(ErrorCode::TooFewServers, message)
-            .why("a write is acknowledged only when enough servers hold it")
-            .help("start more chunkservers, or ask for fewer replicas")
+            .why("a write is acknowledged only after enough chunkservers have stored it")
+            .help("start more chunkservers, or request fewer replicas")
     };
     let named = |error: WireError, (server, (why, _)): (&ServerInfo, (String, bool))| {
         error.tried(format!("{} {}", server.name, server.address), why)
@@ -89,10 +90,13 @@ fn why_not(server: &ServerInfo, chunk_bytes: u64) -> Option<(String, bool)> {
     match server.health {
         Health::Suspect => Some((format!("suspect: {beat}"), false)),
         Health::Lost => Some((format!("lost: {beat}"), false)),
-        Health::Alive if server.load.disks_ok == 0 => Some(("none of its disks serves".to_owned(), false)),
+        Health::Alive if server.load.disks_ok == 0 => Some(("none of its disks is in service".to_owned(), false)),
         Health::Alive if server.load.bytes_free < chunk_bytes => {
             let free = server.load.bytes_free;
-            Some((format!("full: {free} bytes free, a chunk may take {chunk_bytes}"), true))
+            Some((
+                format!("full: {free} bytes are free, but a chunk needs up to {chunk_bytes}"),
+                true,
+            ))
         }
         Health::Alive => None,
     }
@@ -164,11 +168,11 @@ mod tests {
         let error = shortage(&servers, 2, 100).unwrap();
         assert_eq!(
             error.report(),
-            "error[TOO_FEW_SERVERS]: 1 chunkservers can take a replica, 2 are needed\n  \
+            "error[TOO_FEW_SERVERS]: not enough chunkservers can store a replica (1 available, 2 required)\n  \
              tried  c2 h2:1  suspect: last heartbeat 2.3 s ago\n         \
              c3 h3:1  lost: no heartbeat yet\n  \
-             why    a write is acknowledged only when enough servers hold it\n  \
-             help   start more chunkservers, or ask for fewer replicas"
+             why    a write is acknowledged only after enough chunkservers have stored it\n  \
+             help   start more chunkservers, or request fewer replicas"
         );
         assert_eq!(shortage(&servers, 1, 100), None);
         servers[0].load.disks_ok = 0;

@@ -145,7 +145,7 @@ impl<'a> Fetch<'a> {
         self.reader.0.map.lock().forget(self.piece.extent.offset);
         let (piece, extent) = (&self.piece, self.reader.refresh(self.piece.offset).await?);
         if extent.offset + extent.length < piece.offset + piece.length || is_hole(&extent) {
-            return Err(self.reader.changed("it was overwritten while it was read"));
+            return Err(self.reader.changed("the file was overwritten while it was being read"));
         }
         self.piece.extent = extent;
         Ok(())
@@ -177,10 +177,7 @@ impl<'a> Fetch<'a> {
             return self.try_replicas().await;
         }
         for server in asked {
-            let error = WireError::new(
-                ErrorCode::Timeout,
-                "gave no answer a short while ago, and gives none now",
-            );
+            let error = WireError::new(ErrorCode::Timeout, "did not respond to this request or to a recent one");
             self.tried.push((server, error));
         }
         None
@@ -294,11 +291,8 @@ impl<'a> Fetch<'a> {
             } else {
                 ErrorCode::Missing
             };
-            WireError::new(
-                code,
-                format!("{what}: no sound replica of chunk {} is left", extent.chunk),
-            )
-            .help("bring back a server that held a replica, or restore the file from elsewhere")
+            WireError::new(code, format!("{what}: chunk {} has no intact replica", extent.chunk))
+                .help("restart any stopped chunkserver that has a replica, or restore the file from another copy")
         } else {
             WireError::new(
                 ErrorCode::Unreachable,
@@ -306,7 +300,7 @@ impl<'a> Fetch<'a> {
             )
             // Other files may still be readable: the failure is about the chunkservers of this one.
             .action(Action::Refresh)
-            .help("start the chunkservers that are down; see gabion admin status")
+            .help("find the chunkservers that are down with `gabion admin status`, and start them")
         };
         let error = self.tried.iter().fold(error, |error, (server, refusal)| {
             error.tried(servers.label(*server), refusal.message.clone())
@@ -376,13 +370,14 @@ fn verify(
     };
     if (chunk_length, chunk_crc) != (extent.chunk_length, extent.chunk_crc) {
         return wrong(format!(
-            "its replica has {chunk_length} bytes with CRC {chunk_crc:08x}, the masters agreed on {} with {:08x}",
+            "the replica has {chunk_length} bytes and CRC {chunk_crc:08x}, but the masters recorded {} bytes and CRC \
+             {:08x}",
             extent.chunk_length, extent.chunk_crc
         ));
     }
     if offset != wanted.start || bytes.len() as u64 != wanted.end - wanted.start {
         return wrong(format!(
-            "asked for bytes {} to {}, it gave {} from {offset}",
+            "bytes {} to {} were requested, but the chunkserver returned {} bytes from offset {offset}",
             wanted.start,
             wanted.end,
             bytes.len()
@@ -390,7 +385,7 @@ fn verify(
     }
     if let Some(block) = first_bad_block(&bytes, &crcs) {
         let at = offset + (block * BLOCK_BYTES) as u64;
-        return wrong(format!("the block at {at} does not have its checksum"));
+        return wrong(format!("checksum mismatch in the block at offset {at}"));
     }
     Ok(Blocks {
         start: offset,

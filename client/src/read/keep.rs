@@ -36,7 +36,7 @@ async fn ask_for_idle(weak: Weak<Inner>) {
             .for_each_concurrent(AT_ONCE, |file| async move {
                 // A client that reads on learns itself what has become of the file.
                 if let Err(error) = locate(inner, &file, 0, 1).await {
-                    tracing::debug!(%error, "cannot ask for a file that is open");
+                    tracing::debug!(%error, "failed to refresh the metadata of an open file");
                 }
             })
             .await;

@@ -186,13 +186,13 @@ impl FileReader {
         let mut located = located.map_err(cannot)?;
         shared.inner.servers.learn(std::mem::take(&mut located.servers));
         if located.entry.length <= offset {
-            return Err(self.changed("it became shorter while it was read"));
+            return Err(self.changed("the file was truncated while it was being read"));
         }
         *shared.located.lock() = ContentState::of(&located.entry);
         let mut map = shared.map.lock();
         map.learn(offset, located);
         map.at(offset).ok_or_else(|| {
-            let why = format!("the masters name no chunk for offset {offset}");
+            let why = format!("the masters returned no chunk for offset {offset}");
             Error::new(ErrorCode::Protocol, format!("cannot read {}: {why}", self.path()))
         })
     }
@@ -201,7 +201,7 @@ impl FileReader {
     fn changed(&self, how: &str) -> Error {
         let message = format!("cannot read {}: {how}", self.0.file.path);
         let error = WireError::new(ErrorCode::Conflict, message);
-        error.help("begin again to read it as it is now").into()
+        error.help("read the file again to get its current contents").into()
     }
 
     /// Whether the file has been changed since it was opened, other than by an append. Then what was read may be a
@@ -232,7 +232,7 @@ impl FileReader {
         if !self.0.distrusted.lock().insert((extent.chunk, server)) {
             return;
         }
-        tracing::warn!(path = %self.0.file.path, chunk = %extent.chunk, %server, what, "a replica cannot be trusted");
+        tracing::warn!(path = %self.0.file.path, chunk = %extent.chunk, %server, what, "read a damaged replica");
         let Some(replica) = extent.replicas.iter().find(|replica| replica.server == server) else {
             return;
         };
@@ -246,7 +246,7 @@ impl FileReader {
         // There is at most one report per replica and handle, and the reader does not wait for it.
         tokio::spawn(async move {
             if let Err(error) = inner.masters.command(op).await {
-                tracing::warn!(%error, "cannot report a damaged replica");
+                tracing::warn!(%error, "failed to report a damaged replica to the masters");
             }
         });
     }

@@ -51,13 +51,17 @@ fn check_replaceable(target: &Path) -> Result<(), Error> {
         _ => return Ok(()),
     };
     let (code, what, help) = if found.is_dir() {
-        (ErrorCode::IsDirectory, "a directory", "name a file, or move it away")
+        (
+            ErrorCode::IsDirectory,
+            "a directory",
+            "choose another target, or move the directory out of the way",
+        )
     } else {
-        let help = "write to standard output instead (- as the target), or choose another name";
+        let help = "use - as the target to write to standard output, or choose another target";
         (ErrorCode::Exists, "a device, pipe or socket", help)
     };
     let message = format!(
-        "cannot write {}: it is {what}, which no download replaces",
+        "cannot write {}: it is {what}, which a download cannot replace",
         target.display()
     );
     Err(WireError::new(code, message).action(Action::GiveUp).help(help).into())

@@ -172,10 +172,13 @@ impl FileReader {
 }
 
 fn busy(target: &Path) -> Error {
-    let message = format!("cannot write {}: another download to it is under way", target.display());
+    let message = format!(
+        "cannot write {}: another download to this file is in progress",
+        target.display()
+    );
     WireError::new(ErrorCode::Conflict, message)
         .action(Action::GiveUp)
-        .help("wait for it, or stop it")
+        .help("wait for the other download to finish, or stop it")
         .into()
 }
 

@@ -244,7 +244,7 @@ impl FileStream {
             && error.code() == ErrorCode::ChecksumMismatch
             && self.reader.has_changed().await
         {
-            let how = "it was changed while it was read";
+            let how = "the file was modified while it was being read";
             next = Err(StreamError::Failed(self.reader.changed(how)));
         }
         if let Err(StreamError::Failed(error) | StreamError::WrongChunk { error, .. }) = &next {
@@ -263,7 +263,10 @@ impl FileStream {
             let piece = self.reader.piece_at(self.asked, self.end).await?;
             let state = *self.reader.0.located.lock();
             if !self.may_mix && !self.first_state.get_or_insert(state).is_continued_by(state) {
-                return Err(self.reader.changed("it was changed while it was read").into());
+                return Err(self
+                    .reader
+                    .changed("the file was modified while it was being read")
+                    .into());
             }
             if self.fetching.is_empty() && self.asked + piece.length == self.end {
                 // A single read needs no task of its own. It counts as requested only when it is complete: if this
@@ -281,7 +284,7 @@ impl FileStream {
             return Ok(None);
         };
         let fetched = fetched.map(|(fetched, _)| fetched).map_err(|error| {
-            let what = format!("cannot read {}: a task of it ended: {error}", self.reader.path());
+            let what = format!("cannot read {}: a background task failed: {error}", self.reader.path());
             Error::new(ErrorCode::Internal, what)
         })?;
         self.give(fetched?)
@@ -355,7 +358,7 @@ impl FileStream {
             return Ok(());
         }
         let what = format!(
-            "its blocks make CRC {:08x}, the masters agreed on {:08x}",
+            "the data has CRC {:08x}, but the masters recorded {:08x}",
             chunk.running.crc(),
             extent.chunk_crc
         );
@@ -363,11 +366,11 @@ impl FileStream {
         let mut error = WireError::new(
             ErrorCode::Corrupt,
             format!(
-                "cannot read {}: chunk {} is not the one that was written",
+                "cannot read {}: chunk {} does not match the checksum that was recorded when it was written",
                 self.reader.0.file.path, extent.chunk
             ),
         )
-        .help("read it again: another replica will be used");
+        .help("read the file again; the client will use another replica");
         for server in &chunk.servers {
             self.reader.distrust(extent, *server, what.clone());
             error = error.tried(self.reader.0.inner.servers.label(*server), what.clone());
@@ -384,7 +387,7 @@ impl FileStream {
             (Some(file), Some(crc)) if end == entry.length && file.crc() != crc => {
                 let (path, found) = (self.reader.path(), file.crc());
                 let what =
-                    format!("cannot read {path}: its bytes have CRC {found:08x}, the masters agreed on {crc:08x}");
+                    format!("cannot read {path}: the data has CRC {found:08x}, but the masters recorded {crc:08x}");
                 Err(Error::new(ErrorCode::ChecksumMismatch, what))
             }
             _ => Ok(()),
@@ -474,6 +477,6 @@ impl AsyncSeek for FileStream {
 fn too_long(length: u64) -> Error {
     Error::new(
         ErrorCode::InvalidArgument,
-        format!("{length} bytes do not fit into memory"),
+        format!("{length} bytes do not fit in memory"),
     )
 }

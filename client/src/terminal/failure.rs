@@ -64,12 +64,14 @@ impl Failure {
             io::ErrorKind::PermissionDenied => (
                 "PERMISSION_DENIED",
                 6,
-                Some("look at the permissions of it and of the directories above"),
+                Some("check the permissions of the path and its parent directories"),
             ),
             io::ErrorKind::ReadOnlyFilesystem => ("PERMISSION_DENIED", 6, Some("the file system is mounted read-only")),
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                ("NO_SPACE", 9, Some("make room on this machine, or name another target"))
-            }
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => (
+                "NO_SPACE",
+                9,
+                Some("free up disk space on this machine, or choose another target"),
+            ),
             _ => ("LOCAL_FILE", 1, None),
         };
         // The text of the system without Rust's "(os error N)".
@@ -109,8 +111,8 @@ impl Failure {
     pub fn defect(what: impl Display) -> Self {
         Self::code(
             ErrorCode::Internal,
-            format!("a defect of Gabion: {what}"),
-            "report it, with what standard error says above",
+            format!("internal error: {what}"),
+            "this is a bug in Gabion; please report it, and include any messages printed above",
         )
     }
 
@@ -137,7 +139,7 @@ impl Failure {
     /// Creates the failure for a command that the user stopped.
     #[must_use]
     pub fn interrupted() -> Self {
-        Self::refusal("INTERRUPTED", INTERRUPTED, "stopped by the user", None)
+        Self::refusal("INTERRUPTED", INTERRUPTED, "interrupted by the user", None)
     }
 
     fn refusal(name: &'static str, exit_code: u8, message: impl Into<String>, help: Option<String>) -> Self {
@@ -218,7 +220,7 @@ impl Failure {
             Self::Cluster(error) => format!("[{}] {}", error.code, error.message),
             Self::Here(refusal) => format!("[{}] {}", refusal.name, refusal.message),
             Self::Told { exit_code } => format!("exit code {exit_code}"),
-            Self::ReaderGone => "nobody reads standard output".to_owned(),
+            Self::ReaderGone => "standard output was closed".to_owned(),
         }
     }
 
@@ -334,7 +336,7 @@ impl Tally {
         }
         if let Some((_, last)) = self.failed.last().filter(|_| self.skipped > 0) {
             say(&format!(
-                "  {} not tried after that",
+                "  skipped {} after the last error",
                 super::text::count(self.skipped, noun)
             ));
             if let Failure::Cluster(error) = last {
@@ -432,7 +434,7 @@ mod tests {
         let (code, said) = finish(tally);
         assert_eq!(code, 8);
         assert!(
-            said.contains("4 of 4 files") && said.contains("1 file not tried") && said.contains("start m2"),
+            said.contains("4 of 4 files") && said.contains("skipped 1 file") && said.contains("start m2"),
             "{said}"
         );
     }
@@ -477,7 +479,7 @@ mod tests {
         assert_eq!(
             report,
             "error[NO_SPACE]: cannot write /tmp/x: No space left on device\n  \
-             help   make room on this machine, or name another target"
+             help   free up disk space on this machine, or choose another target"
         );
     }
 }

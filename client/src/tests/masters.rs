@@ -154,7 +154,7 @@ async fn nobody_leads_and_nobody_is_there_are_told_apart() {
         assert_eq!(error.details().tried.len(), 3, "{}", error.report());
         let report = error.report();
         assert!(
-            report.starts_with("error[NO_LEADER]: cannot write /a: no master is leader"),
+            report.starts_with("error[NO_LEADER]: cannot write /a: the masters have no leader"),
             "{report}"
         );
     };
@@ -198,7 +198,7 @@ async fn a_command_that_was_only_ever_refused_is_not_in_doubt() {
     let error = created.unwrap_err();
     let report = error.report();
     assert_eq!((error.code(), error.exit_code()), (ErrorCode::Timeout, 5), "{report}");
-    assert!(report.contains("cannot make the directory /a"), "{report}");
+    assert!(report.contains("cannot create the directory /a"), "{report}");
 }
 
 #[tokio::test]
@@ -209,7 +209,7 @@ async fn a_leader_that_is_silent_but_named_is_told() {
     cluster.state.lock().masters[0] = Mood::Hung;
     let error = client.stat(&path("/b")).await.unwrap_err();
     assert_eq!(error.code(), ErrorCode::Timeout, "{}", error.report());
-    assert!(error.report().contains("names"), "{}", error.report());
+    assert!(error.report().contains("is a follower"), "{}", error.report());
 }
 
 /// Somebody has the command, and does not say what became of it: nobody is told that it failed, or to try again.
@@ -235,7 +235,7 @@ async fn a_command_that_may_have_run_is_told_as_such() {
         assert_eq!((error.code(), error.exit_code()), (ErrorCode::OutcomeUnknown, 1));
         let report = error.report();
         assert!(
-            report.contains("may have been done") && report.contains("look whether"),
+            report.contains("may still have been applied") && report.contains("check whether"),
             "{report}"
         );
     }

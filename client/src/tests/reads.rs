@@ -283,7 +283,7 @@ async fn verifying_waits_for_a_busy_server_and_gives_a_hung_one_up() {
         let report = error.report();
         assert_eq!(error.exit_code(), 5, "{report}");
         assert_eq!(
-            report.contains("did not answer a short while ago"),
+            report.contains("did not respond to a recent request"),
             is_given_up,
             "{report}"
         );
@@ -314,7 +314,7 @@ async fn waiting_in_vain_for_a_server_is_not_repeated_for_every_file() {
         assert_eq!(error.exit_code(), 5, "{}", error.report());
         let report = error.report();
         assert_eq!(
-            report.contains("gave no answer a short while ago"),
+            report.contains("did not respond to this request or to a recent one"),
             is_given_up,
             "{report}"
         );

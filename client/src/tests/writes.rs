@@ -291,7 +291,7 @@ async fn a_local_file_that_became_shorter_is_told() {
             .upload_file(&path(), CreateOptions::default(), file, len, |_| ())
             .await;
         let error = uploaded.unwrap_err();
-        assert!(error.report().contains("shorter"), "{}", error.report());
+        assert!(error.report().contains("truncated"), "{}", error.report());
         assert_eq!(client.stat(&path()).await.unwrap_err().code(), ErrorCode::NotFound);
     }
     assert!(matches!(cluster.state.lock().ran.last(), Some(Op::AbortUpload { .. })));

@@ -21,7 +21,7 @@ use crate::Error;
 /// may be in the file, and whatever came next could follow a gap. [`Self::wait_pending`] and [`Self::appended`] tell
 /// how much is there.
 #[derive(Debug)]
-#[must_use = "what was not synced is not in the file"]
+#[must_use = "appended data is not in the file until it is synced"]
 pub struct Appender {
     writer: FileWriter,
     /// Keeps the file open, and with it the write lease.

@@ -85,7 +85,7 @@ impl<'a> Chain<'a> {
         let head = self.servers.first().ok_or_else(|| {
             WireError::new(
                 ErrorCode::Protocol,
-                format!("chunk {} was granted without servers", self.grant.chunk),
+                format!("the masters assigned no chunkservers to chunk {}", self.grant.chunk),
             )
         })?;
         inner.servers.connection(&inner.masters, *head).await
@@ -97,7 +97,10 @@ impl<'a> Chain<'a> {
             let address = self.inner.servers.address(replica.server).ok_or_else(|| {
                 WireError::new(
                     ErrorCode::Protocol,
-                    format!("the masters did not name the address of chunkserver {}", replica.server),
+                    format!(
+                        "the masters did not return the address of chunkserver number {}",
+                        replica.server
+                    ),
                 )
             })?;
             Ok(Hop {
@@ -190,12 +193,12 @@ impl<'a> Chain<'a> {
             ChainDecision::Leave(hops) => {
                 let millis = silent.as_millis();
                 let what = if hops.iter().any(|hop| pulses[*hop] != ProbeResult::Alive) {
-                    "does not answer"
+                    "not responding"
                 } else {
-                    "stores nothing"
+                    "responding but not storing data"
                 };
                 let blame = hops.into_iter().map(|hop| self.servers[hop]).collect();
-                let error = WireError::new(ErrorCode::Timeout, format!("{what}, no progress for {millis} ms"));
+                let error = WireError::new(ErrorCode::Timeout, format!("{what}; no progress for {millis} ms"));
                 Err(Failure::blaming(blame, error))
             }
         }

@@ -111,7 +111,7 @@ impl Attempts {
         };
         let labels: Vec<_> = blamed.iter().map(|id| servers.label(*id)).collect();
         let who = labels.join(", ");
-        tracing::debug!(chunk = %chain.grant.chunk, %who, error = %failure.error, "a chain failed");
+        tracing::debug!(chunk = %chain.grant.chunk, %who, error = %failure.error, "write to a replica chain failed");
         self.tried.retain(|(known, _)| *known != who);
         self.tried.push((who, failure.error.message.clone()));
         if is_new {
@@ -443,7 +443,7 @@ fn misunderstood() -> WireError {
 fn lost() -> WireError {
     WireError::new(
         ErrorCode::Unreachable,
-        "the connection to the first server of the chain ended",
+        "lost the connection to the first chunkserver in the chain",
     )
 }
 
@@ -451,7 +451,7 @@ fn read<M: serde::de::DeserializeOwned>(frame: &Frame) -> Result<M, WireError> {
     decode(&frame.message).map_err(|error| {
         WireError::new(
             ErrorCode::Protocol,
-            format!("cannot read a chunkserver's answer: {error}"),
+            format!("cannot decode a chunkserver's response: {error}"),
         )
     })
 }

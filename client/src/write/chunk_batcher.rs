@@ -45,7 +45,12 @@ pub(super) async fn write_chunk(chain: &Chain<'_>, packet: &Packet) -> Result<(u
         reply,
     };
     chain.inner.chunk_batches.submit(&chain.servers, waiting, &carry);
-    let stopped = |_| WireError::new(ErrorCode::Unreachable, "the task that sent the chunk was stopped");
+    let stopped = |_| {
+        WireError::new(
+            ErrorCode::Unreachable,
+            "the task that was sending the chunk was cancelled",
+        )
+    };
     answer.await.map_err(stopped)?
 }
 

@@ -35,7 +35,7 @@ use crate::memory::{GrowingChunk, OWN_BYTES, OpenFile};
 ///
 /// The same happens if the future of a [`FileWriter::write`] is dropped before it is ready: some of its bytes may be
 /// lost, and the file must not appear without them.
-#[must_use = "a file that is not finished does not appear"]
+#[must_use = "the file does not appear until it is finished"]
 pub struct FileWriter {
     pub(super) inner: Arc<Inner>,
     pub(super) memory: OpenFile,
@@ -221,7 +221,7 @@ impl FileWriter {
     pub(super) fn begin(&mut self) -> Result<(), Error> {
         self.check_failed()?;
         if std::mem::replace(&mut self.has_call_in_progress, true) {
-            let error = Error::interrupted("an earlier call was given up, and its bytes may be lost");
+            let error = Error::interrupted("an earlier write was cancelled, and its data may be lost");
             return Err(self.fail(error));
         }
         Ok(())
@@ -397,12 +397,15 @@ impl FileWriter {
 
     async fn collect(&mut self, done: Result<Result<Seal, Error>, tokio::task::JoinError>) -> Result<(), Error> {
         let sealed =
-            done.map_err(|error| Error::new(ErrorCode::Internal, format!("a task of the upload ended: {error}")))?;
+            done.map_err(|error| Error::new(ErrorCode::Internal, format!("a background upload task failed: {error}")))?;
         self.seals.add(sealed?);
         match &self.upload {
             Some(_) if self.target.is_some() => self.append_sealed().await,
             Some(upload) => match self.seals.batch() {
-                Some(batch) => upload.log_seals(batch).await.context(|| "cannot log sealed chunks"),
+                Some(batch) => upload
+                    .log_seals(batch)
+                    .await
+                    .context(|| "cannot record sealed chunks on the masters"),
                 None => Ok(()),
             },
             None => Ok(()),
@@ -431,7 +434,7 @@ impl FileWriter {
                 return error;
             }
         }
-        Error::interrupted("the upload was given up")
+        Error::interrupted("the upload was aborted")
     }
 
     pub(super) fn fail(&mut self, error: Error) -> Error {
@@ -537,7 +540,7 @@ impl FileWriter {
         match &self.upload {
             Some(upload) => {
                 let aborted = upload.abort().await;
-                aborted.context(|| format!("cannot give up the upload of {}", self.path))
+                aborted.context(|| format!("cannot abort the upload of {}", self.path))
             }
             None => Ok(()),
         }

@@ -158,7 +158,7 @@ impl Feed {
                     self.ended = true;
                     return Ok(None);
                 }
-                None => return Err(Error::interrupted("the upload was given up")),
+                None => return Err(Error::interrupted("the upload was aborted")),
             }
         };
         let is_new = self.given == self.received;
@@ -215,10 +215,10 @@ async fn read_packet(file: Arc<File>, offset: u64, len: usize) -> Result<Packet,
 pub(super) fn became_shorter() -> Error {
     gabion_protocol::WireError::new(
         gabion_protocol::ErrorCode::Conflict,
-        "the local file became shorter while it was uploaded",
+        "the local file was truncated during the upload",
     )
     .action(gabion_protocol::Action::GiveUp)
-    .help("upload it again when nobody writes to it")
+    .help("upload the file again when no other program is writing to it")
     .into()
 }
 

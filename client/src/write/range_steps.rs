@@ -78,11 +78,11 @@ pub(super) struct Step(Vec<RangeWrite>);
 pub(super) fn steps(ranges: &[RangeWrite], length: Option<u64>, chunk_bytes: u64) -> Result<Vec<Step>, WireError> {
     let end = ranges.last().map_or(0, RangeWrite::end);
     if end.max(length.unwrap_or(0)) > FILE_BYTES_MAX {
-        let message = format!("a file has at most {FILE_BYTES_MAX} bytes");
+        let message = format!("a file cannot be larger than {FILE_BYTES_MAX} bytes");
         return Err(WireError::new(ErrorCode::LimitExceeded, message));
     }
     if !ranges.is_sorted_by(|one, next| one.end() <= next.offset()) || length.is_some_and(|length| end > length) {
-        let message = "ranges must ascend without overlap, and end within the file";
+        let message = "the ranges must be in ascending order, must not overlap, and must end within the file";
         return Err(WireError::new(ErrorCode::InvalidArgument, message));
     }
     let (mut all, mut step, mut places, mut room) = (Vec::new(), Step::default(), 0, chunk_bytes);

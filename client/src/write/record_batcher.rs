@@ -74,7 +74,7 @@ fn joined(group: &[Record]) -> Bytes {
 pub(super) fn interrupted() -> Error {
     outcome_unknown(WireError::new(
         ErrorCode::OutcomeUnknown,
-        "the task that wrote it was stopped",
+        "the task that was writing the record was cancelled",
     ))
     .into()
 }

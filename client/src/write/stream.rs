@@ -28,7 +28,7 @@ impl std::fmt::Debug for WriteStream {
 
 impl FileWriter {
     /// Converts the writer into an [`AsyncWrite`].
-    #[must_use = "a file that is not finished does not appear"]
+    #[must_use = "the file does not appear until it is finished"]
     pub fn into_stream(self) -> WriteStream {
         WriteStream(State::Idle(Box::new(self)))
     }
@@ -55,7 +55,7 @@ impl WriteStream {
             State::Idle(writer) => Ok(writer),
             State::Writing(_) | State::Finishing(_) | State::Over(_) => Err(Error::new(
                 gabion_protocol::ErrorCode::Internal,
-                "the file is finished already",
+                "the file has already been finished",
             )),
         })
     }

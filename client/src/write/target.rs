@@ -232,9 +232,9 @@ impl Target {
         let chunk_bytes = usize::try_from(self.chunk_bytes).unwrap_or(usize::MAX).max(1);
         let chunks = bytes.len().div_ceil(chunk_bytes);
         if chunks > BATCH_ROWS_MAX {
-            let message = format!("{} bytes in one piece are too many", bytes.len());
+            let message = format!("{} bytes is too large for a single write", bytes.len());
             let error = WireError::new(ErrorCode::LimitExceeded, message);
-            return Err(error.help("write them in several pieces").into());
+            return Err(error.help("split the data into several smaller writes").into());
         }
         let cached = cached.of(at);
         let upload = cached.get(self).await?;

@@ -333,7 +333,7 @@ impl Upload {
             }
             // The task that needs the chunk requests it again, and reports the error.
             if let Err(error) = upload.ask_for(&mut grants, wanted).await {
-                tracing::debug!(%error, path = %upload.path, "cannot get chunks ahead of need");
+                tracing::debug!(%error, path = %upload.path, "failed to allocate chunks in advance");
             }
         });
     }
@@ -450,7 +450,7 @@ impl Upload {
         }
         let told = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.abort()).await;
         if !matches!(told, Ok(Ok(()))) {
-            tracing::debug!(?told, path = %self.path, "cannot tell the masters that an upload is given up");
+            tracing::debug!(?told, path = %self.path, "failed to report an aborted upload to the masters");
         }
     }
 
