@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::each::{each, finish};
 use crate::glob;
 
-const USAGE: &str = "gabion append LOCAL /on/the/cluster";
+const USAGE: &str = "usage: gabion append LOCAL_FILE REMOTE_FILE";
 /// Longest time for which bytes of a pipe are buffered.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopped command waits to learn whether its last bytes are in the file, and to give its write lease back.
@@ -25,13 +25,13 @@ const LOOK: Duration = Duration::from_millis(500);
 
 pub(crate) async fn append(context: &Context, append: Append) -> Result<(), Failure> {
     let Some((target, sources)) = append.paths.split_last() else {
-        return Err(Failure::usage("append takes a local file and a remote one", USAGE));
+        return Err(Failure::usage("append requires a local file and a remote file", USAGE));
     };
     let target = target
         .to_str()
-        .ok_or_else(|| "it is no text".to_owned())
+        .ok_or_else(|| "it is not valid UTF-8".to_owned())
         .and_then(remote_path);
-    let target = target.map_err(|why| Failure::usage(format!("the remote file: {why}"), USAGE))?;
+    let target = target.map_err(|why| Failure::usage(format!("invalid remote path: {why}"), USAGE))?;
     if append.create {
         context
             .client
@@ -90,10 +90,10 @@ fn with_rest(failure: Failure, appender: &Appender, source: &Path, target: &FsPa
     };
     let there = text::count(bytes, "byte");
     if appender.has_in_doubt_bytes() {
-        let done = format!("{there} of {shown} went into {target}, and perhaps more");
+        let done = format!("{there} of {shown} had already been appended to {target}, and possibly more");
         return failure.in_part(
             done,
-            format!("look how {target} ends before you go on: gabion tail -c 64KiB {target}"),
+            format!("check the end of {target} before you continue: `gabion tail -c 64KiB {target}`"),
         );
     }
     if bytes == 0 {
@@ -101,10 +101,13 @@ fn with_rest(failure: Failure, appender: &Appender, source: &Path, target: &FsPa
     }
     let next = bytes + 1;
     let help = match is_pipe {
-        true => format!("go on behind them: … | tail -c +{next} | gabion append - {target}"),
-        false => format!("go on behind them: tail -c +{next} {shown:?} | gabion append - {target}"),
+        true => format!("to append the rest, run: … | tail -c +{next} | gabion append - {target}"),
+        false => format!("to append the rest, run: tail -c +{next} {shown:?} | gabion append - {target}"),
     };
-    failure.in_part(format!("{there} of {shown} went into {target} before"), help)
+    failure.in_part(
+        format!("{there} of {shown} had already been appended to {target}"),
+        help,
+    )
 }
 
 /// Appends one local file, or standard input.

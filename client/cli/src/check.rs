@@ -84,14 +84,14 @@ fn table(findings: &[Finding]) -> Table {
 
 fn summary(counts: &Counts, findings: &[Finding]) -> String {
     let fetched = match counts.fetched {
-        0 => "nothing fetched".to_owned(),
+        0 => "nothing downloaded".to_owned(),
         number => format!(
-            "{} fetched, because nobody knew their checksum",
+            "{} downloaded because no checksum was recorded",
             text::count(number, "file")
         ),
     };
     let verdict = match findings.len() as u64 {
-        0 => "no difference".to_owned(),
+        0 => "no differences".to_owned(),
         number => text::count(number, "difference"),
     };
     let bytes = text::size(counts.bytes);
@@ -108,18 +108,18 @@ mod tests {
             Finding {
                 path: String::new(),
                 found: word(Difference::Kind),
-                why: "a file here, a directory on the cluster".to_owned(),
+                why: "a file locally, but a directory on the cluster".to_owned(),
             },
             Finding {
                 path: "a\n".to_owned(),
                 found: word(Difference::OnlyLocal),
-                why: "a file, not on the cluster".to_owned(),
+                why: "a file that exists only locally".to_owned(),
             },
         ];
         let expected = "\
 FOUND    PATH  WHY
-kind     .     a file here, a directory on the cluster
-missing  a\\n   a file, not on the cluster
+kind     .     a file locally, but a directory on the cluster
+missing  a\\n   a file that exists only locally
 ";
         assert_eq!(table(&findings).to_string(), expected);
         let counts = Counts {
@@ -131,7 +131,7 @@ missing  a\\n   a file, not on the cluster
         };
         assert_eq!(
             summary(&counts, &findings),
-            "compared 2 files and 1 directory, 9 B, by size and crc32, nothing fetched: 2 differences"
+            "compared 2 files and 1 directory, 9 B, by size and crc32, nothing downloaded: 2 differences"
         );
     }
 }

@@ -25,7 +25,7 @@ pub(crate) async fn cat(context: &Context, cat: Cat) -> Result<(), Failure> {
         to_stdout(context, path, &bar).await.map(drop)
     })
     .await;
-    finish(tally, "file", "written out")
+    finish(tally, "file", "printed")
 }
 
 /// Writes a file to standard output. Each byte is verified before it is written, but only at the end is it known
@@ -86,7 +86,10 @@ pub(crate) async fn checksum(context: &Context, checksum: Checksum) -> Result<()
                 let crc = record.crc32.as_deref().unwrap_or("unknown ");
                 output.line(&format!("{crc}  {}", text::printable(&record.path)))?;
                 if crc.trim_end() == "unknown" {
-                    context.say("it was overwritten in part: --deep reads it and makes its checksum");
+                    context.say(
+                        "the checksum is unknown because the file was partly overwritten; use --deep to read the file \
+                         and compute it",
+                    );
                 }
             }
             Format::Jsonl => output.object(Format::Jsonl, &record)?,

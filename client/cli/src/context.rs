@@ -124,7 +124,7 @@ impl Context {
 
     /// Ends a command that has only shown its plan, and says how to carry that out. Never fails.
     pub(crate) fn not_applied(&self) -> Result<(), Failure> {
-        self.say("nothing is changed yet: run the same command with --apply");
+        self.say("nothing has been changed; to apply this plan, run the same command with --apply");
         Ok(())
     }
 }

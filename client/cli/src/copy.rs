@@ -65,7 +65,7 @@ async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, target: &Targ
         }
         _ => {
             let copied = context.client.copy(std::slice::from_ref(source), &to, options).await;
-            let help = "copy a directory with all it holds: gabion cp -r; a file does not replace one";
+            let help = "use `gabion cp -r` to copy a directory; a file cannot replace a directory";
             copied.map_err(|error| advised(error, copy.force).advise(ErrorCode::IsDirectory, help))?
         }
     };
@@ -79,7 +79,7 @@ async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, target: &Targ
 async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: CopyOptions) -> Result<TreeSize, Failure> {
     let begun = context.client.begin_tree_copy(source, to, options).await;
     let mut copier = begun.map_err(|error| {
-        let help = "a directory is not replaced: choose another name, or remove what is there";
+        let help = "a copy cannot replace an existing directory; choose another name, or remove the target first";
         Failure::from(error).advise(ErrorCode::Exists, help)
     })?;
     let all = copier.progress();
@@ -99,7 +99,7 @@ async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: Cop
     if let Err(failure) = done {
         if let Err(error) = copier.abort().await {
             context.say(&format!(
-                "{error}; the masters do that by themselves, within a minute or so"
+                "{error}; the masters will clean up the unfinished copy automatically in about a minute"
             ));
         }
         return Err(failure);
@@ -115,8 +115,8 @@ async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: Cop
 /// Converts an error into a failure with advice about the options of the command.
 fn advised(error: gabion_client::Error, is_forced: bool) -> Failure {
     let help = match is_forced {
-        true => "a file cannot be copied onto itself: choose another name",
-        false => "replace it with --force, or choose another name",
+        true => "a file cannot be copied onto itself; choose another name",
+        false => "use --force to replace it, or choose another name",
     };
     Failure::from(error).advise(ErrorCode::Exists, help)
 }
@@ -128,7 +128,7 @@ pub(crate) async fn concat(context: &Context, concat: Concat) -> Result<(), Fail
     let entry = copied.map_err(|error| advised(error, options.replace))?;
     let files = text::count(sources.len() as u64, "file");
     context.say(&format!(
-        "made {} of {files}, {}, by reference",
+        "created {} from {files}, {}, by reference",
         text::printable(target.path.as_str()),
         text::size(entry.length)
     ));

@@ -22,7 +22,7 @@ use crate::tree::sources::{Sources, Taking};
 
 pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Failure> {
     let Some((target, arguments)) = download.paths.split_last() else {
-        return Err(Failure::usage("nothing to download", "gabion download SRC… DST"));
+        return Err(Failure::usage("nothing to download", "usage: gabion download SRC… DST"));
     };
     let mut sources = Vec::new();
     for argument in arguments {
@@ -54,7 +54,7 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
     };
     let done = run::run(context, &options, plan).await?;
     let summary = done.totals.fetched("downloaded", done.took);
-    let kept = "what has come is kept: the same command goes on from there";
+    let kept = "the data downloaded so far has been kept; run the same command again to resume";
     let resumed = download.resume.then_some(kept);
     report::end(
         context,
@@ -79,7 +79,7 @@ async fn download_to_stdout(context: &Context, download: &Download, sources: &[S
     let [source] = sources else {
         return Err(Failure::usage(
             "only one file can be downloaded to standard output",
-            "to write several one after the other: gabion cat PATH…",
+            "to print several files in sequence, use `gabion cat PATH…`",
         ));
     };
     let (_, entry) = context.client.resolve(&source.path).await?;

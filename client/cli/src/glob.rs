@@ -163,8 +163,8 @@ pub(crate) async fn expand_one(context: &Context, path: &FsPath) -> Result<Vec<F
     if found.is_empty() {
         return Err(Failure::code(
             ErrorCode::NotFound,
-            format!("nothing matches {path}"),
-            "see what is there: gabion list",
+            format!("no path matches {path}"),
+            "use `gabion list` to see which paths exist",
         ));
     }
     Ok(found)

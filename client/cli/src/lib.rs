@@ -28,8 +28,6 @@ mod head;
 mod help;
 mod links;
 mod list;
-#[cfg(test)]
-mod manual;
 mod names;
 mod print;
 mod quota;
@@ -73,7 +71,7 @@ pub fn main() -> ExitCode {
         process::init_logging();
     }
     let ended = sibling::hand_over(&arguments)
-        .and_then(|()| runtime(&arguments.verb).map_err(|error| Failure::local("start", "the runtime", &error)))
+        .and_then(|()| runtime(&arguments.verb).map_err(|error| Failure::local("start", "the async runtime", &error)))
         .and_then(|runtime| {
             let ended = runtime.block_on(run_until_stopped(arguments));
             // Dropping the runtime would wait for a read of standard input that may never end.
@@ -110,7 +108,7 @@ async fn run_until_stopped(arguments: Arguments) -> Result<(), Failure> {
     tokio::select! {
         ended = &mut work => return ended,
         asked = process::stop_requested() => {
-            asked.map_err(|error| Failure::local("watch for", "signals", &error))?;
+            asked.map_err(|error| Failure::local("listen for", "signals", &error))?;
         }
     }
     stop.cancel();

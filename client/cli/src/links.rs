@@ -16,23 +16,27 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
     const USAGE: &str = "gabion ln -s TARGET… PATH";
     if !links.symbolic {
         return Err(Failure::usage(
-            "there are no hard links, only symbolic ones",
-            format!("say so: {USAGE}"),
+            "Gabion supports only symlinks, not hard links",
+            format!("add -s to create a symlink: {USAGE}"),
         ));
     }
     let Some((last, targets)) = links.paths.split_last() else {
-        return Err(Failure::usage("no paths are named", USAGE));
+        return Err(Failure::usage("no paths were given", USAGE));
     };
     let path = args::remote_path(last).map_err(|why| {
-        let what = format!("{last:?} is no remote path: {why}");
-        Failure::code(ErrorCode::InvalidPath, what, format!("{USAGE}: PATH is on the cluster"))
+        let what = format!("{last:?} is not a valid remote path: {why}");
+        Failure::code(
+            ErrorCode::InvalidPath,
+            what,
+            format!("usage: {USAGE}, where PATH is on the cluster"),
+        )
     })?;
     let into = !links.no_target_directory && context.find(&path).await?.is_some_and(|entry| entry.is_directory());
     if !into && (last.ends_with('/') || targets.len() > 1) {
         return Err(Failure::code(
             ErrorCode::NotDirectory,
-            format!("cannot make links in {path}: it is no directory"),
-            "name a directory, or one target and the link's own name",
+            format!("cannot create symlinks in {path}: it is not a directory"),
+            "give a directory as the last argument, or give a single target followed by the path of the symlink",
         ));
     }
     let options = LinkOptions {
@@ -50,7 +54,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
         made.map(drop).map_err(with_advice)
     })
     .await;
-    finish(tally, "link", "made")
+    finish(tally, "symlink", "created")
 }
 
 /// Returns the path in `directory` of a symlink to `target`, under the last name of that.
@@ -59,8 +63,8 @@ fn below(directory: &FsPath, target: &str) -> Result<FsPath, Failure> {
     directory.join(name).map_err(|error| {
         Failure::code(
             ErrorCode::InvalidPath,
-            format!("{target:?} ends in no name that a link in {directory} can have: {error}"),
-            "name the link itself: gabion ln -s TARGET PATH",
+            format!("cannot derive a name for a symlink in {directory} from {target:?}: {error}"),
+            "give the full path of the symlink: gabion ln -s TARGET PATH",
         )
     })
 }
@@ -98,7 +102,7 @@ pub(crate) async fn read(context: &Context, links: ReadLinks) -> Result<(), Fail
         }
         Ok(())
     })?;
-    finish(tally, "link", "read")
+    finish(tally, "symlink", "read")
 }
 
 #[cfg(test)]

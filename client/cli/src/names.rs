@@ -23,12 +23,18 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
         let made = context.client.create_dir_with(path, options).await;
         made.map(drop).map_err(|error| {
             Failure::from(error)
-                .advise(ErrorCode::NotFound, "make the directories above it too: --parents")
-                .advise(ErrorCode::Exists, "take a directory that exists as it is: --parents")
+                .advise(
+                    ErrorCode::NotFound,
+                    "use --parents to create missing parent directories",
+                )
+                .advise(
+                    ErrorCode::Exists,
+                    "use --parents to accept a directory that already exists",
+                )
         })
     })
     .await;
-    finish(tally, "path", "made")
+    finish(tally, "path", "created")
 }
 
 /// All that is known about an entry, as JSON.
@@ -107,7 +113,10 @@ fn describe(path: &FsPath, entry: &Entry, attributes: &Attributes, exact: bool) 
     match &entry.kind {
         EntryKind::File => {
             let replicas = if entry.degraded {
-                format!("{} wanted, some chunk has fewer for now", entry.replicas)
+                format!(
+                    "{} wanted; at least one chunk is currently under-replicated",
+                    entry.replicas
+                )
             } else {
                 entry.replicas.to_string()
             };
@@ -167,17 +176,21 @@ impl Target {
         paths: &[String],
         no_target_directory: bool,
     ) -> Result<(Vec<FsPath>, Self), Failure> {
-        let usage = format!("gabion {verb} SRC… DST");
+        let usage = format!("usage: gabion {verb} SRC… DST");
         let mut sources = Vec::new();
         for path in paths {
             let parsed = args::remote_path(path).map_err(|why| {
-                let what = format!("{path:?} is no remote path: {why}");
-                Failure::code(ErrorCode::InvalidPath, what, format!("{usage}, all on the cluster"))
+                let what = format!("{path:?} is not a valid remote path: {why}");
+                Failure::code(
+                    ErrorCode::InvalidPath,
+                    what,
+                    format!("{usage}, where all paths are on the cluster"),
+                )
             });
             sources.push(parsed?);
         }
         let (Some(path), Some(last)) = (sources.pop(), paths.last()) else {
-            return Err(Failure::usage("no paths are named", usage));
+            return Err(Failure::usage("no paths were given", usage));
         };
         let must_be_directory = sources.len() > 1 || last.ends_with('/');
         let into = !no_target_directory && is_directory(context, verb, &path, must_be_directory).await?;
@@ -226,12 +239,12 @@ async fn is_directory(context: &Context, verb: &str, target: &FsPath, required: 
         None => Err(Failure::code(
             ErrorCode::NotFound,
             format!("cannot {verb} into {target}: there is no such directory"),
-            format!("make it: gabion mkdir {target}"),
+            format!("create it with `gabion mkdir {target}`"),
         )),
         Some(_) => Err(Failure::code(
             ErrorCode::NotDirectory,
             format!("cannot {verb} into {target}: it is a file"),
-            "name a directory as the target",
+            "give a directory as the target",
         )),
     }
 }
@@ -242,7 +255,7 @@ async fn move_one(context: &Context, source: &FsPath, target: &Target, force: bo
         true => context.client.move_over(source, &to).await,
         false => context.client.move_to(source, &to).await,
     };
-    let help = "replace it with --force, or choose another name";
+    let help = "use --force to replace it, or choose another name";
     moved
         .map(drop)
         .map_err(|error| Failure::from(error).advise(ErrorCode::Exists, help))
@@ -263,7 +276,7 @@ pub(crate) async fn remove(context: &Context, remove: Remove) -> Result<(), Fail
     let verb = if remove.dry_run { "would remove" } else { "removed" };
     if remove.dry_run || tally.done > 0 {
         let trash = keep.map_or_else(String::new, |keep| {
-            format!("; in the trash for {}: gabion trash list", text::span(keep))
+            format!("; kept in the trash for {} (see `gabion trash list`)", text::span(keep))
         });
         context.say(&(tree_size::summary(verb, &removed) + &trash));
     }
@@ -274,8 +287,8 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
     if path.is_root() {
         return Err(Failure::code(
             ErrorCode::InvalidArgument,
-            "cannot remove /: the root directory always exists",
-            "name what is in it: gabion list /",
+            "cannot remove /: the root directory cannot be removed",
+            "remove its entries instead; `gabion list /` shows them",
         ));
     }
     let for_good = |removed| Trashed {
@@ -284,7 +297,7 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
         keep: Duration::ZERO,
     };
     let help = |error: gabion_client::Error| {
-        let help = "remove it with all it holds: -r";
+        let help = "use -r to remove the directory and its contents";
         if remove.recursive {
             return Failure::from(error);
         }
@@ -305,7 +318,8 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
             true => context.client.move_all_to_trash(path).await,
             false => context.client.move_to_trash(path).await,
         };
-        let room = "make room on the disks named above; the trash needs some, removing for good does not: --now";
+        let room =
+            "free up space on the disks listed above, or use --now to delete permanently, which needs no extra space";
         trashed.map_err(|error| help(error).advise(ErrorCode::NoSpace, room))
     };
     match result {
@@ -337,10 +351,10 @@ async fn preview_removal(context: &Context, path: &FsPath, recursive: bool) -> R
             return Err(Failure::code(
                 ErrorCode::NotEmpty,
                 format!(
-                    "cannot remove {path}: it holds {}",
+                    "cannot remove {path}: the directory contains {}",
                     text::count(entry.children, "entry")
                 ),
-                "remove it with all it holds: -r",
+                "use -r to remove the directory and its contents",
             ));
         }
         let mut walk = Walk::new(context.client.clone(), path.clone());
@@ -394,7 +408,7 @@ inode     7
         };
         let days = [path("/mon/out"), path("/tue/out")];
         let refused = target(true).refuse_collisions("move", &days).unwrap_err();
-        let expected = "error[INVALID_ARGUMENT]: cannot move /tue/out: another source goes to /all/out already\n  \
+        let expected = "error[INVALID_ARGUMENT]: cannot move /tue/out: another source has the same target, /all/out\n  \
                         help   move them to different directories";
         assert_eq!(refused.report().unwrap(), expected);
         target(true)

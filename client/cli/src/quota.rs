@@ -41,7 +41,7 @@ pub(crate) async fn set(context: &Context, set: QuotaSet) -> Result<(), Failure>
         let is_full = record.directory == report.path.as_str() && record.left == Some(0);
         if is_full {
             context.say(&format!(
-                "{} holds {} of {}, with {} reserved: it cannot grow until something is removed",
+                "{} has reached its quota ({} of {} used, {} reserved) and cannot grow until you remove something",
                 text::printable(&record.directory),
                 shown(&record, record.used, false),
                 shown(&record, record.limit.unwrap_or_default(), false),

@@ -127,7 +127,7 @@ pub(crate) fn require_file(path: &FsPath, entry: &Entry) -> Result<(), Failure> 
         EntryKind::Directory => Err(Failure::code(
             ErrorCode::IsDirectory,
             format!("cannot read {path}: it is a directory"),
-            format!("see what it holds: gabion list {path}"),
+            format!("list its contents with `gabion list {path}`"),
         )),
     }
 }
@@ -218,7 +218,7 @@ impl Totals {
         let others = and_count(self.directories, "directory") + &and_count(self.links, "link");
         let bytes = match self.kept {
             0 => text::size(self.bytes),
-            kept => format!("{} ({} kept)", text::size(self.bytes), text::size(kept)),
+            kept => format!("{} ({} already transferred)", text::size(self.bytes), text::size(kept)),
         };
         let rate = text::rate(self.bytes - self.kept.min(self.bytes), took);
         let chunks = text::count(self.chunks, "chunk");
@@ -233,8 +233,8 @@ impl Totals {
         }
         let have = if self.degraded == 1 { "has" } else { "have" };
         note(format_args!(
-            "degraded: {} {have} fewer replicas than asked for, because too few chunkservers could take one; \
-             see: gabion admin status",
+            "degraded: {} {have} fewer replicas than requested, because too few chunkservers were available; check \
+             `gabion admin status`",
             text::count(self.degraded, "file")
         ));
         Err(Failure::Told { exit_code: PARTIAL })

@@ -28,8 +28,8 @@ pub(crate) fn hand_over(arguments: &Arguments) -> Result<(), Failure> {
     Err(match error.kind() {
         ErrorKind::NotFound => Failure::code(
             ErrorCode::NotFound,
-            format!("cannot start {program}: it is neither beside gabion nor in PATH"),
-            "install all programs of Gabion, not the command line alone",
+            format!("cannot start {program}: it was not found in the same directory as gabion or in PATH"),
+            "install all of Gabion's programs, not just the gabion command",
         ),
         _ => Failure::local("start", program, &error),
     })

@@ -49,11 +49,11 @@ pub(crate) async fn create(context: &Context, create: SnapshotCreate) -> Result<
     let SnapshotCreate { of } = create;
     let made = context.client.create_snapshot(&of.directory, &of.name).await;
     let info = made.map_err(|error| {
-        let help = format!("choose another name, or remove that one: gabion snapshot rm {of}");
+        let help = format!("choose another name, or remove the existing snapshot with `gabion snapshot rm {of}`");
         Failure::from(error).advise(ErrorCode::Exists, &help)
     })?;
     context.say(&format!(
-        "made {of}: {}, {}; read it at {}",
+        "created {of}: {}, {}; read it at {}",
         text::count(info.files, "file"),
         text::size(info.bytes),
         snapshot_path(&of.directory, &of.name)?

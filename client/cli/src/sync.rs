@@ -72,7 +72,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
         true => done.totals.uploaded(done.took),
         false => done.totals.fetched("downloaded", done.took),
     };
-    context.say(&format!("{moved}; {equal} equal, {} removed", done.removed));
+    context.say(&format!("{moved}; {equal} unchanged, {} removed", done.removed));
     if trees.is_up {
         // For the exit code, directories of the cluster are part of what was done.
         done.tally.done += done.totals.directories;
@@ -86,7 +86,12 @@ impl<'a> Trees<'a> {
         let remote = |path: &Path| {
             let text = path.to_str().filter(|text| text.starts_with("gabion:"))?;
             let parsed = args::remote_path(text);
-            Some(parsed.map_err(|why| Failure::usage(format!("{text}: {why}"), "for example gabion:/photos")))
+            Some(parsed.map_err(|why| {
+                Failure::usage(
+                    format!("{text}: {why}"),
+                    "write the remote path like this: gabion:/photos",
+                )
+            }))
         };
         let (local, remote, is_up) = match (remote(&sync.source), remote(&sync.target)) {
             (None, Some(remote)) => (&sync.source, remote?, true),
@@ -94,13 +99,13 @@ impl<'a> Trees<'a> {
             (None, None) => {
                 return Err(Failure::usage(
                     "neither SRC nor DST is on the cluster",
-                    "write the one on the cluster with its prefix: gabion sync photos gabion:/photos",
+                    "prefix the remote path with gabion:, as in `gabion sync photos gabion:/photos`",
                 ));
             }
             (Some(_), Some(_)) => {
                 return Err(Failure::usage(
-                    "SRC and DST are both on the cluster: sync moves files between it and this machine",
-                    "download SRC, then sync it to DST",
+                    "SRC and DST are both on the cluster, but sync only copies between the cluster and this machine",
+                    "download SRC to a local directory, then sync that directory to DST",
                 ));
             }
         };
@@ -155,7 +160,7 @@ async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) ->
             return Err(Failure::code(
                 ErrorCode::NotDirectory,
                 format!("cannot sync {what}: it is not a directory"),
-                "sync works on directories; a single file: gabion upload or gabion download",
+                "sync works only on directories; for a single file, use `gabion upload` or `gabion download`",
             ));
         }
     }
@@ -167,7 +172,7 @@ async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) ->
         return Err(Failure::code(
             ErrorCode::NotEmpty,
             format!(
-                "cannot sync {}: it is empty or has no files of yours, and everything in {} would be removed",
+                "cannot sync {}: it is empty or has no files except system files, so everything in {} would be removed",
                 sync.source.display(),
                 sync.target.display()
             ),
@@ -206,7 +211,7 @@ async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) ->
     if !plan.failures.is_empty() && sync.delete {
         plan.remove_nothing();
         plan.notes
-            .push("nothing is removed, because not everything could be listed and compared".to_owned());
+            .push("skipping all deletions, because some entries could not be listed or compared".to_owned());
     }
     Ok(plan)
 }

@@ -73,7 +73,9 @@ async fn follow(context: &Context, tail: &Tail, mut place: Place) -> Result<(), 
             Ok((_, entry)) => entry,
             Err(error) if tail.follow_name && error.code() == ErrorCode::NotFound => {
                 if !std::mem::replace(&mut is_missing, true) {
-                    note(format_args!("gabion tail: {path} is gone; waiting for it"));
+                    note(format_args!(
+                        "gabion tail: {path} has been removed; waiting for it to reappear"
+                    ));
                 }
                 pause = PAUSE_MAX;
                 continue;
@@ -116,7 +118,7 @@ async fn catch_up(context: &Context, tail: &Tail, mut place: Place) -> Result<Op
         place = Place { ino: entry.ino, at: 0 };
     }
     if entry.length < place.at {
-        note(format_args!("gabion tail: {path} became shorter"));
+        note(format_args!("gabion tail: {path} was truncated"));
         place.at = 0;
     }
     write_out(&reader, place.at).await?;

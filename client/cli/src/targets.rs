@@ -21,7 +21,7 @@ impl Targets {
         Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!(
-                "cannot {verb} {source}: another source goes to {} already",
+                "cannot {verb} {source}: another source has the same target, {}",
                 target.display()
             ),
             format!("{verb} them to different directories"),

@@ -85,7 +85,9 @@ pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failu
     };
     print(list.printing.output, &listing, &records, || table(&page, &list, now_ms))?;
     if page.keep_ms == 0 {
-        context.say("this cluster keeps no trash: what is removed is gone (cluster.trash of the masters)");
+        context.say(
+            "the trash is disabled on this cluster (cluster.trash is 0s), so removed files are deleted permanently",
+        );
     }
     Ok(())
 }
@@ -109,8 +111,8 @@ fn table(page: &TrashPage, list: &TrashList, now_ms: i64) -> Table {
 pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<(), Failure> {
     if restore.to.is_some() && restore.what.len() > 1 {
         return Err(Failure::usage(
-            "--to goes with one thing to restore",
-            "restore them one by one, or name a directory for each",
+            "--to can only be used to restore a single entry",
+            "restore the entries one at a time, each with its own --to",
         ));
     }
     let mut tally = Tally::default();
@@ -163,7 +165,7 @@ async fn restore_one(context: &Context, what: &TrashRef, restore: &TrashRestore)
             context.client.restore(&id, Some(&to)).await?
         }
         (restored, _) => restored.map_err(|error| {
-            let help = "make its directories again with --parents, or restore it elsewhere with --to PATH";
+            let help = "use --parents to recreate its parent directories, or --to PATH to restore it elsewhere";
             Failure::from(error).advise(ErrorCode::NotFound, help)
         })?,
     };
@@ -203,7 +205,7 @@ pub(crate) async fn empty(context: &Context, empty: TrashEmpty) -> Result<(), Fa
         tree_size::add(&mut removed, context.client.empty_trash(batch).await?);
     }
     if empty.what.is_empty() || tally.done > 0 {
-        context.say(&tree_size::summary("removed for good", &removed));
+        context.say(&tree_size::summary("permanently deleted", &removed));
     }
     finish(tally, "path", "removed")
 }
@@ -212,26 +214,26 @@ pub(crate) async fn empty(context: &Context, empty: TrashEmpty) -> Result<(), Fa
 fn ask(chosen: &[TrashEntry]) -> Result<(), Failure> {
     let bytes = chosen.iter().map(|entry| entry.entry.length).sum();
     let what = format!(
-        "{} of the trash, {}",
+        "{} ({}) from the trash",
         text::count(chosen.len() as u64, "entry"),
         text::size(bytes)
     );
     if !isatty(std::io::stdin()) {
         return Err(Failure::usage(
-            format!("cannot ask whether {what} may go for good: standard input is no terminal"),
-            "say that it may: --force",
+            format!("cannot ask for confirmation to permanently delete {what}: standard input is not a terminal"),
+            "use --force to delete without confirmation",
         ));
     }
     let mut answer = String::new();
-    let read = write!(std::io::stderr(), "remove {what}, for good? [y/N] ")
+    let read = write!(std::io::stderr(), "permanently delete {what}? [y/N] ")
         .and_then(|()| std::io::stdin().lock().read_line(&mut answer));
     read.map_err(|error| Failure::local("read", "the answer", &error))?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::code(
             ErrorCode::Interrupted,
-            "nothing was removed: the answer was not y",
-            "ask again, or say --force",
+            "cancelled; nothing was deleted",
+            "run the command again and answer y, or use --force",
         )),
     }
 }

@@ -24,12 +24,12 @@ use crate::tree::sources::{Sources, Taking};
 pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure> {
     if upload.resume && upload.paths.iter().any(|path| is_stdin(path)) {
         return Err(Failure::usage(
-            "standard input can be read only once, so that no upload of it can be resumed",
-            "leave --resume out, or name a file",
+            "cannot resume an upload from standard input, because it can be read only once",
+            "run the command without --resume, or upload a regular file",
         ));
     }
     let Some((target, sources)) = upload.paths.split_last() else {
-        return Err(Failure::usage("nothing to upload", "gabion upload SRC… DST"));
+        return Err(Failure::usage("nothing to upload", "usage: gabion upload SRC… DST"));
     };
     let precondition = match upload.if_version {
         Some(version) => Some(Precondition::Version(version)),
@@ -38,8 +38,8 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
     if precondition.is_some() {
         if sources.len() > 1 {
             return Err(Failure::usage(
-                "a precondition is about one file",
-                "upload the files one by one",
+                "--if-version and --if-absent can only be used with a single file",
+                "upload the files one at a time",
             ));
         }
         context.client.require_change_options().await?;
@@ -77,7 +77,7 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
     };
     let done = run::run(context, &options, plan).await?;
     let summary = done.totals.uploaded(done.took);
-    let resumed = "what is stored is kept for a day: the same command goes on from there";
+    let resumed = "the data uploaded so far is kept for a day; run the same command again to resume";
     let resumed = upload.resume.then_some(resumed);
     report::end(context, done, ("uploaded", &summary), resumed, upload.printing.output)
 }
@@ -115,7 +115,10 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Failure> {
             return Err(Failure::code(
                 ErrorCode::IsDirectory,
                 format!("cannot upload standard input to {target}: it is a directory, and standard input has no name"),
-                format!("name the file, for example {}", target.join("NAME")?),
+                format!(
+                    "include a file name in the target, for example {}",
+                    target.join("NAME")?
+                ),
             ));
         }
         return all.add(place, None, pipe());
@@ -132,7 +135,7 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Failure> {
         return Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!("cannot upload {}: it is neither a file nor a pipe", source.display()),
-            "name a file, or - for standard input",
+            "give a regular file, or - for standard input",
         ));
     };
     let name = source.file_name().filter(|_| !holds_contents_only(source));

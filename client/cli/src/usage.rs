@@ -44,7 +44,7 @@ pub(crate) async fn usage(context: &Context, usage: Usage) -> Result<(), Failure
     .await;
     let all = Named("entries", &found);
     print(usage.printing.output, &all, &found, || holdings(&found, usage.bytes))?;
-    finish(tally, "path", "looked at")
+    finish(tally, "path", "measured")
 }
 
 /// Adds the sizes of the entries of `path`, and that of `path` itself at the end, as `du` does.
@@ -191,11 +191,14 @@ fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &
         .table();
     let size = |bytes| text::size_or_bytes(bytes, space.bytes);
     let coming = match reclaimable {
-        Some(bytes) if bytes > 0 => format!("{} of removed data, replicas included, are being freed\n", size(bytes)),
+        Some(bytes) if bytes > 0 => format!(
+            "{} of deleted data (including replicas) is being reclaimed\n",
+            size(bytes)
+        ),
         Some(_) | None => String::new(),
     };
     format!(
-        "{table}\n{} in {}, without replicas; {} in the trash\n{coming}",
+        "{table}\n{} in {}, before replication; {} in the trash\n{coming}",
         size(status.bytes),
         text::count(status.files, "file"),
         size(trash.bytes)
@@ -274,11 +277,11 @@ mod tests {
 OF                 SIZE     USED     FREE   USE
 2 chunkservers  2.0 GiB  512 MiB  1.5 GiB  25 %
 
-5.0 MiB in 2 files, without replicas; 1.0 MiB in the trash
+5.0 MiB in 2 files, before replication; 1.0 MiB in the trash
 ";
         assert_eq!(shown(&status(), trash(), Some(0), &space("gabion df -h")), expected);
         let coming = shown(&status(), trash(), Some(3 << 30), &space("gabion df"));
-        let last = "3.0 GiB of removed data, replicas included, are being freed\n";
+        let last = "3.0 GiB of deleted data (including replicas) is being reclaimed\n";
         assert_eq!(coming, format!("{expected}{last}"));
         let long = shown(&status(), trash(), None, &space("gabion df -l --bytes"));
         assert!(

@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &Context, asked: ExtendedAttributes) -> Result<
                 return Err(Failure::code(
                     ErrorCode::NotFound,
                     format!("{} has no attribute {:?}", get.path, get.name),
-                    format!("see which it has: gabion xattr list {}", get.path),
+                    format!("list its attributes with `gabion xattr list {}`", get.path),
                 ));
             };
             let mut output = Output::stdout();

@@ -92,7 +92,7 @@ impl PlanRecord {
         let mut notes = Vec::new();
         if self.moving_copies > 0 {
             notes.push(format!(
-                "{} of {} under way",
+                "{} in progress ({})",
                 text::count(self.moving_copies, "move"),
                 text::size(self.moving_bytes)
             ));
@@ -100,19 +100,24 @@ impl PlanRecord {
         let is_uneven = self.servers.iter().filter_map(|of| of.deviation_percent);
         let is_uneven = is_uneven.into_iter().any(|off| off.abs() > self.threshold_percent);
         if self.more {
-            notes.push("not all replicas were examined: more would be moved".to_owned());
+            notes.push(
+                "only some of the replicas were examined, so rebalancing would move more than is shown".to_owned(),
+            );
         }
         if !self.runs {
-            notes.push("an operator has stopped balance: gabion admin balance start --apply".to_owned());
+            notes.push(
+                "an operator has stopped rebalancing; to resume it, run `gabion admin balance start --apply`"
+                    .to_owned(),
+            );
         } else if self.copies == 0 && is_uneven && self.moving_copies == 0 {
             notes.push(
-                "no replica can be moved: each server has one of every chunk already, or racks, room or chunks that lack replicas \
-                 stand against it"
+                "no replica can be moved: either every chunkserver already has a replica of every chunk, or moves are \
+                 blocked by rack placement, a lack of free space, or under-replicated chunks"
                     .to_owned(),
             );
         } else if self.copies == 0 {
             notes.push(format!(
-                "nothing is to be moved: all are within {} % of the mean",
+                "nothing to move: the utilisation of every chunkserver is within {} % of the mean",
                 self.threshold_percent
             ));
         }
@@ -184,7 +189,8 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
     let record = PlanRecord::new(&context.operator.balance_plan().await?);
     let moves = text::count(record.copies, "replica");
     let what = format!(
-        "replicas are moved to emptier servers whenever one is farther than {} % from the mean; now {moves}, {}",
+        "move replicas to emptier chunkservers whenever a chunkserver's utilisation is more than {} % from the mean; \
+         at present this would move {moves} ({})",
         record.threshold_percent,
         text::size(record.bytes)
     );
@@ -194,15 +200,15 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
 pub(crate) async fn stop(context: &Context, arguments: args::BalanceSwitch) -> Result<(), Failure> {
     let record = PlanRecord::new(&context.operator.balance_plan().await?);
     let moves = text::count(record.moving_copies, "move");
-    let what = format!("no replicas are moved any more until it is started again; {moves} under way given up or ended");
+    let what = format!("stop rebalancing until you start it again, and finish or cancel the {moves} in progress");
     switch(context, (&what, false), arguments.apply, record.runs).await
 }
 
 async fn switch(context: &Context, (what, runs): (&str, bool), apply: bool, now: bool) -> Result<(), Failure> {
     context.say(&format!("plan: {what}"));
     match (now, runs) {
-        (true, true) => context.say("balance runs already"),
-        (false, false) => context.say("balance is stopped already"),
+        (true, true) => context.say("rebalancing is already enabled"),
+        (false, false) => context.say("rebalancing is already stopped"),
         _ => {}
     }
     if !apply {
@@ -212,7 +218,7 @@ async fn switch(context: &Context, (what, runs): (&str, bool), apply: bool, now:
         true => context.operator.start_balance().await?,
         false => context.operator.stop_balance().await?,
     }
-    context.say("see: gabion admin balance plan");
+    context.say("done; check the status with `gabion admin balance plan`");
     Ok(())
 }
 

@@ -199,7 +199,10 @@ impl ReportRecord {
     fn render(&self, exact: bool) -> String {
         let owner = match &self.owner_path {
             Some(path) => format!("{} (inode {})", text::printable(path), self.owner),
-            None => format!("inode {}, which has no path: removed, or an upload", self.owner),
+            None => format!(
+                "inode {} (no path: the file was deleted or is still being uploaded)",
+                self.owner
+            ),
         };
         format!(
             "chunk     {}, {}, generation {}\nlength    {}, CRC {}\nreplicas  {} wanted, {} present\nnamed by  {}\nowner     \
@@ -254,9 +257,9 @@ pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
     let live = report.copies.iter().filter(|copy| !is_in_transit(copy));
     let names: Vec<_> = live.map(|copy| text::printable(&copy.name)).collect();
     context.say(&format!(
-        "plan: {} read their replicas of chunk {chunk} again, and repair looks at it before all others",
+        "plan: verify the replicas of chunk {chunk} (on {}), and move the chunk to the front of the repair queue",
         if names.is_empty() {
-            "no servers".to_owned()
+            "no chunkserver".to_owned()
         } else {
             names.join(", ")
         }
@@ -271,7 +274,8 @@ pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
     let (present, wanted) = (present(&report), usize::from(report.info.wanted));
     if present >= wanted {
         context.say(&format!(
-            "chunk {chunk} has {present} replicas that were read and are good"
+            "chunk {chunk} has {}",
+            text::count(present as u64, "verified replica")
         ));
         return Ok(());
     }
@@ -320,12 +324,13 @@ fn may_be_read(copy: &ReplicaReport) -> bool {
 /// Returns why there are not more replicas, and what to do about it.
 fn obstacle(report: &ChunkReport) -> &'static str {
     if !is_settled(report) {
-        return ": its servers are still at work; look again with gabion admin chunk show";
+        return ": verification or repair is still in progress; check again later with `gabion admin chunk show`";
     }
     if !report.copies.iter().any(may_be_read) {
-        return ": none can be read; start the servers that hold it (gabion admin server list), or remove its file";
+        return ": none is readable; start the chunkservers that store the chunk (see `gabion admin server list`), or \
+                delete its file";
     }
-    ": no other server has room and is in service; add one, or start those that are away"
+    ": no other chunkserver is in service and has free space; add a chunkserver, or start any that are down"
 }
 
 #[cfg(test)]
@@ -420,8 +425,8 @@ c4      alive   damaged       7  gone
             (&json["present"], &json["copies"][2]["confirmed"]),
             (&1.into(), &true.into())
         );
-        assert!(obstacle(&report).contains("add one"));
+        assert!(obstacle(&report).contains("add a chunkserver"));
         report.copies.truncate(0);
-        assert!(obstacle(&report).contains("none can be read"));
+        assert!(obstacle(&report).contains("none is readable"));
     }
 }

@@ -127,7 +127,7 @@ async fn list(context: &Context, args: ConfigList) -> Result<(), Failure> {
 async fn get(context: &Context, args: ConfigGet) -> Result<(), Failure> {
     let mut list = context.operator.settings(Some(&args.key)).await?;
     let setting = list.settings.pop();
-    let setting = setting.ok_or_else(|| Failure::defect("the leader's answer has no setting"))?;
+    let setting = setting.ok_or_else(|| Failure::defect("the leader's response does not contain the setting"))?;
     let record = GetRecord {
         setting: setting.into(),
         warnings: list.warnings,
@@ -154,7 +154,7 @@ async fn change(context: &Context, key: &str, value: Option<&str>, apply: bool, 
     let [old, new] =
         [&record.old, &record.new].map(|setting| format!("{} ({})", setting.shown_value(), setting.source));
     context.say(&match (differs, apply) {
-        (false, _) => format!("nothing to change: {key} is {new}"),
+        (false, _) => format!("nothing to change: {key} is already {new}"),
         (true, false) => format!("plan: change {key} from {old} to {new}"),
         (true, true) => format!("changed {key} from {old} to {new}"),
     });

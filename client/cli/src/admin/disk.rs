@@ -73,16 +73,17 @@ impl DiskRecord {
         let why = text::printable(&self.why);
         match self.state {
             "failing" => Some(format!(
-                "{directory} of {name} fails: {why}; its replicas are made anew on other servers, then replace the disk"
+                "disk {directory} on {name} is failing: {why}; wait until its chunks have been re-replicated to other \
+                 chunkservers, then replace it"
             )),
             "draining" if self.copies == Some(0) => Some(format!(
-                "{directory} of {name} is drained: it holds no replica, take it out"
+                "disk {directory} on {name} is drained: it holds no replicas, and you can remove it"
             )),
             "draining" => Some(format!(
-                "{directory} of {name} is being drained: its replicas are made anew on other servers"
+                "disk {directory} on {name} is being drained: its replicas are moving to other chunkservers"
             )),
-            "out_of_service" => Some(format!("{directory} of {name} is out of service: {why}")),
-            "serving" if !why.is_empty() => Some(format!("{directory} of {name}: {why}")),
+            "out_of_service" => Some(format!("disk {directory} on {name} is out of service: {why}")),
+            "serving" if !why.is_empty() => Some(format!("disk {directory} on {name}: {why}")),
             _ => None,
         }
     }
@@ -105,14 +106,14 @@ pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), F
         context.say(&advice);
     }
     for name in &found.unheard {
-        context.say(&format!("{name} has not reported to this leader yet"));
+        context.say(&format!("{name} has not reported its disks to the current leader yet"));
     }
     Ok(())
 }
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
 fn find(servers: &[ServerDisks], wanted: &str) -> Result<ServerDisks, Failure> {
-    let help = "see: gabion admin server list";
+    let help = "list the chunkservers with `gabion admin server list`";
     find_server(servers, |server| (server.server, &server.name), wanted, help).cloned()
 }
 
@@ -123,26 +124,34 @@ fn find_disk(server: &ServerDisks, wanted: &str) -> Result<([u8; 16], DiskInfo),
         disk.directory == wanted || number.is_some_and(|number| number == wanted)
     };
     let name = text::printable(&server.name);
-    let refuse = |what: String| Failure::code(ErrorCode::NotFound, what, "see: gabion admin disk list");
+    let refuse = |what: String| {
+        Failure::code(
+            ErrorCode::NotFound,
+            what,
+            "list the disks with `gabion admin disk list`",
+        )
+    };
     if server.age_ms.is_none() {
-        return Err(refuse(format!("{name} has not reported its disks to this leader yet")));
+        return Err(refuse(format!(
+            "{name} has not reported its disks to the current leader yet"
+        )));
     }
     let disk = server.disks.iter().find(is_it);
     let disk = disk.ok_or_else(|| refuse(format!("{name} has no disk {}", text::printable(wanted))))?;
     let (directory, why) = (text::printable(&disk.directory), text::printable(&disk.why));
-    let out_of_service = || refuse(format!("{directory} of {name} is out of service: {why}"));
+    let out_of_service = || refuse(format!("disk {directory} on {name} is out of service: {why}"));
     Ok((disk.disk.ok_or_else(out_of_service)?, disk.clone()))
 }
 
 pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(), Failure> {
     let server = find(&context.operator.disks().await?, &arguments.server)?;
     let (number, disk) = find_disk(&server, &arguments.disk)?;
-    let label = text::printable(&format!("{} of {}", disk.directory, server.name)).into_owned();
+    let label = text::printable(&format!("disk {} on {}", disk.directory, server.name)).into_owned();
     let plan = if arguments.cancel {
-        format!("{label} gets new chunks again")
+        format!("return {label} to service, so that it receives new chunks again")
     } else {
         format!(
-            "{label} gets no new chunks; {} on it are made anew on other servers, then dropped",
+            "stop placing new chunks on {label}, and move its {} to other chunkservers",
             text::count(disk.copies.unwrap_or_default(), "replica")
         )
     };
@@ -156,7 +165,7 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
     loop {
         let told = find(&context.operator.disks().await?, &arguments.server)?;
         if told.disks.iter().any(|disk| disk.disk == Some(number) && is_done(disk)) {
-            context.say("see: gabion admin disk list");
+            context.say("done; check the disk with `gabion admin disk list`");
             return Ok(());
         }
         // If another master leads by now, it does not know the order.
@@ -175,8 +184,12 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
         if began.elapsed() > OBEYED {
             return Err(Failure::code(
                 ErrorCode::Timeout,
-                format!("{label}: its server has not done it within {}", text::span(OBEYED)),
-                "it may still do so: gabion admin disk list; is the server alive? gabion admin server list",
+                format!(
+                    "the chunkserver did not confirm the change to {label} within {}",
+                    text::span(OBEYED)
+                ),
+                "the change may still take effect, so check `gabion admin disk list`; to see whether the chunkserver \
+                 is alive, run `gabion admin server list`",
             ));
         }
         context.sleep(LOOK).await?;

@@ -40,8 +40,8 @@ impl From<Event> for EventRecord {
 pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Failure> {
     if arguments.follow && arguments.printing.output == Format::Json {
         return Err(Failure::usage(
-            "--follow never ends, so it cannot print one JSON document",
-            "use -o jsonl",
+            "--follow cannot be used with -o json, because the output never ends",
+            "use -o jsonl, which prints one event per line",
         ));
     }
     context.until_stopped(list(context, &arguments)).await

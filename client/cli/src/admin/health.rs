@@ -24,7 +24,7 @@ pub(crate) async fn run(context: &Context, arguments: Health) -> Result<(), Fail
     })?;
     let waited_in_vain = arguments.wait.filter(|_| !overview.is_settled());
     if let Some(wait) = waited_in_vain {
-        context.say(&format!("the cluster has not recovered within {wait}"));
+        context.say(&format!("the cluster did not recover within {wait}"));
     }
     let exit_code = match overview.exit_code() {
         _ if overview.leader.is_none() => NO_LEADER.exit_code,
@@ -63,11 +63,11 @@ async fn mute(context: &Context, muting: Muting) -> Result<(), Failure> {
     match muting {
         Muting::Mute { check, span } => {
             operator.mute(check.code, span.0).await?;
-            context.say(&format!("{} is muted for {span}, or until it gets worse", check.code));
+            context.say(&format!("muted {} for {span}, or until it gets worse", check.code));
         }
         Muting::Unmute { check } => {
             operator.unmute(check.code).await?;
-            context.say(&format!("{} is not muted", check.code));
+            context.say(&format!("unmuted {}", check.code));
         }
     }
     Ok(())

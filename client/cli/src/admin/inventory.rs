@@ -67,17 +67,20 @@ impl ServerRecord {
         let name = text::printable(&self.name);
         match self.state {
             "stopped" => Some(format!(
-                "{name} holds {} that the masters do not know, more than they believe: nothing is removed. If that is right, \
-                 for example because an old disk came back: gabion admin inventory accept {name}",
+                "{name} holds {} unknown to the masters. That is too many to delete automatically, so none will be \
+                 deleted. If you expected this, for example because you reattached an old disk, run `gabion admin \
+                 inventory accept {name}`",
                 text::count(self.unknown, "replica")
             )),
             "forgotten" => Some(format!(
-                "{name} holds {} of chunks that the masters do not know, because they were restored or started from an old copy \
-                 of their directories. These replicas are kept; `gabion admin health` says what to do",
+                "{name} holds {} of chunks that are unknown to the masters, because the masters were restored or \
+                 started from outdated copies of their directories. These replicas are kept. Run `gabion admin health` \
+                 for the next steps",
                 text::count(self.forgotten, "replica")
             )),
             "disk_out" => Some(format!(
-                "a disk of {name} is out of service: its chunks are copied elsewhere; see the server's log"
+                "a disk on {name} is out of service, and its chunks are being re-replicated; see the chunkserver's log \
+                 for the cause"
             )),
             _ => None,
         }
@@ -117,26 +120,26 @@ fn table(record: &StatusRecord) -> Table {
 
 pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Result<(), Failure> {
     let servers = context.operator.inventories().await?;
-    let (wanted, help) = (&arguments.server, "see: gabion admin status");
+    let (wanted, help) = (&arguments.server, "list the chunkservers with `gabion admin status`");
     let server = find_server(&servers, |server| (server.server, &server.name), wanted, help)?;
     let name = text::printable(&server.name);
     if !server.stopped {
         return Err(Failure::code(
             ErrorCode::Conflict,
-            format!("nothing is to be accepted of {name}: the masters believe what it holds"),
-            "see: gabion admin inventory status",
+            format!("nothing to accept: the deletion of unknown replicas on {name} is not paused"),
+            "check which chunkservers are in the state `stopped` with `gabion admin inventory status`",
         ));
     }
     context.say(&format!(
-        "plan: replicas that {name} holds and no row of the masters names are removed from it when they have been kept for as \
-         long as inventory.keep_unknown says; so far {} of {} are known",
+        "plan: delete the replicas on {name} that are unknown to the masters, after the time set by \
+         inventory.keep_unknown; so far, {} of its {} replicas have been found to be unknown",
         server.unknown, server.copies
     ));
     if !arguments.apply {
         return context.not_applied();
     }
     context.operator.accept_unknown_replicas(server.server).await?;
-    context.say("accepted");
+    context.say(&format!("resumed the deletion of unknown replicas on {name}"));
     Ok(())
 }
 

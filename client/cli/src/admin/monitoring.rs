@@ -35,7 +35,8 @@ pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
         written.map_err(|error| Failure::local("write", path.display(), &error))?;
     }
     context.say(&format!(
-        "wrote the targets of {} and {}, alert rules and a dashboard\nnext: prometheus --config.file={}\n      in Grafana, import {}",
+        "wrote scrape targets for {} and {}, alert rules and a dashboard\nnext: prometheus --config.file={}\n      in \
+         Grafana, import {}",
         text::count(status.masters.len() as u64, "master"),
         text::count(status.servers.len() as u64, "chunkserver"),
         path("prometheus.yml").display(),
@@ -43,7 +44,8 @@ pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
     ));
     if args.token_file.is_none() {
         context.say(
-            "note: servers on other machines need the settings http and http_token_file, and this command --token-file",
+            "note: to scrape servers on other machines, set `http` and `http_token_file` on those servers, and run \
+             this command with --token-file",
         );
     }
     Ok(())
@@ -63,7 +65,7 @@ fn targets(status: &Status, args: &Monitoring) -> Result<Value, Failure> {
         let unknown = || {
             Failure::usage(
                 format!("{name} has no default HTTP port"),
-                format!("give --{kind}-port"),
+                format!("specify the port with --{kind}-port"),
             )
         };
         Ok(json!({ "targets": [address.ok_or_else(unknown)?], "labels": { "component": kind, "server": name } }))

@@ -66,7 +66,7 @@ pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), 
     print_record(printing.output, &record, &|output| output.table(&raft_table(&record)))?;
     for member in &record.masters {
         if let Some(error) = &member.error {
-            context.say(&format!("m{} does not answer: {error}", member.seen_by_leader.id));
+            context.say(&format!("m{} is not responding: {error}", member.seen_by_leader.id));
         }
     }
     Ok(())
@@ -91,17 +91,18 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
     if status.masters.iter().any(|master| master.id.0 == add.id) {
         return Err(Failure::code(
             ErrorCode::Exists,
-            format!("cannot add m{}: it is a member already", add.id),
-            "see: gabion admin raft status; a master that lost its directory joins under a new id",
+            format!("cannot add m{}: it is already a member", add.id),
+            "list the members with `gabion admin raft status`; a master that has lost its directory must rejoin with a \
+             new id",
         ));
     }
     let mut replaced = String::new();
     if let Some(id) = add.replaces {
         require_member(&status, id)?;
-        replaced = format!(", and m{id} is removed for ever");
+        replaced = format!("; then remove m{id} permanently");
     }
     context.say(&format!(
-        "plan: m{} ({}) copies the state, then gets a vote{replaced}\n{}",
+        "plan: add m{} ({}), and make it a voter once it has copied the metadata{replaced}\n{}",
         add.id,
         add.raft,
         votes(&status, 1, add.replaces)
@@ -116,7 +117,7 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
         replaces: add.replaces.map(MasterId),
     };
     context.client.admin(request).await?;
-    context.say(&format!("m{} is a voter now", add.id));
+    context.say(&format!("m{} is now a voter", add.id));
     Ok(())
 }
 
@@ -124,14 +125,12 @@ pub(crate) async fn remove(context: &Context, remove: RaftRemove) -> Result<(), 
     let status = context.operator.status().await?;
     require_member(&status, remove.id)?;
     let (id, votes) = (MasterId(remove.id), votes(&status, 0, Some(remove.id)));
-    context.say(&format!("plan: m{id} is removed; its id is never used again\n{votes}"));
+    context.say(&format!("plan: remove m{id}; its id can never be used again\n{votes}"));
     if !remove.apply {
         return context.not_applied();
     }
     context.client.admin(Admin::RemoveMaster { id }).await?;
-    context.say(&format!(
-        "m{id} is removed; stop it, and delete its directory when you like"
-    ));
+    context.say(&format!("removed m{id}; you can now stop it and delete its directory"));
     Ok(())
 }
 
@@ -153,7 +152,7 @@ fn votes(status: &Status, added: usize, removed: Option<u64>) -> String {
     let now = voters.clone().count();
     let then = added + voters.filter(|master| Some(master.id.0) != removed).count();
     let spare = then.saturating_sub(1) / 2;
-    format!("      voters: {now} now, {then} then, of which {spare} may fail")
+    format!("      voters: {now} now, {then} after the change, of which {spare} can fail without an outage")
 }
 
 pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader) -> Result<(), Failure> {
@@ -162,13 +161,16 @@ pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader)
     }
     context.operator.transfer_leader(transfer.to.map(MasterId)).await?;
     let leader = context.operator.status().await?.leader;
-    context.say(&leader.map_or_else(|| "no master leads yet".to_owned(), |leader| format!("m{leader} leads")));
+    context.say(&leader.map_or_else(
+        || "no leader has been elected yet".to_owned(),
+        |leader| format!("m{leader} is now the leader"),
+    ));
     Ok(())
 }
 
 pub(crate) async fn snapshot(context: &Context) -> Result<(), Failure> {
     context.client.admin(Admin::Snapshot).await?;
-    context.say("the leader builds a snapshot; see: gabion admin raft status");
+    context.say("the leader is creating a Raft snapshot; check it with `gabion admin raft status`");
     Ok(())
 }
 
@@ -209,12 +211,15 @@ mod tests {
         };
         assert_eq!(
             votes(&status, 0, Some(1)),
-            "      voters: 3 now, 2 then, of which 0 may fail"
+            "      voters: 3 now, 2 after the change, of which 0 can fail without an outage"
         );
-        assert!(votes(&status, 0, Some(4)).contains("3 then"), "it has no vote");
+        assert!(
+            votes(&status, 0, Some(4)).contains("3 after the change"),
+            "it has no vote"
+        );
         assert_eq!(
             votes(&status, 1, Some(1)),
-            "      voters: 3 now, 3 then, of which 1 may fail"
+            "      voters: 3 now, 3 after the change, of which 1 can fail without an outage"
         );
         assert_eq!(require_member(&status, 9).unwrap_err().exit_code(), 3);
     }

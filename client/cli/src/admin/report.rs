@@ -46,15 +46,15 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let report = context.until_stopped(collect(context)).await?;
     print_record(Format::Json, &report, &|_| Ok(()))?;
     context.say(
-        "the report has no keys and no file names. It does name machines, disk directories and operators, so read it before \
-         you share it",
+        "the report contains no keys or file names, but it does name machines, disk directories and operators, so read \
+         it before you share it",
     );
     if report.missing.is_empty() {
         return Ok(());
     }
     let names: Vec<_> = report.missing.keys().map(String::as_str).collect();
     context.say(&format!(
-        "these sections could not be collected: {}; the report's field \"missing\" says why",
+        "these sections could not be collected: {}; see the report's \"missing\" field for the reasons",
         names.join(", ")
     ));
     Err(Failure::Told { exit_code: PARTIAL })
@@ -98,7 +98,7 @@ async fn collect(context: &Context) -> Result<Report, Failure> {
     if has_leader {
         sections.extend(of_leader);
     } else {
-        let reason = "only the leader can tell, and there is none";
+        let reason = "this section requires a leader, and the masters have none";
         report
             .missing
             .extend(of_leader.map(|(name, _)| (name, reason.to_owned())));

@@ -36,8 +36,8 @@ async fn last_restore(context: &Context) -> Result<RestoreStatus, Failure> {
     let never = || {
         Failure::code(
             ErrorCode::NotFound,
-            "this cluster was never restored",
-            "see: gabion-master restore --help",
+            "this cluster has never been restored",
+            "to learn how to restore the masters, run `gabion-master restore --help`",
         )
     };
     context.operator.restore_status().await?.ok_or_else(never)
@@ -54,7 +54,7 @@ fn doubts(status: &RestoreStatus) -> Vec<String> {
         names(&status.silent)
     );
     let comparing = format!(
-        "These chunkservers are still being compared: {}.",
+        "These chunkservers are still being compared with the restored metadata: {}.",
         names(&status.comparing)
     );
     let doubts = [(silent, &status.silent), (comparing, &status.comparing)].into_iter();
@@ -68,7 +68,7 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
     let mut status = last_restore(context).await?;
     if arguments.until_compared && !status.comparing.is_empty() {
         context.say(&format!(
-            "waiting until these chunkservers have been compared: {}",
+            "waiting until these chunkservers have been compared with the restored metadata: {}",
             names(&status.comparing)
         ));
         while !status.comparing.is_empty() {
@@ -151,7 +151,7 @@ async fn each_missing(
 fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
     let state = status
         .state_of_ms
-        .map(|ms| format!("the state of {}", text::rfc3339(ms)));
+        .map(|ms| format!("their state as of {}", text::rfc3339(ms)));
     let state = state.unwrap_or_else(|| "an empty state".to_owned());
     let mut lines = vec![format!(
         "The masters were restored at {} to {state}.",
@@ -159,20 +159,22 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
     )];
     lines.extend(doubts(status));
     lines.push(match missing {
-        0 => "No file lacks a chunk.".to_owned(),
+        0 => "No files have missing chunks.".to_owned(),
         _ => format!(
-            "Chunks are missing from {}. If all chunkservers are up, these files were deleted, changed or compacted after the backup. Salvage brings back the last two kinds.",
+            "Chunks are missing from {}. If all chunkservers are up, these files were deleted, changed or compacted \
+             after the backup. Salvage can recover the files that were changed or compacted.",
             text::count(missing, "file")
         ),
     });
     if status.is_open && status.unclaimed > 0 {
         lines.push(format!(
-            "The chunkservers hold {} of chunks that the masters do not know. To get their files back: gabion admin salvage --to /salvaged",
+            "The chunkservers hold {} of chunks that are unknown to the masters. To recover those files, run: gabion \
+             admin salvage --to /salvaged",
             text::count(status.unclaimed, "replica")
         ));
     }
     if status.is_open {
-        lines.push("No chunk is deleted until you run: gabion admin restore finish".to_owned());
+        lines.push("No chunks will be deleted until you run: gabion admin restore finish".to_owned());
     } else {
         lines.push("The restore is finished.".to_owned());
     }
@@ -182,7 +184,7 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
 pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Result<(), Failure> {
     let status = last_restore(context).await?;
     if !status.is_open {
-        context.say("the restore is finished already");
+        context.say("the restore has already been finished");
         return Ok(());
     }
     let doubts = doubts(&status);
@@ -194,8 +196,9 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
         ));
     }
     context.say(&format!(
-        "plan: the cluster deletes unused chunks again. Uploads that were in progress at the time of the backup are deleted at once, \
-         and {} of unknown chunks after inventory.keep_unknown. They cannot be salvaged afterwards.",
+        "plan: resume deleting unused chunks. Uploads that were in progress at the time of the backup will be deleted \
+         immediately, and {} of unknown chunks will be deleted after the time set by inventory.keep_unknown. You \
+         cannot salvage them afterwards.",
         text::count(status.unclaimed, "replica")
     ));
     if !arguments.apply {

@@ -36,7 +36,7 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
     };
     if !started.begun.is_empty() {
         context.say(&format!(
-            "{} read all replicas again; see: gabion admin scrub status",
+            "started a scrub on {}; follow it with `gabion admin scrub status`",
             names(&started.begun)
         ));
     }
@@ -44,7 +44,8 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
         return Ok(());
     }
     note(format_args!(
-        "not begun yet: {}; the masters repeat it until they have a new leader; see: gabion admin status",
+        "the scrub has not started yet on {}; the leader keeps retrying, but a change of leader cancels the request. \
+         Check the chunkservers with `gabion admin status`",
         names(&started.waiting)
     ));
     Err(Failure::Told { exit_code: PARTIAL })
@@ -52,7 +53,7 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
 
 /// Finds a chunkserver by its name or number.
 fn find(known: &[ServerInfo], wanted: &str) -> Result<ServerId, Failure> {
-    let help = "see: gabion admin status";
+    let help = "list the chunkservers with `gabion admin status`";
     Ok(find_server(known, |server| (server.server, &server.name), wanted, help)?.server)
 }
 
@@ -85,7 +86,7 @@ async fn read_again(context: &Context, path: &FsPath) -> Result<(), Failure> {
     }
     context.check_stopped()?;
     context.say(&format!(
-        "read {} of {} again, {} in {}: {} damaged",
+        "verified {} of {}, {} in {}: {} damaged",
         text::count(found.copies, "replica"),
         text::count(found.files, "file"),
         text::size(found.bytes),
@@ -148,11 +149,11 @@ async fn check_replica(operator: &Operator, extent: &Extent, replica: &Replica) 
         ReplicaCheck::Damaged { offset, what } => return Ok(Some(format!("at byte {offset}: {what}"))),
         ReplicaCheck::Unreadable { what } => return Ok(Some(what)),
         ReplicaCheck::Good { length, crc } => format!(
-            "{length} bytes with checksum {crc:08x} instead of {} with {:08x}",
+            "the replica has {length} bytes and checksum {crc:08x}, but should have {} bytes and checksum {:08x}",
             extent.chunk_length, extent.chunk_crc
         ),
-        ReplicaCheck::Missing => "the server does not hold it".to_owned(),
-        ReplicaCheck::Unsealed { .. } => "it was never completed".to_owned(),
+        ReplicaCheck::Missing => "the replica is missing from the chunkserver".to_owned(),
+        ReplicaCheck::Unsealed { .. } => "the replica was never sealed".to_owned(),
     };
     let number = replica.token.grant.replica;
     operator

@@ -143,9 +143,11 @@ pub(crate) async fn show(context: &Context, arguments: ServerShow) -> Result<(),
 fn render(plan: &ServerPlan, exact: bool) -> String {
     let record = ServerRecord::new(&plan.server, plan.now);
     format!(
-        "server     {} (number {}), {}, {}\nholds      {}, {}; {} more on their way or to be removed\nneeded     {} of them: others \
-         hold fewer replicas than wanted\nlast       {} of them: no other replica can be read\nothers     {} in {} can \
-         take replicas, {} free\n",
+        "server     {} (number {}), {}, {}\n\
+         holds      {}, {}; {} more being written or deleted\n\
+         needed     {} of them would be under-replicated without this server\n\
+         last       {} of them have no other readable replica\n\
+         others     {} in {} can accept replicas, {} free\n",
         text::printable(&record.name),
         record.id,
         record.health,
@@ -163,7 +165,10 @@ fn render(plan: &ServerPlan, exact: bool) -> String {
 
 pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(), Failure> {
     if arguments.cancel && arguments.waits() {
-        return Err(Failure::usage("--cancel takes effect immediately", "leave out --wait"));
+        return Err(Failure::usage(
+            "--wait cannot be used with --cancel, which takes effect immediately",
+            "run the command without --wait",
+        ));
     }
     let plan = plan(context, &arguments.server).await?;
     let wait = context.until_stopped(drain_wait::wait(context, &plan));
@@ -172,17 +177,20 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
     }
     let name = label(&plan);
     let (change, what) = if arguments.cancel {
-        (AdminStateChange::Serve, format!("{name} gets replicas again"))
+        (
+            AdminStateChange::Serve,
+            format!("cancel the drain of {name}, so that it receives new replicas again"),
+        )
     } else {
         let moved = format!("{}, {}", text::count(plan.chunks, "chunk"), text::size(plan.bytes));
         let room = format!(
-            "{} other servers with {} free",
-            plan.others.len(),
+            "{} with {} free",
+            text::count(plan.others.len() as u64, "other chunkserver"),
             text::size(plan.bytes_free)
         );
         (
             AdminStateChange::Drain,
-            format!("{name} gets no more replicas; {moved} go to {room}, then its replicas are dropped"),
+            format!("stop placing new replicas on {name}, copy its data ({moved}) to {room}, then delete its replicas"),
         )
     };
     let change = Change {
@@ -197,8 +205,10 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
         return wait.await;
     }
     let done = match arguments.cancel {
-        true => format!("see: gabion admin server show {number}"),
-        false => format!("to wait until it is empty: gabion admin server drain {number} --wait"),
+        true => format!("cancelled the drain; check the chunkserver with `gabion admin server show {number}`"),
+        false => {
+            format!("the drain has started; to wait until it finishes, run `gabion admin server drain {number} --wait`")
+        }
     };
     change.run(context, &plan, &what, &done).await
 }
@@ -210,7 +220,8 @@ pub(crate) async fn maintenance(context: &Context, arguments: ServerMaintenance)
         Some(time) => (
             AdminStateChange::Maintain { for_ms: time.millis() },
             format!(
-                "for {} {name} gets no new replicas, and its {} count although it is away; {} of them cannot be read then",
+                "put {name} in maintenance for {}. It receives no new replicas, and its {} will not be re-replicated \
+                 if it goes offline; {} of them cannot be read while it is offline",
                 text::span(time.0),
                 text::count(plan.chunks, "chunk"),
                 plan.last
@@ -218,7 +229,7 @@ pub(crate) async fn maintenance(context: &Context, arguments: ServerMaintenance)
         ),
         None => (
             AdminStateChange::Serve,
-            format!("maintenance of {name} ends; it counts like any other"),
+            format!("end the maintenance of {name}, and return it to normal service"),
         ),
     };
     let change = Change {
@@ -226,13 +237,14 @@ pub(crate) async fn maintenance(context: &Context, arguments: ServerMaintenance)
         force: arguments.force,
         apply: arguments.apply,
     };
-    change.run(context, &plan, &what, "see: gabion admin server list").await
+    let done = "done; check the chunkserver with `gabion admin server list`";
+    change.run(context, &plan, &what, done).await
 }
 
 pub(crate) async fn remove(context: &Context, arguments: ServerRemove) -> Result<(), Failure> {
     let plan = plan(context, &arguments.server).await?;
     let what = format!(
-        "{} is removed for ever; what the masters know of {} there is forgotten, other servers hold all of it",
+        "permanently remove {}, and delete the masters' records of its {}; other chunkservers hold all of this data",
         label(&plan),
         text::count(plan.chunks + plan.unsettled, "replica")
     );
@@ -241,7 +253,8 @@ pub(crate) async fn remove(context: &Context, arguments: ServerRemove) -> Result
         force: false,
         apply: arguments.apply,
     };
-    let done = "it is gone from the list when all rows are: gabion admin server list";
+    let done = "the removal has started; the chunkserver disappears from `gabion admin server list` once the masters \
+                have deleted their records of its replicas";
     change.run(context, &plan, &what, done).await
 }
 
@@ -283,7 +296,7 @@ async fn plan(context: &Context, wanted: &str) -> Result<ServerPlan, Failure> {
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
 fn find(known: &[ServerState], wanted: &str) -> Result<ServerId, Failure> {
-    let help = "see: gabion admin server list";
+    let help = "list the chunkservers with `gabion admin server list`";
     let found = find_server(known, |server| (server.info.server, &server.info.name), wanted, help)?;
     Ok(found.info.server)
 }

@@ -347,7 +347,9 @@ fn contents(status: &Status, exact: bool) -> String {
 
 /// Returns the health in a word, and a line for each finding.
 fn health(overview: &Overview) -> String {
-    let advice = overview.worst().map_or("", |_| "; what to do: gabion admin health");
+    let advice = overview
+        .worst()
+        .map_or("", |_| "; for advice, run `gabion admin health`");
     let mut lines = vec![format!("{}{advice}", overview.health())];
     lines.extend(overview.findings.iter().map(Finding::headline));
     lines.join("\n          ")
@@ -492,7 +494,7 @@ mod tests {
 cluster   07070707070707070707070707070707
 leader    m2, term 4, log 100, applied 99, snapshot none yet
 files     3 files in 1 directory, 1.2 GiB
-health    warning; what to do: gabion admin health
+health    warning; for advice, run `gabion admin health`
           warning SERVER_LOST: 1 chunkserver lost: c2
           warning CHUNKS_UNDER: 2 chunks with fewer replicas than wanted
 

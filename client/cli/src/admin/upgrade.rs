@@ -15,7 +15,7 @@ use crate::print::print_record;
 pub(crate) use next::next;
 
 /// The commands that remove a chunkserver and a master.
-const REMOVE: &str = "gabion admin server remove, gabion admin raft remove";
+const REMOVE: &str = "`gabion admin server remove` or `gabion admin raft remove`";
 
 #[derive(Serialize)]
 pub(super) struct UpgradeRecord {
@@ -100,7 +100,9 @@ impl UpgradeRecord {
         let old = self.named(|server| server.state == "old");
         let old = old.map(|names| format!("install the newer release on {names}"));
         let silent = self.named(|server| server.error.is_some());
-        let silent = silent.map(|names| format!("bring {names} back, or remove what is gone permanently ({REMOVE})"));
+        let silent = silent.map(|names| {
+            format!("bring {names} back online, or remove any server that is permanently gone ({REMOVE})")
+        });
         old.into_iter().chain(silent).collect()
     }
 
@@ -110,15 +112,16 @@ impl UpgradeRecord {
             return format!("next: {}", missing.join("; "));
         }
         if self.can_finish {
-            return "next: gabion admin upgrade finish --apply; until then servers can go back to the previous release"
+            return "next: run `gabion admin upgrade finish --apply`; until you do, you can roll servers back to the \
+                    previous release"
                 .to_owned();
         }
         if self.newest_level < LEVEL_MAX {
             return format!(
-                "nothing is to be done until the masters run a newer release; this program knows level {LEVEL_MAX}"
+                "nothing to do until the masters run a newer release; this program supports feature level {LEVEL_MAX}"
             );
         }
-        "nothing is to be done".to_owned()
+        "nothing to do".to_owned()
     }
 }
 
@@ -151,16 +154,16 @@ impl Readiness {
         Self {
             level: server.program.as_ref().map(|program| program.level),
             state,
-            error: server.is_silent.then(|| "it sends no heartbeats".to_owned()),
+            error: server.is_silent.then(|| "it is not sending heartbeats".to_owned()),
         }
     }
 
     /// Returns why the server `name` keeps the level from rising.
     fn why(&self, name: &str) -> String {
         match (self.level, &self.error) {
-            (Some(level), None) if self.state == "old" => format!("{name} knows level {level} at most"),
-            (_, Some(error)) => format!("{name} does not answer ({error})"),
-            (_, None) => format!("the leader cannot tell what {name} knows"),
+            (Some(level), None) if self.state == "old" => format!("{name} only supports feature levels up to {level}"),
+            (_, Some(error)) => format!("{name} is not responding ({error})"),
+            (_, None) => format!("the leader cannot determine which feature level {name} supports"),
         }
     }
 
@@ -204,7 +207,10 @@ fn render(record: &UpgradeRecord) -> String {
         .numbers("knows level", |server| or_dash(server.readiness.level))
         .words("state", |server| server.readiness.describe())
         .table();
-    let head = format!("feature level {}, highest known {}", record.level, record.newest_level);
+    let head = format!(
+        "feature level {}, highest supported {}",
+        record.level, record.newest_level
+    );
     if record.servers.is_empty() {
         return format!("{head}\n\n{masters}");
     }
@@ -216,7 +222,7 @@ pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) ->
     let (level, newest) = (record.level, record.newest_level);
     if level >= newest {
         context.say(&format!(
-            "nothing is to be done: the cluster has feature level {level}, and no master knows more"
+            "nothing to do: the cluster is at feature level {level}, and no master supports a higher one"
         ));
     } else if !record.can_finish {
         let why = record.all().filter(|(_, readiness)| readiness.state != "ready");
@@ -226,13 +232,13 @@ pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) ->
         return Err(Failure::code(ErrorCode::Conflict, message, record.missing().join("; ")));
     } else {
         context.say(&format!(
-            "plan: the cluster's feature level rises from {level} to {newest} permanently: no server can run the previous \
-             release afterwards"
+            "plan: permanently raise the cluster's feature level from {level} to {newest}; afterwards, no server can \
+             run the previous release"
         ));
         if arguments.apply {
             context.operator.finish_upgrade(newest).await?;
             record = self::record(context).await?;
-            context.say(&format!("the cluster has feature level {}", record.level));
+            context.say(&format!("the cluster is now at feature level {}", record.level));
         } else {
             context.not_applied()?;
         }
@@ -275,7 +281,7 @@ mod tests {
             ],
         );
         let expected = "\
-feature level 1, highest known 2
+feature level 1, highest supported 2
 
 MASTER  KNOWS LEVEL  STATE
 m1                2  ready
@@ -287,7 +293,8 @@ m4                2  silent: gone
         assert_eq!(
             mixed.next(),
             format!(
-                "next: install the newer release on m2; bring m3, m4 back, or remove what is gone permanently ({REMOVE})"
+                "next: install the newer release on m2; bring m3, m4 back online, or remove any server that is \
+                 permanently gone ({REMOVE})"
             )
         );
         let expected = r#"{"level":1,"newest_level":2,"can_finish":false,"masters":[{"id":1,"level":2,"state":"ready","error":null},{"id":2,"level":1,"state":"old","error":null},{"id":3,"level":null,"state":"silent","error":"refused"},{"id":4,"level":2,"state":"silent","error":"gone"}],"servers":[]}"#;
@@ -330,7 +337,7 @@ m4                2  silent: gone
 SERVER  KNOWS LEVEL  STATE
 c1                3  ready
 c2                1  old
-c3                -  silent: it sends no heartbeats
+c3                -  silent: it is not sending heartbeats
 ";
         assert!(render(&mixed).ends_with(expected), "{}", render(&mixed));
         assert!(

@@ -58,7 +58,7 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
         return Ok(());
     }
     context.say(&format!(
-        "restored {} from {of}: {} and {} came back, {} removed into the trash",
+        "restored {} from {of}: {} and {} recovered, {} moved to the trash",
         work.states.newer,
         text::count(work.files, "file"),
         text::count(work.directories, "directory"),

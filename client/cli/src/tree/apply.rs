@@ -56,8 +56,11 @@ pub(crate) async fn change_remote(
 /// Adds advice to errors that options of a command can cure.
 pub(crate) fn with_advice(error: gabion_client::Error) -> Failure {
     Failure::from(error)
-        .advise(ErrorCode::Exists, "replace it with --force, or choose another name")
-        .advise(ErrorCode::NotFound, "make the directories above it too: --parents")
+        .advise(ErrorCode::Exists, "use --force to replace it, or choose another name")
+        .advise(
+            ErrorCode::NotFound,
+            "use --parents to create missing parent directories",
+        )
 }
 
 /// Changes the local `path`, which is `root` or lies below it. `replace` says whether a symlink may replace a file.
@@ -96,7 +99,10 @@ fn remove(path: &Path, step: &Step) -> Result<(), Failure> {
     if !is_alike || found.len() != step.node.length || local::modified_ms(&found) != step.node.modified_ms {
         return Err(Failure::code(
             ErrorCode::Conflict,
-            format!("{} changed since it was listed: left as it is", path.display()),
+            format!(
+                "{} was not removed, because it changed after it was listed",
+                path.display()
+            ),
             "run the same command again",
         ));
     }

@@ -16,10 +16,10 @@ pub(super) fn became_shorter(source: &Path, length: u64, file: &File) -> Option<
     Some(Failure::code(
         ErrorCode::Conflict,
         format!(
-            "cannot upload {}: it became shorter while it was read, {left} bytes instead of {length}",
+            "cannot upload {}: it was truncated from {length} to {left} bytes during the upload",
             source.display()
         ),
-        "upload it again when nothing cuts it",
+        "upload the file again when no other program is writing to it",
     ))
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn require_unchanged(
     if beginning.map_err(wrong)? == Some(stored) {
         if after.len() > before.len() {
             context.say(&format!(
-                "{source} grew while it was read: stored are the {} bytes that it had at first",
+                "{source} grew during the upload; only its original {} bytes were uploaded",
                 before.len()
             ));
         }
@@ -51,7 +51,7 @@ pub(super) async fn require_unchanged(
     }
     Err(Failure::code(
         ErrorCode::Conflict,
-        format!("{source} changed while it was read: what is stored as {target} may mix old and new"),
-        "store it again with --force when nothing writes to it",
+        format!("{source} changed during the upload, so {target} may contain a mix of old and new data"),
+        "upload the file again with --force when no other program is writing to it",
     ))
 }

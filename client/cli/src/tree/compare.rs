@@ -200,16 +200,22 @@ fn difference(local: Option<&Node>, remote: Option<&Node>) -> Option<(Difference
     let word = |node: &Node| records::kind(&node.kind);
     Some(match (local, remote) {
         (None, None) => return None,
-        (Some(local), None) => (Difference::OnlyLocal, format!("a {}, not on the cluster", word(local))),
-        (None, Some(remote)) => (Difference::OnlyRemote, format!("a {}, not here", word(remote))),
+        (Some(local), None) => (
+            Difference::OnlyLocal,
+            format!("a {} that exists only locally", word(local)),
+        ),
+        (None, Some(remote)) => (
+            Difference::OnlyRemote,
+            format!("a {} that exists only on the cluster", word(remote)),
+        ),
         (Some(local), Some(remote)) if local.kind == remote.kind => return None,
         (Some(local), Some(remote)) => match (local.target(), remote.target()) {
             (Some(here), Some(there)) => {
-                let why = format!("a link to {here:?} here, to {there:?} on the cluster");
+                let why = format!("a symlink to {here:?} locally, but to {there:?} on the cluster");
                 (Difference::Target, why)
             }
             _ => {
-                let why = format!("a {} here, a {} on the cluster", word(local), word(remote));
+                let why = format!("a {} locally, but a {} on the cluster", word(local), word(remote));
                 (Difference::Kind, why)
             }
         },
@@ -301,10 +307,14 @@ mod tests {
             .filter_map(|pair| Some((pair.name, pair.verdict.unwrap()?)));
         let found: Vec<_> = found.map(|(name, (difference, why))| (name, difference, why)).collect();
         let expected = [
-            ("b", Difference::Kind, "a file here, a directory on the cluster"),
-            ("c", Difference::Kind, "a directory here, a file on the cluster"),
-            ("d", Difference::OnlyLocal, "a file, not on the cluster"),
-            ("e", Difference::OnlyRemote, "a directory, not here"),
+            ("b", Difference::Kind, "a file locally, but a directory on the cluster"),
+            ("c", Difference::Kind, "a directory locally, but a file on the cluster"),
+            ("d", Difference::OnlyLocal, "a file that exists only locally"),
+            (
+                "e",
+                Difference::OnlyRemote,
+                "a directory that exists only on the cluster",
+            ),
         ];
         assert_eq!(
             found,

@@ -114,7 +114,7 @@ fn is_strangers(link: &Stat, directory: &Stat, user: u32) -> bool {
 
 fn strangers(named: &Path, link: &Path) -> Failure {
     let through = format!(
-        "{} through the link {}, which is another user's in a directory open to all",
+        "{} through the symlink {}, which belongs to another user and is in a world-writable directory",
         named.display(),
         link.display()
     );
@@ -125,10 +125,10 @@ fn socket(named: &Path) -> Failure {
     Failure::code(
         ErrorCode::Exists,
         format!(
-            "cannot write {}: it is a socket, which has no open end",
+            "cannot write {}: it is a socket, which cannot be opened as a file",
             named.display()
         ),
-        "write to standard output (- as the target) and pipe that to a program that connects to it",
+        "use - as the target to write to standard output, and pipe the data to a program that connects to the socket",
     )
 }
 

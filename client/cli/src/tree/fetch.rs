@@ -56,7 +56,7 @@ pub(super) async fn fetch(
         return Err(Failure::code(
             ErrorCode::IsDirectory,
             format!("cannot write {}: it is a directory", named.display()),
-            "move it away, or choose another target",
+            "move it out of the way, or choose another target",
         ));
     }
     // A symlink takes the name even if it leads to nothing.
@@ -87,8 +87,8 @@ pub(super) async fn fetch(
 
 pub(crate) fn not_resumable(target: &str) -> Failure {
     Failure::usage(
-        format!("what was written to {target} cannot be read again, so that no download to it can be resumed"),
-        "leave --resume out, or name a file as the target",
+        format!("cannot resume a download to {target}, because data written there cannot be read back"),
+        "run the command without --resume, or download to a regular file",
     )
 }
 
@@ -107,7 +107,7 @@ async fn fetch_bytes(
     let resumed = reader.resume_file(target, how, progress).await?;
     if resumed.source_changed {
         context.say(&format!(
-            "{source} has changed since it was downloaded in part: fetched from its beginning"
+            "{source} has changed since the partial download, so it was downloaded again from the beginning"
         ));
     }
     Ok(resumed.kept)

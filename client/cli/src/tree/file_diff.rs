@@ -34,7 +34,7 @@ impl FileDiff {
     pub(super) async fn compare(self) -> Result<(Option<(Difference, String)>, bool), Failure> {
         let (here, there) = (&self.here, &self.there);
         if here.length != there.length {
-            let why = format!("{} bytes here, {} on the cluster", here.length, there.length);
+            let why = format!("{} bytes locally, {} on the cluster", here.length, there.length);
             return Ok((Some((Difference::Length, why)), false));
         }
         if self.depth == Depth::Times && here.modified_ms == there.modified_ms {
@@ -45,7 +45,10 @@ impl FileDiff {
             return Ok((self.compare_bytes().await?, self.depth != Depth::Bytes));
         };
         let Some(found) = checksum(&self.local, here.length, &self.bar).await? else {
-            let why = format!("it has become shorter than {} bytes here meanwhile", here.length);
+            let why = format!(
+                "the local file was truncated to less than {} bytes during the comparison",
+                here.length
+            );
             return Ok((Some((Difference::Length, why)), false));
         };
         Ok((differs(found, known), false))
@@ -67,14 +70,14 @@ impl FileDiff {
                 let same = here.iter().zip(&remote).take_while(|(a, b)| a == b).count();
                 return Ok(Some((
                     Difference::Content,
-                    format!("first at byte {}", at + same as u64),
+                    format!("first difference at byte {}", at + same as u64),
                 )));
             }
             at += remote.len() as u64;
             self.bar.advance(remote.len() as u64);
         }
         if at != self.here.length {
-            let why = format!("{} bytes here, {at} on the cluster", self.here.length);
+            let why = format!("{} bytes locally, {at} on the cluster", self.here.length);
             return Ok(Some((Difference::Length, why)));
         }
         Ok(self.there.crc.and_then(|known| differs(local.crc.crc(), known)))
@@ -105,7 +108,7 @@ pub(super) async fn is_same(
 
 fn differs(here: u32, there: u32) -> Option<(Difference, String)> {
     let (shown, known) = (records::crc32(here), records::crc32(there));
-    let why = format!("crc32 {shown} here, {known} on the cluster");
+    let why = format!("crc32 {shown} locally, {known} on the cluster");
     (here != there).then_some((Difference::Checksum, why))
 }
 

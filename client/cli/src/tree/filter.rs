@@ -82,7 +82,9 @@ impl Rule {
         let pattern = text.strip_suffix('/').unwrap_or(text);
         let names = pattern.strip_prefix('/').unwrap_or(pattern);
         if names.split('/').any(|name| matches!(name, "" | "." | "..")) {
-            return Err(format!("{text:?} matches nothing: no name is empty, . or .."));
+            return Err(format!(
+                "the pattern {text:?} can never match, because a path component cannot be empty, \".\" or \"..\""
+            ));
         }
         let scope = if pattern.starts_with('/') {
             Scope::Whole
@@ -116,7 +118,7 @@ fn readings(pattern: &str) -> Result<Vec<Wildcard>, String> {
     }
     let mut after_backslashes = pattern.split(r"\\").flat_map(|part| part.split('\\').skip(1));
     if after_backslashes.any(|rest| rest.starts_with(|c: char| c.is_alphanumeric() || matches!(c, '.' | '_'))) {
-        return Err(r"a \ does not separate directories; write / for that, or \\ to match a \".to_owned());
+        return Err(r"a backslash does not separate directories; use / instead, or \\ to match a backslash".to_owned());
     }
     Ok(vec![escaped, Wildcard::literal(pattern)])
 }

@@ -39,7 +39,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
     };
     let bytes = decoded.as_ref().map_or(bytes, String::as_bytes);
     if bytes.contains(&0) {
-        return Err("it contains NUL bytes; save it as UTF-8 text, with one pattern on each line".to_owned());
+        return Err("it contains NUL bytes; save it as UTF-8 text, with one pattern per line".to_owned());
     }
     // A line ends in LF, CR LF or CR.
     let lines = bytes.split(|byte| *byte == b'\n');
@@ -55,7 +55,7 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> 
     let (pairs, rest) = bytes.as_chunks();
     let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
     let text = text.ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| "it begins as UTF-16 but is not valid; save it as UTF-8".to_owned())
+    text.ok_or_else(|| "it starts with a UTF-16 byte order mark but is not valid UTF-16; save it as UTF-8".to_owned())
 }
 
 fn parse_line(line: &[u8]) -> Result<Vec<Rule>, String> {
@@ -64,7 +64,8 @@ fn parse_line(line: &[u8]) -> Result<Vec<Rule>, String> {
     if matches!(line.trim_ascii_start(), [b'#' | b';', ..]) {
         return Ok(Vec::new());
     }
-    let whole = std::str::from_utf8(line).map_err(|_| "it is not UTF-8; save the file as UTF-8".to_owned())?;
+    let whole =
+        std::str::from_utf8(line).map_err(|_| "the line is not valid UTF-8; save the file as UTF-8".to_owned())?;
     // DOS ends a text file with Ctrl-Z.
     let trimmed = whole.trim_end_matches(|c: char| c.is_whitespace() || c == '\x1a');
     if trimmed.is_empty() {
@@ -92,24 +93,27 @@ fn mistake(line: &str) -> Option<String> {
     };
     let is_quoted = |(open, close)| pattern.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
     let why = if let Some(c) = pattern.chars().find(is_invisible) {
-        return Some(format!("it contains the invisible character U+{:04X}", u32::from(c)));
+        return Some(format!(
+            "the pattern contains the invisible character U+{:04X}",
+            u32::from(c)
+        ));
     } else if pattern.starts_with(char::is_whitespace) {
-        r"the pattern begins with whitespace; remove it, or write \ before it if it is part of the name"
+        r"the pattern begins with whitespace; remove it, or escape it with \ if it is part of the name"
     } else if [" # ", "  #", "\t#", " ; "].iter().any(|mark| pattern.contains(mark)) {
-        r"a comment needs a line of its own; if the # or ; is part of the name, write \ before it"
+        r"a comment must be on its own line; if the # or ; is part of the name, escape it with a backslash"
     } else if [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')]
         .into_iter()
         .any(is_quoted)
     {
-        r"the pattern is quoted; remove the quotes, or write \ before the first if they are part of the name"
+        r"the pattern is quoted; remove the quotes, or escape the first with \ if they are part of the name"
     } else if prefixed.is_some() {
         return None;
     } else if line.starts_with('!') && line != "!" {
-        "a ! does not negate a pattern; write + PATTERN before the patterns that exclude it"
+        "a leading ! does not negate a pattern; to include a file, put + PATTERN before the patterns that exclude it"
     } else if matches!(line, "+" | "-") || line.starts_with("--exclude") || line.starts_with("--include") {
         "write PATTERN or - PATTERN to exclude, and + PATTERN to include"
     } else if is_filter_rule(line) {
-        "the rules of rsync's --filter are not supported; write - PATTERN to exclude, and + PATTERN to include"
+        "rsync's --filter rules are not supported; write - PATTERN to exclude, and + PATTERN to include"
     } else {
         return None;
     };
@@ -174,7 +178,7 @@ mod tests {
     fn lines_that_would_silently_match_nothing_are_refused() {
         for (line, reason) in [
             (&b"!b"[..], "does not negate"),
-            (b"/", "matches nothing"),
+            (b"/", "can never match"),
             (b"  *.tmp", "whitespace"),
             (b"-  *.tmp", "whitespace"),
             (b"*.tmp # scratch files", "comment"),
@@ -188,7 +192,7 @@ mod tests {
             (b"P,s logs", "--filter"),
             (b":- .gitignore", "--filter"),
             (b"build\\cache", "separate directories"),
-            (b"caf\xe9", "not UTF-8"),
+            (b"caf\xe9", "not valid UTF-8"),
             (b"a\xe2\x80\x8b", "U+200B"),
         ] {
             let refused = parse(&[b"a\r\n\r", line].concat()).unwrap_err();

@@ -25,7 +25,7 @@ impl Listing {
             return Err(Failure::code(
                 ErrorCode::InvalidArgument,
                 format!("cannot list {}: it is neither a file nor a directory", root.display()),
-                "name a file or directory",
+                "give a regular file or a directory",
             ));
         }
         // The root itself may be a symlink, because the user named it.
@@ -52,7 +52,7 @@ impl Listing {
                 if is_excluded {
                     listing.exclude(name, is_directory);
                 } else if what.is_target {
-                    listing.skipped.insert(name, "a name that the cluster reserves");
+                    listing.skipped.insert(name, "a reserved name");
                 } else {
                     listing.failures.push((name, local::reserved(&shown)));
                 }

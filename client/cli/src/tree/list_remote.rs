@@ -83,7 +83,9 @@ impl Listing {
 fn leads_back(link: &FsPath, directory: &FsPath) -> Failure {
     Failure::code(
         ErrorCode::Conflict,
-        format!("cannot follow the link {link}: it leads back to {directory}, which holds it"),
-        "take links as links: leave -L out",
+        format!(
+            "cannot follow the symlink {link}: it points to {directory}, which contains it, and would cause a loop"
+        ),
+        "run the command without -L to copy symlinks instead of following them",
     )
 }

@@ -127,8 +127,11 @@ impl Listing {
         };
         Err(Failure::code(
             ErrorCode::InvalidArgument,
-            format!("the pattern {pattern} does not match {name} in {source}: patterns start inside that directory"),
-            format!("match the path inside the directory: /{name}"),
+            format!(
+                "the pattern {pattern} does not match {name} in {source}, because patterns are relative to that \
+                 directory"
+            ),
+            format!("write the pattern relative to the directory: /{name}"),
         ))
     }
 

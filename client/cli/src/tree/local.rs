@@ -24,10 +24,10 @@ pub(crate) fn below(directory: &Path, name: &str) -> Result<PathBuf, Failure> {
         return Err(Failure::code(
             ErrorCode::InvalidPath,
             format!(
-                "the cluster sent the name {name:?}, which could lead out of {}",
+                "the cluster returned the name {name:?}, which could refer to a path outside {}",
                 directory.display()
             ),
-            "rename it on the cluster, or fetch it alone under a name of your choice",
+            "rename it on the cluster, or download it separately under another name",
         ));
     }
     Ok(directory.join(name))
@@ -45,8 +45,8 @@ pub(crate) fn text(path: &Path) -> Result<&str, Failure> {
     path.to_str().ok_or_else(|| {
         Failure::code(
             ErrorCode::InvalidPath,
-            format!("{path:?} cannot be on the cluster: its name is not UTF-8"),
-            "rename it, for example with convmv -t utf8",
+            format!("cannot store {path:?} on the cluster: its name is not valid UTF-8"),
+            "rename it, for example with `convmv -t utf8`",
         )
     })
 }
@@ -56,7 +56,9 @@ pub(crate) fn reserved(path: &impl std::fmt::Display) -> Failure {
     Failure::code(
         ErrorCode::InvalidPath,
         // A list of failures shows only the message, so that names the option.
-        format!("{path} cannot be on the cluster: the name is reserved; skip it with --exclude {SNAPSHOT_DIRECTORY}"),
+        format!(
+            "cannot store {path} on the cluster: the name is reserved; skip it with --exclude {SNAPSHOT_DIRECTORY}"
+        ),
         "to keep its contents, upload it under another name",
     )
 }
@@ -67,24 +69,24 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), Failure> {
     match std::fs::create_dir(path) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => refuse_link(path),
-        Err(error) => Err(Failure::local("make the directory", path.display(), &error)),
+        Err(error) => Err(Failure::local("create the directory", path.display(), &error)),
     }
 }
 
 fn refuse_link(path: &Path) -> Result<(), Failure> {
-    let found = std::fs::symlink_metadata(path).map_err(|error| Failure::local("look at", path.display(), &error))?;
+    let found = std::fs::symlink_metadata(path).map_err(|error| Failure::local("stat", path.display(), &error))?;
     if found.is_dir() {
         return Ok(());
     }
     let what = if found.is_symlink() {
-        "a symbolic link, and what is fetched through it would leave the target"
+        "a symlink, and following it could write files outside the target"
     } else {
         "not a directory"
     };
     Err(Failure::code(
         ErrorCode::NotDirectory,
-        format!("cannot fetch into {}: it is {what}", path.display()),
-        "move it away, or choose another target",
+        format!("cannot download into {}: it is {what}", path.display()),
+        "move it out of the way, or choose another target",
     ))
 }
 
@@ -105,7 +107,7 @@ pub(crate) fn refuse_links_between(root: &Path, path: &Path) -> Result<(), Failu
 /// Creates the symlink `path`. With `replace`, an existing file or symlink is replaced, but never a directory. If a
 /// symlink with the same target exists, nothing is done.
 pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), Failure> {
-    let cannot = |error: io::Error| Failure::local("make the link", path.display(), &error);
+    let cannot = |error: io::Error| Failure::local("create the symlink", path.display(), &error);
     match std::os::unix::fs::symlink(target, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         made => return made.map_err(cannot),
@@ -117,8 +119,11 @@ pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), 
     if found.is_dir() {
         return Err(Failure::code(
             ErrorCode::IsDirectory,
-            format!("cannot make the link {}: a directory is there", path.display()),
-            "move it away, or choose another target",
+            format!(
+                "cannot create the symlink {}: a directory with that name exists",
+                path.display()
+            ),
+            "move it out of the way, or choose another target",
         ));
     }
     if !replace {
@@ -143,10 +148,10 @@ pub(crate) fn link_target(path: &Path) -> Result<String, Failure> {
         Failure::code(
             ErrorCode::InvalidPath,
             format!(
-                "the link {} cannot be on the cluster: its target {target:?} is not UTF-8",
+                "cannot store the symlink {} on the cluster: its target {target:?} is not valid UTF-8",
                 path.display()
             ),
-            "make it anew, after what it stands for was renamed",
+            "give the target a UTF-8 name, then recreate the symlink",
         )
     })
 }
@@ -155,8 +160,8 @@ pub(crate) fn link_target(path: &Path) -> Result<String, Failure> {
 pub(crate) fn exists(target: &Path) -> Failure {
     Failure::code(
         ErrorCode::Exists,
-        format!("cannot write {}: it exists", target.display()),
-        "replace it with --force, or choose another name",
+        format!("cannot write {}: it already exists", target.display()),
+        "use --force to replace it, or choose another name",
     )
 }
 

@@ -50,8 +50,8 @@ pub(crate) fn remote_below(root: &FsPath, name: &str) -> Result<FsPath, Failure>
         .map_err(|error| {
             Failure::code(
                 ErrorCode::InvalidPath,
-                format!("{name:?} cannot be below {root}: {error}"),
-                "give it, or a directory above it, a shorter name",
+                format!("cannot store {name:?} under {root}: {error}"),
+                "shorten its name, or the name of one of its parent directories",
             )
         })
 }

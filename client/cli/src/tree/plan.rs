@@ -217,8 +217,8 @@ impl Plan {
         if let Some(what) = policy.skipped_at(&name) {
             let failure = Failure::code(
                 ErrorCode::Exists,
-                format!("cannot write {name}: what is there is left alone ({what})"),
-                "move it away",
+                format!("cannot write {name}: the existing entry cannot be replaced ({what})"),
+                "move the existing entry out of the way",
             );
             self.failures.push((name, failure));
             return;
@@ -235,16 +235,17 @@ impl Plan {
     /// Adds an entry that is of one kind in the source and of another in the target.
     fn replace(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
         let blocked = policy.skipped_below(&name).filter(|_| target.is_directory());
-        let blocked = blocked.map(|(inner, what)| format!("move {inner} away, which is left alone ({what})"));
+        let blocked = blocked
+            .map(|(inner, what)| format!("move {inner} out of the way, because sync does not delete it ({what})"));
         if !policy.clears || blocked.is_some() {
             let failure = Failure::code(
                 ErrorCode::Exists,
                 format!(
-                    "{name} is a {} in the source and a {} in the target",
+                    "{name} is a {} in the source but a {} in the target",
                     records::kind(&source.kind),
                     records::kind(&target.kind)
                 ),
-                blocked.unwrap_or_else(|| "remove it from the target, or let sync do it: --delete".to_owned()),
+                blocked.unwrap_or_else(|| "remove it from the target, or run `gabion sync` with --delete".to_owned()),
             );
             self.decided.insert(name.clone(), Decision::Kept);
             self.failures.push((name, failure));
@@ -275,10 +276,10 @@ impl Plan {
         let below = || {
             policy
                 .skipped_below(&name)
-                .map(|(inner, what)| format!("it holds {inner} ({what})"))
+                .map(|(inner, what)| format!("it contains {inner} ({what})"))
         };
         if let Some(why) = in_source.or_else(below) {
-            self.notes.push(format!("left alone {name}: {why}"));
+            self.notes.push(format!("not removing {name}: {why}"));
             return;
         }
         let (act, why) = match self.decision_above(&name) {

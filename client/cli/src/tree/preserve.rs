@@ -70,7 +70,10 @@ impl SkippedMetadata {
             note(format_args!("warning: {what}"));
         }
         if self.more > 0 {
-            note(format_args!("warning: and {} more of the kind", self.more));
+            note(format_args!(
+                "warning: {} more similar warnings were omitted",
+                self.more
+            ));
         }
         Err(Failure::Told {
             exit_code: failure::PARTIAL,
@@ -166,10 +169,7 @@ fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, V
     let mut names = vec![0; ATTRIBUTES_BYTES_MAX];
     let length = rustix::fs::listxattr(path, &mut *names).unwrap_or_else(|error| {
         if error != rustix::io::Errno::NOTSUP {
-            losses.add(format!(
-                "the attributes of {} cannot be listed: {error}",
-                path.display()
-            ));
+            losses.add(format!("cannot list the attributes of {}: {error}", path.display()));
         }
         0
     });
@@ -177,7 +177,7 @@ fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, V
     for name in names.filter(|name| name.starts_with(OF_USERS.as_bytes())) {
         let Ok(text) = std::str::from_utf8(name) else {
             losses.add(format!(
-                "an attribute of {} has a name that is not UTF-8",
+                "skipped an attribute of {}, because its name is not valid UTF-8",
                 path.display()
             ));
             continue;
@@ -189,7 +189,7 @@ fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, V
                 attributes.push((text.to_owned(), value));
             }
             Err(error) => losses.add(format!(
-                "the attribute {text} of {} cannot be read: {error}",
+                "cannot read the attribute {text} of {}: {error}",
                 path.display()
             )),
         }
@@ -231,7 +231,7 @@ pub(super) async fn preserve(
             Ok(found) => fetched.extend(found),
             Err(failure) if failure.concerns_all() => return Err(failure),
             Err(failure) => losses.add(format!(
-                "the attributes of {} are not kept: {}",
+                "cannot preserve the attributes of {}: {}",
                 route.target,
                 failure.line()
             )),
@@ -279,7 +279,7 @@ async fn store(
         match client.change_attributes(remote, change).await.map_err(Failure::from) {
             Ok(_) => {}
             Err(failure) if failure.concerns_all() => return Err(failure),
-            Err(failure) => losses.add(format!("the {what} of {remote} is not kept: {}", failure.line())),
+            Err(failure) => losses.add(format!("cannot preserve the {what} of {remote}: {}", failure.line())),
         }
     }
     if (here.mode, here.modified) != (there.mode, there.modified) {
@@ -345,14 +345,16 @@ fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut 
     let found = match std::fs::symlink_metadata(path) {
         Ok(found) => found,
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            return losses.add(format!("the attributes of {shown} are not kept: {error}"));
+            return losses.add(format!("cannot preserve the attributes of {shown}: {error}"));
         }
         // The file could not be fetched, which was reported already.
         Err(_) => return,
     };
     // Another program has put something else there meanwhile. Its metadata is not changed, and no symlink is followed.
     if found.is_symlink() != wanted.is_link {
-        losses.add(format!("{shown} became something else meanwhile: it is left as it is"));
+        losses.add(format!(
+            "cannot preserve the attributes of {shown}: another program replaced it during the download"
+        ));
         return;
     }
     let is_owned = set_owner(path, &found, &wanted.attributes, people, losses);
@@ -365,12 +367,12 @@ fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut 
         }
         for (name, value) in extended {
             if let Err(error) = rustix::fs::lsetxattr(path, name, value, XattrFlags::empty()) {
-                losses.add(format!("the attribute {name} of {shown} is not kept: {error}"));
+                losses.add(format!("cannot preserve the attribute {name} of {shown}: {error}"));
             }
         }
         let refused = if is_owned { 0 } else { SET_ID_BITS };
         if let Err(error) = rustix::fs::chmod(path, Mode::from_raw_mode(wanted.mode & BITS & !refused)) {
-            losses.add(format!("the mode of {shown} is not kept: {error}"));
+            losses.add(format!("cannot preserve the mode of {shown}: {error}"));
         }
     }
     local::set_modified_exactly(path, wanted.modified);
@@ -393,7 +395,7 @@ fn set_owner(
     ] {
         let set = match names.number(name) {
             _ if name.is_empty() => continue,
-            None => Err("there is none of that name on this machine".to_owned()),
+            None => Err("that name does not exist on this machine".to_owned()),
             Some(number) if number == present => continue,
             Some(number) => {
                 let uid = (what == "owner").then(|| Uid::from_raw(number));
@@ -402,7 +404,7 @@ fn set_owner(
             }
         };
         if let Err(why) = set {
-            losses.add(format!("the {what} {name} of {shown} is not kept: {why}"));
+            losses.add(format!("cannot preserve the {what} {name} of {shown}: {why}"));
             is_owned = false;
         }
     }

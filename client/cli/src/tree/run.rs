@@ -139,7 +139,7 @@ pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) ->
     if runner.done.tally.is_clean() {
         removed += runner.change(plan.of(Act::Remove).rev()).await;
     } else if plan.of(Act::Remove).next().is_some() {
-        context.say("nothing was removed, because not everything went well before");
+        context.say("skipped all deletions because of earlier errors");
     }
     runner.done.removed = removed;
     drop(unlocked);
@@ -270,15 +270,22 @@ async fn transfer(
             if is_barred(&local, barred) {
                 return Err(Failure::code(
                     ErrorCode::NotDirectory,
-                    format!("cannot write {}: a directory above it was refused", local.display()),
-                    "see the refusal of the directory",
+                    format!(
+                        "cannot write {}: one of its parent directories could not be created",
+                        local.display()
+                    ),
+                    "fix the error that was reported for that directory",
                 ));
             }
             let route = (remote.clone(), local.clone());
             let fetching = fetch::fetch(context.clone(), route, options.clone(), bar(&remote));
             (local, remote, tokio::spawn(fetching))
         }
-        (source, target) => return Err(Failure::defect(format!("no bytes move from {source} to {target}"))),
+        (source, target) => {
+            return Err(Failure::defect(format!(
+                "cannot transfer data from {source} to {target}"
+            )));
+        }
     };
     let (entry, kept_bytes) = moving.await.map_err(Failure::defect)??;
     let replicas = match entry.degraded && is_stored {

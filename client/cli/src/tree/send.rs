@@ -52,7 +52,7 @@ pub(super) async fn send(
                     "cannot resume an upload of {}: it can be read only once",
                     source.display()
                 ),
-                "leave --resume out, or name a file",
+                "run the command without --resume, or upload a regular file",
             ));
         }
         create.mode = FILE_MODE;
@@ -137,7 +137,7 @@ async fn send_bytes(
     let (entry, resumed) = stored.map_err(with_advice)?;
     if resumed.source_changed {
         context.say(&format!(
-            "{} has changed since it was uploaded in part: sent from its beginning",
+            "{} has changed since the partial upload, so it was uploaded again from the beginning",
             source.display()
         ));
     }

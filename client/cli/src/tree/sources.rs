@@ -59,7 +59,7 @@ impl Sources {
             return Err(Failure::code(
                 ErrorCode::NotDirectory,
                 format!("cannot {} into {target}: it is not a directory", sources.verb()),
-                "name a directory as the target",
+                "give a directory as the target",
             ));
         }
         if is_directory.is_none() && must_be_directory {
@@ -81,8 +81,8 @@ impl Sources {
     pub(crate) fn require_recursive(&self, source: &Place) -> Result<(), Failure> {
         let help = match self.target {
             _ if self.taking.is_recursive => return Ok(()),
-            Place::Local(_) => "fetch it with all it holds: -r",
-            Place::Cluster(_) => "store it with all it holds: -r",
+            Place::Local(_) => "use -r to download the directory and its contents",
+            Place::Cluster(_) => "use -r to upload the directory and its contents",
         };
         let what = format!("cannot {} {source}: it is a directory", self.verb());
         Err(Failure::code(ErrorCode::IsDirectory, what, help))
@@ -140,10 +140,13 @@ impl Sources {
                     "cannot {} {source}: a pattern excludes the directory itself",
                     self.verb()
                 ),
-                format!("change the pattern, or name only the contents: {}", label(source, ".")),
+                format!(
+                    "change the pattern, or give only the directory's contents as the source: {}",
+                    label(source, ".")
+                ),
             ));
         }
-        self.plan.notes.push(format!("skipped {source}: excluded"));
+        self.plan.notes.push(format!("skipped {source}: excluded by a pattern"));
         Ok(())
     }
 }

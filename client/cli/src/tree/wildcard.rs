@@ -35,7 +35,12 @@ impl Wildcard {
             let token;
             (token, rest) = match rest {
                 [] => return Ok(Self(tokens)),
-                [b'\\'] => return Err(r"it ends in a \; separate directories with /, and write \\ for a \".to_owned()),
+                [b'\\'] => {
+                    return Err(
+                        r"it ends with a backslash; separate directories with /, and use \\ to match a backslash"
+                            .to_owned(),
+                    );
+                }
                 [b'\\', byte, rest @ ..] => (Token::Byte(*byte), rest),
                 [b'*', b'*', ..] => {
                     let stars = rest.iter().take_while(|byte| **byte == b'*').count();
@@ -130,10 +135,10 @@ fn set(mut text: &[u8], is_negated: bool) -> Result<(Token, &[u8]), String> {
 /// Splits the next member of a set from `text`.
 fn member(text: &[u8]) -> Result<(u8, &[u8]), String> {
     match text.strip_prefix(b"\\").unwrap_or(text).split_first() {
-        None => Err(r"a [ is not closed; write \[ to match a bracket".to_owned()),
+        None => Err(r"it has an unclosed [; use \[ to match a literal bracket".to_owned()),
         Some((byte, rest)) if byte.is_ascii() => Ok((*byte, rest)),
         Some(_) => {
-            Err(r"[…] can hold only ASCII characters; write a pattern for each one, or \[ for a bracket".to_owned())
+            Err(r"[…] can contain only ASCII characters; use separate patterns, or \[ for a literal bracket".to_owned())
         }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result
     if writer.last_master().is_some() {
         check_state_is_complete(context).await?;
     }
-    let mut failure = Failure::defect("the cluster has no master");
+    let mut failure = Failure::defect("the cluster has no masters");
     for master in masters_in_order(&status, writer.last_master()) {
         match context
             .until_stopped(back_up(context, &writer, master, status.applied))
@@ -64,10 +64,10 @@ async fn check_state_is_complete(context: &Context) -> Result<(), Failure> {
         Some(finding) => Err(Failure::code(
             ErrorCode::Conflict,
             format!(
-                "no backup is made, because the earlier ones may still be needed: {}",
+                "refusing to create a backup, because it could displace earlier backups that you may still need: {}",
                 text::printable(&finding.summary)
             ),
-            "complete the recovery first (see `gabion admin health`), or back up into an empty directory",
+            "complete the recovery first (see `gabion admin health`), or back up to an empty directory",
         )),
     }
 }
@@ -156,7 +156,8 @@ async fn finish(
             .map_err(|error| is_complete(error.into()))?;
     } else {
         context.say(
-            "note: health cannot warn about an old backup until the upgrade is finished: gabion admin upgrade status",
+            "note: `gabion admin health` cannot warn you about outdated backups until the upgrade is finished; see \
+             `gabion admin upgrade status`",
         );
     }
     if arguments.printing.output != Format::Table {
@@ -167,7 +168,7 @@ async fn finish(
         removed => format!("; removed {}", text::count(removed as u64, "old backup")),
     };
     context.say(&format!(
-        "made backup {number} from m{} at log index {}: {}, of which {} were copied{removed}",
+        "created backup {number} from m{} at log index {}: {} in total, {} newly copied{removed}",
         record.master,
         record.index,
         text::size(record.bytes),

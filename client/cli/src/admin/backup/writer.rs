@@ -62,7 +62,7 @@ impl BackupWriter {
         let is_server = ["identity", "disk.id"].iter().any(|name| path.join(name).exists());
         if is_server || (directory.files().exists() && !directory.manifests().exists()) {
             let message = format!("{} is in use for something other than backups", path.display());
-            return Err(Failure::usage(message, "name a new or empty directory"));
+            return Err(Failure::usage(message, "choose a new or empty directory"));
         }
         create_directory(path)?;
         let lock_path = directory.lock_path();
@@ -72,7 +72,7 @@ impl BackupWriter {
             TryLockError::WouldBlock => Failure::code(
                 ErrorCode::Busy,
                 format!("another process is writing or reading a backup in {}", path.display()),
-                "wait until it has ended",
+                "wait for that process to finish, then try again",
             ),
         })?;
         create_directory(&directory.manifests())?;
@@ -86,7 +86,7 @@ impl BackupWriter {
         {
             return Err(Failure::code(
                 ErrorCode::WrongCluster,
-                format!("{} holds the backups of another cluster, {other}", path.display()),
+                format!("{} contains backups of another cluster ({other})", path.display()),
                 "use a separate directory for each cluster",
             ));
         }
@@ -114,8 +114,9 @@ impl BackupWriter {
         }
         Err(Failure::code(
             ErrorCode::Conflict,
-            "the masters have an older state than the last backup, so no backup is made",
-            "they may run on old copies of their directories, or a restore has replaced them; see: gabion admin health",
+            "refusing to create a backup, because the masters' metadata is older than the last backup",
+            "the masters may be running on outdated copies of their directories, or may have been restored; check \
+             `gabion admin health`",
         ))
     }
 
@@ -177,7 +178,8 @@ impl BackupWriter {
                 Ok(manifest) => needed.extend(manifest.files.iter().map(|file| file.sha256)),
                 Err(error) => {
                     say(&format!(
-                        "note: no files are removed, because backup {number} may need them: {error}"
+                        "note: skipped the cleanup of unused files, because the manifest of backup {number} cannot be \
+                         read: {error}"
                     ));
                     return Ok(old.len());
                 }

@@ -79,7 +79,7 @@ fn specific_alerts() -> Vec<Alert> {
     vec![
         Alert {
             query: "max by (job) (gabion_raft_leading{$job}) < 1 or absent(gabion_raft_leading{$job})".to_owned(),
-            summary: "No master leads, or Prometheus does not reach the one that does.",
+            summary: "The masters have no leader, or Prometheus cannot reach the leader.",
             ..Alert::of_finding("NoLeader", &checks::NO_LEADER, 1)
         },
         Alert::of_finding("ChunksMissing", &checks::CHUNKS_MISSING, 2),
@@ -100,30 +100,31 @@ fn specific_alerts() -> Vec<Alert> {
             "gabion_raft_applied_index{$job} < on (job) group_left max by (job) (gabion_raft_applied_index{$job} offset 2m)",
             5,
             "{{ $labels.server }} is more than two minutes behind the other masters.",
-            "It cannot stand in for one that fails. Check its disk, and its network to the leader.",
+            "It cannot take over if another master fails. Check its disk and its network connection to the leader.",
         ),
         Alert::warning(
             "LeaderChanges",
             // A rolling restart of three masters takes up to three.
             "max by (job) (increase(gabion_raft_leader_changes_total{$job}[15m])) >= 4",
             1,
-            "The leader has changed four times within 15 minutes.",
-            "Each change stalls clients. Check the masters' disks, their memory, and the network between them.",
+            "The leader has changed at least four times in 15 minutes.",
+            "Each change of leader stalls clients. Check the masters' disks and memory, and the network between them.",
         ),
         Alert::warning(
             "LogSlow",
             "histogram_quantile(0.99, rate(gabion_raft_sync_duration_seconds_bucket{$job}[5m])) > 0.1",
             10,
-            "One in a hundred syncs of the log of {{ $labels.server }} takes more than 0.1 s.",
-            "Changes wait for these syncs. Give the master's directory an SSD of its own.",
+            "The 99th percentile of the Raft log sync time on {{ $labels.server }} is above 0.1 s.",
+            "Every metadata change waits for these syncs. Put the master's directory on a dedicated SSD.",
         ),
         Alert::warning(
             "ScrapeFailed",
             "up{$job} == 0 unless on (job) (gabion_chunkservers{$job, state!=\"alive\"} > 0 \
              or gabion_health{$job, code=\"MASTER_DOWN\"} == 1)",
             15,
-            "Prometheus gets no metrics from {{ $labels.server }}.",
-            "If it runs, check its settings `http` and `http_token_file`. If it was removed, run `gabion admin monitoring` again.",
+            "Prometheus cannot scrape {{ $labels.server }}.",
+            "If the server is running, check its `http` and `http_token_file` settings. If it was removed, run `gabion \
+             admin monitoring` again.",
         ),
     ]
 }
@@ -146,8 +147,8 @@ pub(super) fn rules(job: &str) -> String {
             query: findings(&format!("severity=\"{}\", code!~\"{covered}\"", severity.name())),
             minutes,
             severity,
-            summary: "The cluster has the finding {{ $labels.code }}.",
-            description: "`gabion admin health --detail` says what it means and what to do.".to_owned(),
+            summary: "The health finding {{ $labels.code }} is active.",
+            description: "Run `gabion admin health --detail` for an explanation and the next steps.".to_owned(),
             code: None,
         });
     }

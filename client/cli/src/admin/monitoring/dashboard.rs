@@ -30,7 +30,7 @@ const FIGURES: [[&str; 4]; 6] = [
         r#"max(gabion_chunkservers{$job, state="lost"})"#,
     ],
     [
-        "Chunks short of replicas",
+        "Under-replicated chunks",
         "short",
         "orange",
         "max(gabion_under_replicated_chunks{$job})",
@@ -55,7 +55,7 @@ enum Curve {
 #[rustfmt::skip]
 const GRAPHS: [(&str, &str, Curve, &str, &str); 18] = [
     ("Findings", "none", Curve::AboveZero, "gabion_health", "code"),
-    ("Chunks by good replicas", "short", Curve::AboveZero, "gabion_chunks", "replicas"),
+    ("Chunks by number of intact replicas", "short", Curve::AboveZero, "gabion_chunks", "replicas"),
     ("Background work", "short", Curve::Max, "gabion_background_orders", "kind"),
     ("Read", "binBps", Curve::Rate, "gabion_chunkserver_read_bytes_total", "purpose"),
     ("Written", "binBps", Curve::Rate, "gabion_disk_written_bytes_total", "server"),

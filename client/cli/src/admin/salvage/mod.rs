@@ -66,15 +66,16 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
     report.finish(&|line| context.say(line))?;
     for (server, why) in &report.totals.incomplete_servers {
         note(format_args!(
-            "warning: chunks that only {server} holds may be missing: {why}"
+            "warning: chunks that are stored only on {server} may be missing: {why}"
         ));
     }
     let has_files = tally.done > 0;
     tally.finish("file", "salvaged", &mut |line| note(line))?;
     if report.totals.waiting_files > 0 {
         let files = text::count(report.totals.waiting_files, "file");
-        let message = format!("{files} cannot be salvaged yet, because the masters still count an upload as open");
-        let help = "run the same command again when its lease has ended, which takes a minute by default";
+        let message =
+            format!("{files} cannot be salvaged yet, because the masters still consider the upload to be in progress");
+        let help = "run the same command again after the upload's lease has expired, which takes a minute by default";
         return Err(Failure::code(ErrorCode::Conflict, message, help));
     }
     match has_files && !arguments.apply {
@@ -87,13 +88,13 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
 async fn check_cluster(context: &Context, arguments: &Salvage) -> Result<(), Failure> {
     let level = context.operator.status().await?.level;
     if level < LEVEL_SALVAGE {
-        let message = format!("salvage needs feature level {LEVEL_SALVAGE}, and the cluster has level {level}");
-        let help = "update all servers, then run: gabion admin upgrade finish --apply";
+        let message = format!("salvage requires feature level {LEVEL_SALVAGE}, but the cluster is at level {level}");
+        let help = "upgrade all servers, then run `gabion admin upgrade finish --apply`";
         return Err(Failure::code(ErrorCode::WrongVersion, message, help));
     }
-    let (to, help) = (&arguments.to, "name a new or existing directory with --to");
+    let (to, help) = (&arguments.to, "pass a new or existing directory to --to");
     if to.is_in_snapshot() {
-        let message = format!("cannot salvage into {to}: a snapshot never changes");
+        let message = format!("cannot salvage into {to}: snapshots are read-only");
         return Err(Failure::code(ErrorCode::ReadOnly, message, help));
     }
     if context.find(to).await?.is_some_and(|entry| !entry.is_directory()) {
@@ -110,8 +111,8 @@ fn check_servers(scanner: &Scanner<'_>, arguments: &Salvage) -> Result<(), Failu
     }
     let problems = scanner.problems.iter().map(|(server, why)| format!("{server} ({why})"));
     let problems = problems.collect::<Vec<_>>().join(", ");
-    let message = format!("cannot salvage, because not all replicas could be listed on {problems}");
-    let help = "bring the chunkservers and their disks back, or salvage without them: add --force";
+    let message = format!("cannot salvage, because these chunkservers did not list all their replicas: {problems}");
+    let help = "bring these chunkservers and their disks back online, or add --force to salvage without them";
     Err(Failure::code(ErrorCode::Unreachable, message, help))
 }
 
@@ -151,7 +152,7 @@ async fn salvage_all(
 
 /// Lists the failures of a run that has not tried all files, and returns its error.
 fn stopped_early(tally: Tally) -> Failure {
-    note("stopped before all files were tried; remove the cause, then run the same command again");
+    note("stopped before all files were processed; fix the errors below, then run the same command again");
     let listed = tally.finish("file", "salvaged", &mut |line| note(line));
     listed.err().unwrap_or_else(Failure::interrupted)
 }

@@ -32,30 +32,36 @@ impl Note {
 
     fn texts(self) -> (&'static str, &'static str) {
         match self {
-            Self::Extra => ("extra", "it holds chunks whose place is unknown, one after the other"),
-            Self::Incomplete => ("incomplete", "the write was not finished, or its last chunks are lost"),
-            Self::Damaged => ("damaged", "a chunk is left out because all its replicas are damaged"),
-            Self::Gaps => ("gaps", "some ranges read as zeros; they were holes, or they are lost"),
+            Self::Extra => (
+                "extra",
+                "the file is a concatenation of chunks whose original positions are unknown",
+            ),
+            Self::Incomplete => ("incomplete", "the write did not finish, or its last chunks are lost"),
+            Self::Damaged => ("damaged", "a chunk was left out because all its replicas are damaged"),
+            Self::Gaps => (
+                "gaps",
+                "some ranges read as zeros, because they were holes or their data is lost",
+            ),
             Self::Guessed => (
                 "guessed",
-                "chunks without hints competed for a place, so some may be misplaced",
+                "several chunks without hints could belong at the same position, so some may be misplaced",
             ),
             Self::Edited => (
                 "edited",
-                "writes overlap; they were applied in the order of the writers' clocks",
+                "some writes overlap, and were applied in the order of the writers' timestamps",
             ),
             Self::Appended => ("appended", "appended records may be out of order or appear twice"),
             Self::FromBackup => (
                 "from-backup",
-                "it includes bytes of the file that the masters still know",
+                "the file includes data from the version that the masters still have",
             ),
             Self::EndUnknown => (
                 "end-unknown",
-                "nothing records its length, so it may have been longer or shorter",
+                "the original length was not recorded, so the file may have been longer or shorter",
             ),
             Self::ReplicasDiffer => (
                 "replicas-differ",
-                "the replicas of a chunk differ; the majority was taken",
+                "the replicas of a chunk differ, and the version that most of them have was used",
             ),
             Self::Superseded => ("superseded", "a newer file was written to the same path"),
         }

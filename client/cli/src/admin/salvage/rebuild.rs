@@ -75,7 +75,7 @@ impl Rebuilder<'_> {
     pub(super) async fn salvage(&self, ino: Ino, file: FoundFile) -> Result<Option<(Plan, Vec<FsPath>)>, Failure> {
         let plan = self.plan(ino, file).await?;
         let to = &self.arguments.to;
-        let too_long = || Failure::usage(format!("the path {to} is too long"), "choose a shorter one with --to");
+        let too_long = || Failure::usage(format!("the path {to} is too long"), "pass a shorter path to --to");
         let unfinished = plan.unfinished_paths(to).map_err(|_| too_long())?;
         let mut lengths = Vec::new();
         for path in unfinished.iter().flatten() {
@@ -117,11 +117,14 @@ impl Rebuilder<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        let message = format!("no name is free for inode {} in {}", plan.ino, self.arguments.to);
+        let message = format!(
+            "cannot find an unused name for inode {} in {}",
+            plan.ino, self.arguments.to
+        );
         Err(Failure::code(
             ErrorCode::Exists,
             message,
-            "choose an empty directory with --to",
+            "pass an empty directory to --to",
         ))
     }
 

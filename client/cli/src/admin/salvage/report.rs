@@ -132,7 +132,8 @@ impl<'a> Report<'a> {
                 say(&format!("  {} ({}): {}", note.word(), files(*count), note.meaning()));
             }
             say(
-                "Chunks do not record whether their file was committed, renamed or deleted, so such files come back too.",
+                "Chunks do not record whether their file was committed, renamed or deleted, so the results can include \
+                 unfinished and deleted files, and files under their old names.",
             );
         }
         if totals.unreadable_files > 0 {

@@ -57,14 +57,14 @@ fn judge(plan: &ServerPlan) -> Drain {
     }
     if is_gone && plan.last > 0 {
         let chunks = text::count(plan.last, "chunk");
-        let reason = format!("it is down, and has the only replica of {chunks}");
-        return blocked(ErrorCode::Unreachable, reason, "start it again");
+        let reason = format!("it is down, and holds the only replica of {chunks}");
+        return blocked(ErrorCode::Unreachable, reason, "start the chunkserver again");
     }
     let (others, wanted) = (plan.others.len() as u64, u64::from(plan.wanted_max));
     if others < wanted {
         let (wanted, others) = (text::count(wanted, "replica"), text::count(others, "other chunkserver"));
-        let reason = format!("some of its chunks need {wanted}, and {others} can take one");
-        let help = "start or add a chunkserver, or lower the number of replicas with gabion setrep";
+        let reason = format!("some of its chunks need {wanted}, but only {others} can store a replica");
+        let help = "start or add a chunkserver, or lower the replica count with `gabion setrep`";
         return blocked(ErrorCode::TooFewServers, reason, help);
     }
     if plan.bytes_free < plan.chunk_bytes_max {
@@ -72,7 +72,7 @@ fn judge(plan: &ServerPlan) -> Drain {
         return blocked(
             ErrorCode::NoSpace,
             reason,
-            "add a chunkserver or a disk, or remove files",
+            "add a chunkserver or a disk, or delete files",
         );
     }
     Drain::Running
@@ -108,12 +108,12 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
         let obstacle = match judge(&plan) {
             Drain::Done => {
                 context.say(&format!(
-                    "{name} is drained; to remove it: gabion admin server remove {word} --apply"
+                    "{name} is drained; to remove it, run `gabion admin server remove {word} --apply`"
                 ));
                 return Ok(());
             }
             Drain::Cancelled => {
-                let help = format!("to drain it: gabion admin server drain {word} --apply --wait");
+                let help = format!("to drain it, run `gabion admin server drain {word} --apply --wait`");
                 return Err(Failure::code(
                     ErrorCode::Conflict,
                     format!("{name} is not being drained"),
@@ -134,11 +134,12 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
             Some(_) if blocked_since.get_or_insert(asked).elapsed() < context.timeout => {}
             Some(Obstacle { code, reason, help }) => {
                 let help = format!(
-                    "{help}. The drain then continues; to wait for it: gabion admin server drain {word} --wait"
+                    "{help}. The drain then resumes automatically; to wait for it, run `gabion admin server drain \
+                     {word} --wait`"
                 );
                 return Err(Failure::code(
                     code,
-                    format!("the drain of {name} cannot end: {reason}"),
+                    format!("the drain of {name} cannot finish: {reason}"),
                     help,
                 ));
             }
@@ -154,14 +155,14 @@ async fn stuck_repair(context: &Context) -> Option<Obstacle> {
     Some(Obstacle {
         code: ErrorCode::Busy,
         reason: text::printable(&finding.summary).into_owned(),
-        help: "correct what gabion admin health --detail reports",
+        help: "fix the problems that `gabion admin health --detail` reports",
     })
 }
 
 fn progress(plan: &ServerPlan) -> String {
     if plan.needed == 0 {
         let left = text::count(plan.chunks + plan.unsettled, "replica");
-        return format!("all chunks are copied; {left} left to delete, or still being written");
+        return format!("all chunks have been copied; waiting for {left} to be deleted or to finish being written");
     }
     let (left, size) = (text::count(plan.chunks, "chunk"), text::size(plan.bytes));
     format!("{left} left ({size}), {} still to copy", plan.needed)

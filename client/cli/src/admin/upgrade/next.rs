@@ -176,7 +176,7 @@ impl StepRecord {
             action: "restart",
             command: Some(command),
             message: format!(
-                "restart {role} {}. Install the new release on {}, then run there",
+                "restart {role} {}. Install the new release on {}, then run this command on that machine",
                 server.name, server.host
             ),
             ..about(server)
@@ -194,8 +194,10 @@ impl StepRecord {
             Step::Finish => Self {
                 action: "finish",
                 command: Some("gabion admin upgrade finish --apply"),
-                message: "all servers run the new release. Finish the upgrade when you no longer want to go back"
-                    .to_owned(),
+                message:
+                    "all servers run the new release. Once you are sure that you will not need to roll back, finish \
+                     the upgrade"
+                        .to_owned(),
                 ..Self::default()
             },
             Step::Done => Self {
@@ -209,7 +211,7 @@ impl StepRecord {
             },
             Step::Wait(obstacle) => Self {
                 action: "wait",
-                message: format!("the upgrade must wait: {}", reason(obstacle)),
+                message: format!("the upgrade cannot continue yet: {}", reason(obstacle)),
                 ..match obstacle {
                     Obstacle::Server(server) => about(server),
                     Obstacle::Counting | Obstacle::Repair(_) => Self::default(),
@@ -222,7 +224,7 @@ impl StepRecord {
 fn reason(obstacle: Obstacle<'_>) -> String {
     match obstacle {
         Obstacle::Server(Server { name, host, state, .. }) => match state {
-            State::Down => format!("{name} on {host} does not answer"),
+            State::Down => format!("{name} on {host} is not responding"),
             State::CatchingUp => format!("{name} is still catching up with the leader"),
             State::DiskFailed => format!("{name} has a failed or missing disk"),
             State::Ready => format!("{name} has not reported its version yet"),
@@ -236,17 +238,20 @@ fn advice(obstacle: Obstacle<'_>) -> String {
     const WAIT: &str = "gabion admin upgrade next --wait 10m";
     match obstacle {
         Obstacle::Server(Server { state: State::Down, .. }) => format!(
-            "if it is starting, wait for it: {WAIT}. Otherwise start it, or remove it if it is gone permanently ({})",
+            "if the server is starting, wait for it with `{WAIT}`. Otherwise start it, or remove it if it is \
+             permanently gone ({})",
             super::REMOVE
         ),
         Obstacle::Server(Server {
             state: State::DiskFailed,
             ..
-        }) => "mount or replace the disk (gabion admin disk list), or continue without it: \
-               gabion admin health mute DISK_FAILED --for 1d"
+        }) => "mount or replace the disk (see `gabion admin disk list`); to continue without it, run `gabion admin \
+               health mute DISK_FAILED --for 1d`"
             .to_owned(),
-        Obstacle::Repair(_) => format!("wait for the repair: {WAIT}. If it does not end, see: gabion admin health"),
-        Obstacle::Server(_) | Obstacle::Counting => format!("wait for it: {WAIT}"),
+        Obstacle::Repair(_) => {
+            format!("wait for the repair with `{WAIT}`. If it does not finish, check `gabion admin health`")
+        }
+        Obstacle::Server(_) | Obstacle::Counting => format!("wait until the cluster is ready with `{WAIT}`"),
     }
 }
 
@@ -256,13 +261,13 @@ fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
     let has_single_replicas = overview.chunks.groups.iter().any(|group| group.wanted == 1);
     match step {
         Step::RestartMaster(_) if voters < 3 => {
-            Some("with fewer than three masters, clients have to wait until this one is back")
+            Some("with fewer than three masters, clients have to wait until this master has restarted")
         }
         Step::RestartChunkserver(_) if has_single_replicas => {
             Some("files with a single replica cannot be read while their chunkserver restarts")
         }
         Step::RestartChunkserver(_) if overview.fleet.alive < 3 => {
-            Some("with fewer than three chunkservers, writes have to wait until this one is back")
+            Some("with fewer than three chunkservers, writes have to wait until this chunkserver has restarted")
         }
         _ => None,
     }
