@@ -31,7 +31,7 @@ pub(crate) fn start(arguments: &[OsString]) -> Result<u8, Failure> {
         let code = status.code().and_then(|code| u8::try_from(code).ok());
         code.ok_or_else(|| io::Error::other(status.to_string()))
     };
-    wait().map_err(|error| Failure::local("start", "the process of the mount", &error))
+    wait().map_err(|error| Failure::local("start", "the background mount process", &error))
 }
 
 /// Sends standard error to `log`, if there is one. The child also leaves its terminal, and lets its parent end.

@@ -60,7 +60,7 @@ impl Context {
             return Err(Failure::code(
                 ErrorCode::NotDirectory,
                 format!("cannot mount {directory}: it is a file"),
-                "mount the directory that holds it",
+                "mount its parent directory instead",
             ));
         }
         let root = match path.is_in_snapshot() {

@@ -25,7 +25,7 @@ pub(crate) fn by_name(error: Error) -> Errno {
         _ if error.is_permission_denied() => Errno::EACCES,
         _ => Errno::EIO,
     };
-    tracing::warn!(code = error.code().name(), error = ?error.to_string(), "a request fails with {unusual}");
+    tracing::warn!(code = error.code().name(), error = ?error.to_string(), "request failed with {unusual}");
     unusual
 }
 

@@ -85,7 +85,8 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
             _ => {
                 return Err(Failure::usage(
                     format!("cannot mount: unknown option {option:?}"),
-                    "the options are those of `gabion mount --help` without their dashes; join masters with +",
+                    "use the options from `gabion mount --help` without the leading dashes, and separate master \
+                     addresses with +",
                 ));
             }
         };

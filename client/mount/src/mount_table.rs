@@ -117,7 +117,7 @@ impl OwnMount {
     pub(crate) fn widen_read_ahead(&self) {
         let Some(entry) = &self.entry else { return };
         if let Err(error) = std::fs::write(format!("/sys/class/bdi/{}/read_ahead_kb", entry.device), "1024") {
-            tracing::debug!(%error, "the kernel's read-ahead stays as it is");
+            tracing::debug!(%error, "failed to increase the kernel's read-ahead");
         }
     }
 
@@ -151,7 +151,7 @@ pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool) -> Result<(), Failure> {
         return Err(Failure::code(
             ErrorCode::NotFound,
             format!("cannot unmount {shown}: Gabion is not mounted there"),
-            "see where it is: findmnt -t fuse.gabion",
+            "list the Gabion mounts with `findmnt -t fuse.gabion`",
         ));
     }
     remove_top(&path, is_lazy)?;
@@ -183,7 +183,9 @@ fn remove_top(path: &Path, is_lazy: bool) -> Result<(), Failure> {
     Err(Failure::code(
         ErrorCode::Conflict,
         format!("cannot unmount {shown}: {why}"),
-        format!("end the programs that use it (fuser -vm {shown}), or let them finish with --lazy"),
+        format!(
+            "stop the programs that are using it (`fuser -vm {shown}` lists them), or use --lazy to let them finish"
+        ),
     ))
 }
 
@@ -207,8 +209,8 @@ fn require_unserved(path: &Path) -> Result<Option<Entry>, Failure> {
     match gabion_on_top(path) {
         Some(_) if !is_dead(path) => Err(Failure::code(
             ErrorCode::Exists,
-            format!("cannot mount at {}: Gabion is mounted there already", path.display()),
-            format!("unmount it first: gabion umount {}", path.display()),
+            format!("cannot mount at {}: Gabion is already mounted there", path.display()),
+            format!("unmount it first with `gabion umount {}`", path.display()),
         )),
         dead => Ok(dead),
     }

@@ -34,7 +34,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .worker_threads(process::byte_threads())
         .enable_all()
         .build()
-        .map_err(|error| Failure::local("start", "the runtime", &error))?;
+        .map_err(|error| Failure::local("start", "the async runtime", &error))?;
     let context = Arc::new(runtime.block_on(Context::connect(arguments, &directory))?);
     let filesystem = Arc::new(Filesystem::new(Arc::clone(&context)));
     runtime.spawn(Arc::clone(&filesystem).sweep());
@@ -58,7 +58,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Failure::code(
             ErrorCode::LocalFile,
             format!("cannot mount at {}: {}", mountpoint.display(), error.to_string().trim()),
-            "a mount needs /dev/fuse; users other than root also need the package fuse3 and a directory of their own",
+            "mounting requires /dev/fuse; users other than root also need the fuse3 package and must own the mount \
+             point",
         )
     })?;
     let mount = claim.into_mount(device);
@@ -92,7 +93,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
         let stored = filesystem.finish().await;
         // A failure leaves a dead mount, as a crash does: a supervisor restarts the mount after both.
-        stored.map_err(|errno| Failure::local("store", "what was written last", &errno.into()))?;
+        stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
         served.map_err(|error| Failure::local("serve", mountpoint.display(), &error))?;
         if is_restart { Ok(()) } else { mount.unmount() }
     });

@@ -201,7 +201,9 @@ impl AsyncFilesystem for Requests {
             | InitFlags::FUSE_HANDLE_KILLPRIV_V2
             | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
         let added = config.add_capabilities(needed | welcome & config.capabilities());
-        added.map_err(|missing| io::Error::other(format!("the kernel lacks {missing:?}")))?;
+        added.map_err(|missing| {
+            io::Error::other(format!("the kernel does not support the FUSE capabilities {missing:?}"))
+        })?;
         config
             .set_max_write(PACKET_BYTES as u32)
             .expect("a megabyte is allowed");

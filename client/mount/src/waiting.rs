@@ -40,7 +40,7 @@ pub(crate) async fn killable<T>(
 pub(crate) async fn limited<T>(wait: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     let limit = wait.saturating_mul(2).saturating_add(Duration::from_secs(30));
     tokio::time::timeout(limit, work).await.unwrap_or_else(|_| {
-        tracing::warn!(?limit, "a request has waited in vain");
+        tracing::warn!(?limit, "request timed out");
         Err(Errno::EIO)
     })
 }

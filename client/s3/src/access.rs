@@ -91,7 +91,7 @@ impl Gatekeeper {
         self.keys.find(name).await.map_err(from_cluster)?.ok_or_else(|| {
             s3_error!(
                 InvalidAccessKeyId,
-                "There is no such access key. `gabion serve s3 keys list` shows those that exist."
+                "The access key does not exist. Run `gabion serve s3 keys list` to list the keys."
             )
         })
     }
@@ -124,7 +124,7 @@ impl S3Access for Gatekeeper {
         if key.bucket.is_some() && operation == "DeleteBucket" {
             return Err(s3_error!(
                 AccessDenied,
-                "An access key that is limited to a bucket cannot delete it."
+                "An access key that is limited to one bucket cannot delete that bucket."
             ));
         }
         let has_document = WITH_DOCUMENT.contains(&operation);
@@ -142,7 +142,7 @@ impl S3Access for Gatekeeper {
         let Ok(Ok(permit)) = tokio::time::timeout(self.wait, turn).await else {
             return Err(s3_error!(
                 SlowDown,
-                "The gateway runs as many requests as its --memory allows."
+                "The gateway is already handling as many requests as its --memory option allows. Try again later."
             ));
         };
         request.state.permit.get_or_init(|| permit);

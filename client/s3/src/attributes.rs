@@ -122,7 +122,8 @@ pub(crate) fn for_metadata(headers: &HeaderMap) -> S3Result<Vec<AttributeChange>
     {
         return Err(s3_error!(
             MetadataTooLarge,
-            "An object may have {USER_BYTES_MAX} bytes of user metadata, and {HEADERS_BYTES_MAX} of other headers."
+            "The metadata is too large. An object can have at most {USER_BYTES_MAX} bytes of user metadata and \
+             {HEADERS_BYTES_MAX} bytes of other headers."
         ));
     }
     let stored = stored.into_iter().filter(|(_, value)| !value.is_empty());
@@ -156,8 +157,8 @@ pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
         {
             return Err(s3_error!(
                 InvalidTag,
-                "An object may have {TAGS_MAX} tags, with different keys of 1 to {TAG_NAME_CHARS_MAX} printable \
-                 characters and values of up to {TAG_VALUE_CHARS_MAX}."
+                "An object can have at most {TAGS_MAX} tags. Keys must be unique and have 1 to {TAG_NAME_CHARS_MAX} \
+                 printable characters, and values can have up to {TAG_VALUE_CHARS_MAX}."
             ));
         }
     }

@@ -29,9 +29,13 @@ pub(crate) async fn create(bucket: &Bucket) -> S3Result {
     {
         Err(error) if error.is_already_exists() => Err(match bucket.lookup(&bucket.path).await? {
             Some(found) if !found.entry.is_directory() => {
-                s3_error!(BucketAlreadyExists, "{} exists and is no directory.", bucket.path)
+                s3_error!(
+                    BucketAlreadyExists,
+                    "{} already exists and is not a directory.",
+                    bucket.path
+                )
             }
-            _ => s3_error!(BucketAlreadyOwnedByYou, "The bucket {} exists already.", bucket.name),
+            _ => s3_error!(BucketAlreadyOwnedByYou, "The bucket {} already exists.", bucket.name),
         }),
         created => created.map(drop).map_err(from_cluster),
     }
@@ -49,7 +53,7 @@ pub(crate) async fn list(
         _ => {
             return Err(s3_error!(
                 InvalidArgument,
-                "max-buckets must be 1 to {PAGE_BUCKETS_MAX}."
+                "max-buckets must be between 1 and {PAGE_BUCKETS_MAX}."
             ));
         }
     };

@@ -61,7 +61,7 @@ impl Algorithm {
             let known = Self::ALL.map(Self::name).join(", ");
             s3_error!(
                 NotImplemented,
-                "The checksum {name:?} is not supported: use one of {known}."
+                "The checksum algorithm {name:?} is not supported. Use one of {known}."
             )
         })
     }
@@ -164,7 +164,7 @@ impl Checksum {
             true => Ok(()),
             false => Err(s3_error!(
                 BadDigest,
-                "The {} of what arrived is {}, not {:?}.",
+                "The {} checksum of the received data is {}, but the request specified {:?}.",
                 self.algorithm.name(),
                 self.value,
                 sent.value
@@ -205,7 +205,7 @@ impl Verifier {
     pub(crate) fn new(headers: &HeaderMap, required: Option<Algorithm>) -> S3Result<Self> {
         let sent_md5 = headers.get("content-md5").map(|value| {
             let md5 = BASE64_STANDARD.decode(value).ok().filter(|md5| md5.len() == 16);
-            md5.ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 must be 16 bytes in base64."))
+            md5.ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 must be a base64-encoded 16-byte digest."))
         });
         let sent = Checksum::from_headers(headers)?;
         let trailer = header(headers, "x-amz-trailer")
@@ -267,7 +267,7 @@ impl Verifier {
         if self.needs_trailer != trailer.is_some() {
             return Err(s3_error!(
                 InvalidRequest,
-                "The body does not end with the checksum that x-amz-trailer names."
+                "The checksum trailer of the body does not match the x-amz-trailer header."
             ));
         }
         let checksum = self.hasher.map(|(algorithm, hasher)| algorithm.finish(*hasher));
@@ -307,7 +307,7 @@ impl Scheme {
             Some(kind) => {
                 return Err(s3_error!(
                     InvalidRequest,
-                    "{} has no checksum type {kind:?}.",
+                    "{} does not support the checksum type {kind:?}.",
                     algorithm.name()
                 ));
             }

@@ -55,7 +55,7 @@ impl ChunkSplitter {
     pub(crate) fn finish(&self) -> S3Result {
         match self.state == State::Trailer {
             true => Ok(()),
-            false => Err(s3_error!(IncompleteBody, "The body ends before its last chunk.")),
+            false => Err(s3_error!(IncompleteBody, "The body ended before its final chunk.")),
         }
     }
 
@@ -123,7 +123,7 @@ fn parse_header(line: &[u8]) -> Option<(u64, bool)> {
 fn malformed() -> S3Error {
     s3_error!(
         InvalidRequest,
-        "The body is not in the aws-chunked encoding that its headers announce."
+        "The headers specify aws-chunked encoding, but the body is not valid in that encoding."
     )
 }
 

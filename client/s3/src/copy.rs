@@ -41,7 +41,7 @@ impl Source {
             _ => {
                 return Err(s3_error!(
                     NotImplemented,
-                    "The source of a copy must be BUCKET/KEY, without a version."
+                    "The copy source must have the form BUCKET/KEY, without a version ID."
                 ));
             }
         };
@@ -161,7 +161,7 @@ async fn update_in_place(
     let updated = bucket.names().update(path, change).await;
     updated.map_err(|error| match error.code() {
         ErrorCode::NotFound | ErrorCode::PreconditionFailed => {
-            s3_error!(SlowDown, "The object was changed meanwhile. Try again.")
+            s3_error!(SlowDown, "The object was modified during the request. Try again.")
         }
         _ => from_cluster(error),
     })

@@ -61,7 +61,7 @@ pub(crate) async fn delete(store: &Store, bucket: &str, key: &str, etags: Option
         path
     };
     if let Err(error) = objects::remove_empty_parents(&bucket.client, &bucket.path, removed).await {
-        tracing::warn!(%error, "cannot remove the empty directories of a deleted object");
+        tracing::warn!(%error, "failed to remove the empty parent directories of a deleted object");
     }
     Ok(())
 }
@@ -73,7 +73,10 @@ pub(crate) async fn delete_many(
     removal: Removal,
 ) -> S3Result<DeleteObjectsOutput> {
     if !(1..=KEYS_MAX).contains(&input.delete.objects.len()) {
-        return Err(s3_error!(MalformedXML, "A request deletes 1 to {KEYS_MAX} keys."));
+        return Err(s3_error!(
+            MalformedXML,
+            "A delete request must list between 1 and {KEYS_MAX} keys."
+        ));
     }
     let bucket = &input.bucket;
     store.bucket(bucket)?.require().await?;
@@ -110,7 +113,7 @@ async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, rem
     {
         return Err(s3_error!(
             NotImplemented,
-            "Versions, and conditions on size or time, are not supported."
+            "Deleting by version ID, size or modification time is not supported."
         ));
     }
     if named.key.is_empty() {

@@ -104,7 +104,7 @@ impl<'a> Destination<'a> {
                         Some(_) => Err(error),
                         None => Err(Error::new(
                             ErrorCode::Busy,
-                            "the upload was completed or aborted meanwhile",
+                            "the upload was completed or aborted by another request",
                         )),
                     }
                 }
@@ -115,7 +115,7 @@ impl<'a> Destination<'a> {
         if moved.is_err()
             && let Err(error) = store::optional(names.delete(staged, ChangeOptions::default()).await)
         {
-            tracing::warn!(%error, "cannot delete a staged object");
+            tracing::warn!(%error, "failed to delete a staged object");
         }
         moved
     }
@@ -133,7 +133,7 @@ impl<'a> Destination<'a> {
         } else if !found.entry.is_directory() {
             Some(format!("{:?} is a symlink", path.as_str()))
         } else if found.attribute(DIRECTORY_MARKER).is_some() {
-            Some("the same key with a slash at its end exists".to_owned())
+            Some("the same key already exists with a trailing slash".to_owned())
         } else {
             let removed = empty_directories::remove(bucket, path, found.entry.ino, WithQuota::Keep).await;
             removed.map_err(from_cluster)?
@@ -184,7 +184,7 @@ impl<'a> Destination<'a> {
             }
             Err(s3_error!(
                 SlowDown,
-                "Other requests keep changing the directories of this key. Try again."
+                "Concurrent requests keep changing the parent directories of this key. Try again."
             ))
         };
         let published = Box::pin(attempts).await;
@@ -192,7 +192,7 @@ impl<'a> Destination<'a> {
             && has_created_parent
             && let Err(error) = objects::remove_empty_parents(&bucket.client, &bucket.path, path).await
         {
-            tracing::warn!(%error, "cannot remove the empty directories of a refused object");
+            tracing::warn!(%error, "failed to remove the empty parent directories after a failed write");
         }
         published
     }
@@ -248,7 +248,7 @@ async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<P
         (Some(etags), None) => conditions::if_match(&object.require().await?, etags).map(Some),
         _ => Err(s3_error!(
             NotImplemented,
-            "A write takes either If-Match, or If-None-Match with the value *."
+            "A write supports either If-Match or If-None-Match: *, but not both."
         )),
     }
 }
@@ -256,6 +256,6 @@ async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<P
 pub(crate) fn directory_with_bytes() -> S3Error {
     s3_error!(
         InvalidArgument,
-        "A key that ends in a slash is a directory, and cannot hold bytes."
+        "A key that ends with a slash is a directory, and cannot contain data."
     )
 }

@@ -6,10 +6,10 @@ use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 use s3s::{HttpResponse, S3Error, S3ErrorCode, StdError, s3_error};
 
-pub(crate) const BUCKET_NAME_RULE: &str =
-    "A bucket's name has 3 to 63 lower-case letters, digits, dots and hyphens, and a letter or digit at both ends.";
+pub(crate) const BUCKET_NAME_RULE: &str = "A bucket name must consist of 3 to 63 lowercase letters, digits, dots and \
+                                           hyphens, and must begin and end with a letter or digit.";
 pub(crate) const KEY_RULE: &str =
-    "Objects are files: the keys a and a/b cannot both exist, and no key leads over a symlink.";
+    "Objects are stored as files, so the keys a and a/b cannot both exist, and a key cannot pass through a symlink.";
 
 /// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only what may pass
 /// has one.
@@ -59,7 +59,7 @@ pub(crate) fn custom(code: &'static str, status: StatusCode, message: impl Into<
 
 /// Returns the error for an object or part that is longer than the `free` bytes of a quota.
 pub(crate) fn over_quota(free: u64) -> S3Error {
-    quota_exceeded(format!("The bucket's quota leaves room for only {free} bytes."))
+    quota_exceeded(format!("The bucket's quota has only {free} bytes left."))
 }
 
 fn quota_exceeded(message: String) -> S3Error {
@@ -67,7 +67,10 @@ fn quota_exceeded(message: String) -> S3Error {
 }
 
 pub(crate) fn precondition_failed() -> S3Error {
-    s3_error!(PreconditionFailed, "A condition of the request does not hold.")
+    s3_error!(
+        PreconditionFailed,
+        "At least one of the preconditions you specified did not hold."
+    )
 }
 
 /// Returns the response that reports `error`.
@@ -104,13 +107,16 @@ pub(crate) fn complete(answer: &mut HttpResponse, path: &str, id: &str, region: 
 fn explain(code: &str) -> &'static str {
     match code {
         "SignatureDoesNotMatch" => {
-            "The signature is wrong. Check the secret key, and that no proxy changes host or path."
+            "The signature does not match. Check your secret key, and make sure that no proxy changes the host or the \
+             path."
         }
         "InvalidBucketName" => BUCKET_NAME_RULE,
         "KeyTooLongError" => "A key may have at most 1024 bytes.",
-        "InvalidURI" => "Path and query must be percent-encoded UTF-8.",
-        "MalformedXML" | "MissingRequestBodyError" => "The body is not the XML that this operation takes.",
-        _ => "The request cannot be carried out.",
+        "InvalidURI" => "The path and the query string must be percent-encoded UTF-8.",
+        "MalformedXML" | "MissingRequestBodyError" => {
+            "The request body is missing, or is not valid XML for this operation."
+        }
+        _ => "The request could not be completed.",
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn is_aws_chunked(headers: &HeaderMap) -> bool {
 pub(crate) fn body_length(headers: &HeaderMap) -> S3Result<Option<u64>> {
     let length = header(headers, "x-amz-decoded-content-length").or_else(|| header(headers, "content-length"));
     let length = length.map(str::parse).transpose();
-    length.map_err(|_| s3_error!(InvalidArgument, "The length of the body is not a number."))
+    length.map_err(|_| s3_error!(InvalidArgument, "The content length is not a valid number."))
 }
 
 /// Returns the decoded names and values of the query.

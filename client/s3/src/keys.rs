@@ -82,9 +82,11 @@ impl KeyStore {
         let path = self.directory.join(name)?;
         match self.client.at(Ino::ROOT).create_empty(&path, options, change).await {
             Err(error) if error.is_already_exists() => {
-                let error = WireError::new(ErrorCode::Exists, format!("the access key {name} exists already"));
+                let error = WireError::new(ErrorCode::Exists, format!("the access key {name} already exists"));
                 Err(error
-                    .help(format!("`gabion serve s3 keys show {name}` prints it"))
+                    .help(format!(
+                        "choose another name, or print the existing key with `gabion serve s3 keys show {name}`"
+                    ))
                     .into())
             }
             created => created.map(drop),
@@ -116,7 +118,7 @@ impl KeyStore {
 
     fn missing(&self, name: &str) -> Error {
         let message = format!("there is no access key {name} in {}", self.directory);
-        let help = "`gabion serve s3 keys list` shows those that exist, `gabion serve s3 keys add NAME` makes one";
+        let help = "list the keys with `gabion serve s3 keys list`, or create one with `gabion serve s3 keys add NAME`";
         WireError::new(ErrorCode::NotFound, message).help(help).into()
     }
 }

@@ -85,7 +85,7 @@ pub fn main() -> ExitCode {
     let Arguments { command, serve, common } = Arguments::parse();
     // A thread for each core: unlike other clients, a gateway computes the MD5 of every byte that it stores.
     let ended = tokio::runtime::Runtime::new()
-        .map_err(|error| Failure::local("start", "the runtime", &error))
+        .map_err(|error| Failure::local("start", "the async runtime", &error))
         .and_then(|runtime| match command {
             Some(Command::Keys(keys)) => runtime.block_on(keys_command::run(&common, keys)),
             None => runtime.block_on(serve_command::run(&common, serve)),

@@ -42,7 +42,7 @@ impl Selection {
         encoding: Option<&EncodingType>,
     ) -> S3Result<Self> {
         if encoding.is_some_and(|encoding| encoding.as_str() != EncodingType::URL) {
-            return Err(s3_error!(InvalidArgument, "The only encoding-type is url."));
+            return Err(s3_error!(InvalidArgument, "The only supported encoding-type is url."));
         }
         Ok(Self {
             prefix: prefix.unwrap_or_default(),
@@ -71,7 +71,7 @@ impl Selection {
 /// Returns the length of a page for which a client has `asked`. Fails with `InvalidArgument` if that is negative.
 pub(crate) fn page_limit(asked: Option<i32>) -> S3Result<usize> {
     usize::try_from(asked.unwrap_or(PAGE_MAX).min(PAGE_MAX))
-        .map_err(|_| s3_error!(InvalidArgument, "The length of a page cannot be negative."))
+        .map_err(|_| s3_error!(InvalidArgument, "The maximum number of results cannot be negative."))
 }
 
 /// Returns the number of the part after which a page begins. Fails with `InvalidArgument` if `asked` is negative.
@@ -146,7 +146,7 @@ pub(crate) async fn list_v2(bucket: &Bucket, input: ListObjectsV2Input) -> S3Res
                 .decode(token)
                 .ok()
                 .and_then(|key| String::from_utf8(key).ok());
-            key.ok_or_else(|| s3_error!(InvalidArgument, "The continuation token is not one of this service."))?
+            key.ok_or_else(|| s3_error!(InvalidArgument, "The continuation token is not valid."))?
         }
     };
     let page = page(
@@ -189,7 +189,7 @@ pub(crate) async fn list_versions(
     if !version_marker.is_empty() && (version_marker != VERSION_ID || key_marker.is_empty()) {
         return Err(s3_error!(
             InvalidArgument,
-            "A version-id-marker must be {VERSION_ID}, and needs a key-marker."
+            "The version-id-marker must be {VERSION_ID}, and can only be used with a key-marker."
         ));
     }
     let page = page(bucket, &selection, &key_marker, Some(owner())).await?;

@@ -96,7 +96,7 @@ pub(crate) async fn copy_part(
         Some(_) => {
             return Err(s3_error!(
                 InvalidArgument,
-                "The range must be bytes=FIRST-LAST, within the {length} bytes of the source."
+                "The range must have the form bytes=FIRST-LAST, and must be within the source object's {length} bytes."
             ));
         }
     };
@@ -221,14 +221,14 @@ async fn join(
     {
         return Err(s3_error!(
             EntityTooSmall,
-            "Each part but the last must have at least {part_bytes_min} bytes."
+            "Every part except the last must be at least {part_bytes_min} bytes long."
         ));
     }
     let length = whole.len();
     if header(headers, "x-amz-mp-object-size").is_some_and(|sent| sent.parse() != Ok(length)) {
         return Err(s3_error!(
             InvalidRequest,
-            "The parts have {length} bytes, unlike x-amz-mp-object-size."
+            "The parts add up to {length} bytes, which does not match x-amz-mp-object-size."
         ));
     }
     let sent = Checksum::from_headers(headers)?;
@@ -247,8 +247,12 @@ async fn join(
     // Combining thousands of CRCs would hold up other requests.
     let digests = tokio::task::spawn_blocking(move || checksums::join(&contents, scheme)).await;
     let digests = digests.map_err(S3Error::internal_error)?;
-    let digests =
-        digests.ok_or_else(|| s3_error!(InvalidPart, "A part lacks the checksum that the object is to have."))?;
+    let digests = digests.ok_or_else(|| {
+        s3_error!(
+            InvalidPart,
+            "A part was uploaded without the checksum that this upload requires."
+        )
+    })?;
     if let (Some(checksum), Some(sent)) = (&digests.checksum, &sent) {
         checksum.verify(sent)?;
     }
@@ -273,12 +277,15 @@ struct Parts {
 /// Returns the parts that a client has `listed`. Fails if they are out of order, or not the ones that are stored.
 async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result<Parts> {
     if listed.is_empty() {
-        return Err(s3_error!(MalformedXML, "An upload needs at least one part."));
+        return Err(s3_error!(
+            MalformedXML,
+            "A multipart upload must have at least one part."
+        ));
     }
     if !listed.is_sorted_by(|left, right| left.part_number < right.part_number) {
         return Err(s3_error!(
             InvalidPartOrder,
-            "Parts must be listed in ascending order, each once."
+            "Parts must be listed in ascending order, without duplicates."
         ));
     }
     let mut parts = Parts::default();
@@ -302,7 +309,7 @@ async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result
         if !has_checksums || part.e_tag.is_none_or(|etag| etag.value() != digests.etag) {
             return Err(s3_error!(
                 InvalidPart,
-                "Part {number} has another ETag or checksum than the one listed."
+                "The ETag or checksum listed for part {number} does not match the uploaded part."
             ));
         }
         parts.whole.append(file.entry.crc, file.entry.length);

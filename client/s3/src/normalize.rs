@@ -106,7 +106,7 @@ pub(crate) fn add_query_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result 
         if headers.insert(name, value.clone()).is_some_and(|sent| sent != value) {
             return Err(s3_error!(
                 InvalidRequest,
-                "The header {name} contradicts the parameter with the same name."
+                "The header {name} conflicts with the query parameter of the same name."
             ));
         }
     }

@@ -44,7 +44,7 @@ pub(crate) async fn get(
             }
             "StorageClass" => output.storage_class = Some(StorageClass::from_static(StorageClass::STANDARD)),
             "ObjectSize" => output.object_size = Some(attributes::length(&found) as i64),
-            name => return Err(s3_error!(InvalidArgument, "An object has no attribute {name:?}.")),
+            name => return Err(s3_error!(InvalidArgument, "{name:?} is not a valid object attribute.")),
         }
     }
     Ok(output)

@@ -17,7 +17,10 @@ const BYTES_MAX: usize = 4096;
 pub(crate) fn check_part_number(number: i32) -> S3Result<i32> {
     match number {
         1..=PARTS_MAX => Ok(number),
-        _ => Err(s3_error!(InvalidArgument, "Parts have the numbers 1 to {PARTS_MAX}.")),
+        _ => Err(s3_error!(
+            InvalidArgument,
+            "The part number must be between 1 and {PARTS_MAX}."
+        )),
     }
 }
 

@@ -62,7 +62,7 @@ impl Payload {
         if payload.length.is_none() && !request.headers.contains_key(TRANSFER_ENCODING) {
             return Err(s3_error!(
                 MissingContentLength,
-                "Send a Content-Length, or Transfer-Encoding: chunked."
+                "The request must have a Content-Length header or use Transfer-Encoding: chunked."
             ));
         }
         payload.limit(BYTES_MAX, too_large)?;
@@ -193,9 +193,12 @@ impl Payload {
             self.crc.update(bytes);
         }
         match self.length {
-            Some(length) if self.bytes_read > length || (bytes.is_none() && self.bytes_read < length) => Err(
-                s3_error!(IncompleteBody, "The body does not have the announced {length} bytes."),
-            ),
+            Some(length) if self.bytes_read > length || (bytes.is_none() && self.bytes_read < length) => {
+                Err(s3_error!(
+                    IncompleteBody,
+                    "The body does not match its declared length of {length} bytes."
+                ))
+            }
             _ if self.bytes_read > self.bytes_max => Err((self.too_long)(self.bytes_max)),
             _ => Ok(bytes),
         }
@@ -208,5 +211,8 @@ impl Payload {
 }
 
 fn too_large(bytes_max: u64) -> S3Error {
-    s3_error!(EntityTooLarge, "A request may carry at most {bytes_max} bytes.")
+    s3_error!(
+        EntityTooLarge,
+        "The request body cannot be larger than {bytes_max} bytes."
+    )
 }

@@ -94,7 +94,7 @@ fn describe(object: &Metadata, request: &Verified, part: Option<i32>) -> S3Resul
         (Some(_), Some(_)) => {
             return Err(s3_error!(
                 InvalidRequest,
-                "A request cannot name both a range and a part."
+                "A request cannot specify both a range and a part number."
             ));
         }
     };
@@ -124,7 +124,7 @@ fn override_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result {
         let is_named = |name: &&str| parameter.strip_prefix("response-") == Some(*name) && *name != REDIRECT_HEADER;
         if let Some(name) = STORED_HEADERS.into_iter().find(is_named) {
             let value = HeaderValue::from_bytes(text.as_bytes())
-                .map_err(|_| s3_error!(InvalidArgument, "{parameter} cannot hold control characters."))?;
+                .map_err(|_| s3_error!(InvalidArgument, "{parameter} cannot contain control characters."))?;
             headers.insert(name, value);
         }
     }
@@ -135,7 +135,10 @@ fn override_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result {
 fn select_range(range: dto::Range, length: u64) -> S3Result<Range<u64>> {
     let Ok(selected) = range.check(length) else {
         let headers = HeaderMap::from_iter([(CONTENT_RANGE, value(format!("bytes */{length}"))?)]);
-        let error = s3_error!(InvalidRange, "The object has {length} bytes.");
+        let error = s3_error!(
+            InvalidRange,
+            "The requested range is not satisfiable. The object has {length} bytes."
+        );
         return Err(with_headers(error, headers));
     };
     Ok(selected)
@@ -151,7 +154,10 @@ fn select_part(object: &Metadata, number: i32, headers: &mut HeaderMap) -> S3Res
     }
     let sizes = sizes.unwrap_or_else(|| vec![attributes::length(object)]);
     let size = sizes.get(index).ok_or_else(|| {
-        let message = format!("The last part of the object has the number {}.", sizes.len());
+        let message = format!(
+            "The requested part does not exist. The object's last part is number {}.",
+            sizes.len()
+        );
         errors::custom("InvalidPartNumber", StatusCode::RANGE_NOT_SATISFIABLE, message)
     })?;
     let start = sizes[..index].iter().sum();

@@ -41,7 +41,7 @@ impl SpentSignatures {
         match self.last_second(signature) {
             Some(last) if now.as_secs() > last => Err(s3_error!(
                 AccessDenied,
-                "A request with this signature was carried out before. To repeat it, sign it anew."
+                "A request with this signature has already been processed. To repeat the request, sign it again."
             )),
             _ => Ok(()),
         }

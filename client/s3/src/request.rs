@@ -64,7 +64,7 @@ pub(crate) fn guard_body(head: &Parts, body: Incoming, timeout: Duration, state:
             }
             Err(error) => {
                 *state.body_error.lock() = Some(error);
-                Err(StdError::from("the body was refused"))
+                Err(StdError::from("the request body was rejected"))
             }
         }
     });
@@ -105,11 +105,11 @@ impl BodyReader {
         let bytes = match tokio::time::timeout(self.timeout.saturating_sub(self.waited), self.body.frame()).await {
             Ok(None) => return Ok(None),
             Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
-            Ok(Some(Err(error))) => return Err(s3_error!(IncompleteBody, "The body was broken off: {error}.")),
+            Ok(Some(Err(error))) => return Err(s3_error!(IncompleteBody, "The request body was cut off: {error}.")),
             Err(_) => {
                 return Err(s3_error!(
                     RequestTimeout,
-                    "Less than {PROGRESS_BYTES_MIN} bytes arrived in {:?}.",
+                    "The request timed out, because fewer than {PROGRESS_BYTES_MIN} bytes arrived in {:?}.",
                     self.timeout
                 ));
             }

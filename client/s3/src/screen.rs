@@ -15,7 +15,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("x-amz-copy-source-server-side-encryption", "Server-side encryption"),
     ("x-amz-object-lock-", "Object Lock"),
     ("x-amz-bucket-object-lock-", "Object Lock"),
-    ("x-amz-grant-", "Access by ACL"),
+    ("x-amz-grant-", "Access control with ACLs"),
     ("x-amz-write-offset-bytes", "Appending to an object"),
     ("x-amz-if-match-", "A condition on size or time"),
 ];
@@ -35,7 +35,7 @@ pub(crate) fn check(head: &Parts, region: Option<&str>) -> S3Result {
     {
         return Err(s3_error!(
             NotImplemented,
-            "Uploads from HTML forms are not supported: use a presigned PUT."
+            "Uploads from HTML forms are not supported. Use a presigned PUT instead."
         ));
     }
     let (credential, signed_headers) = signature_scope(head)?;
@@ -84,21 +84,21 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
         // Clients recognise the first two sentences, which are S3's.
         return Err(s3_error!(
             InvalidRequest,
-            "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. \
-             In boto3, that is Config(signature_version=\"s3v4\")."
+            "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. In boto3, \
+             set Config(signature_version=\"s3v4\")."
         ));
     }
     let scope = match (authorization, in_query("X-Amz-Signature")) {
         (None, None) => {
             return Err(s3_error!(
                 AccessDenied,
-                "The request is not signed. `gabion serve s3 keys show` prints an access key."
+                "The request is not signed. Run `gabion serve s3 keys show` to get an access key."
             ));
         }
         (Some(_), Some(_)) => {
             return Err(s3_error!(
                 InvalidArgument,
-                "Both the URL and a header have a signature."
+                "The request has a signature in both the URL and the Authorization header. Use only one."
             ));
         }
         (Some(text), None) => {
@@ -113,7 +113,7 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
             if seconds.is_none_or(|seconds| seconds > EXPIRES_SECONDS_MAX) {
                 return Err(s3_error!(
                     AuthorizationQueryParametersError,
-                    "X-Amz-Expires must be at most {EXPIRES_SECONDS_MAX} seconds, which is a week."
+                    "X-Amz-Expires must be a number of seconds no greater than {EXPIRES_SECONDS_MAX} (one week)."
                 ));
             }
             in_query("X-Amz-Credential").zip(in_query("X-Amz-SignedHeaders"))
@@ -122,7 +122,7 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
     scope.ok_or_else(|| {
         s3_error!(
             InvalidRequest,
-            "A signature needs one Credential and one list of SignedHeaders."
+            "The signature must have exactly one Credential and one list of SignedHeaders."
         )
     })
 }
@@ -130,7 +130,9 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
 /// Fails if the header or parameter `name`, in lower case, asks for a feature that the gateway lacks.
 fn check_supported(name: &str, value: &str) -> S3Result {
     let feature = match name {
-        "x-amz-acl" if !matches!(value, "" | "private") && !value.starts_with("bucket-owner-") => Some("Access by ACL"),
+        "x-amz-acl" if !matches!(value, "" | "private") && !value.starts_with("bucket-owner-") => {
+            Some("Access control with ACLs")
+        }
         "versionid" if !matches!(value, "" | "null") => Some("Versioning"),
         _ if value.is_empty() || value.eq_ignore_ascii_case("false") => None,
         _ => UNSUPPORTED
@@ -141,7 +143,7 @@ fn check_supported(name: &str, value: &str) -> S3Result {
     feature.map_or(Ok(()), |feature| {
         Err(s3_error!(
             NotImplemented,
-            "{feature} is not supported: leave out {name:?}."
+            "{feature} is not supported. Remove {name:?} from the request."
         ))
     })
 }

@@ -58,14 +58,14 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     );
     gabion_protocol::service::notify_ready();
     let stopped = server.run(listener, process::stop_requested()).await;
-    stopped.map_err(|error| Failure::local("watch for", "signals", &error))
+    stopped.map_err(|error| Failure::local("listen for", "signals", &error))
 }
 
 /// Returns the failure for an address that cannot be bound. Its exit code tells a supervisor whether to try again: a port
 /// may become free, and an address may appear once the network is up.
 fn cannot_listen(address: &str, error: &io::Error) -> Failure {
     let message = format!("cannot listen on {address}: {error}");
-    let help = "name a free address of this machine with --listen HOST:PORT";
+    let help = "use --listen HOST:PORT to choose an address on this machine that is not in use";
     match error.kind() {
         io::ErrorKind::InvalidInput | io::ErrorKind::PermissionDenied => Failure::usage(message, help),
         io::ErrorKind::AddrInUse => Failure::code(ErrorCode::Busy, message, help),
@@ -77,7 +77,7 @@ fn cannot_listen(address: &str, error: &io::Error) -> Failure {
 async fn announce(common: &Common, serve: &Serve, mut address: SocketAddr, keys: &KeyStore) -> Result<(), Failure> {
     let first_key = store::optional(keys.find(FIRST_KEY).await)?;
     if !address.ip().is_loopback() {
-        tracing::warn!(%address, "objects cross the network unencrypted: put a TLS proxy in front unless it is trusted");
+        tracing::warn!(%address, "serving unencrypted HTTP; use a TLS proxy unless you trust the network");
     }
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());

@@ -79,7 +79,10 @@ impl Server {
         self.stopping.cancel();
         self.tasks.close();
         if timeout(SHUTDOWN_TIMEOUT, self.tasks.wait()).await.is_err() {
-            tracing::warn!(tasks = self.tasks.len(), "stopping with unfinished requests");
+            tracing::warn!(
+                tasks = self.tasks.len(),
+                "shutting down with requests still in progress"
+            );
         }
         stopped
     }
@@ -103,7 +106,7 @@ impl Server {
         let timeout_ms = self.client_timeout.as_millis().min(i32::MAX as u128) as u32;
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, timeout_ms);
         if let Err(error) = self.serve_requests(&mut socket).await {
-            tracing::debug!(%error, "a connection has ended");
+            tracing::debug!(%error, "connection closed with an error");
         }
         // Closing with unread bytes resets the connection, and a client that is still sending would never see why its
         // request was refused.
@@ -158,7 +161,7 @@ impl Server {
         let (status, path) = (response.status(), uri.path());
         if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED {
             let error = response.body().bytes().unwrap_or_default();
-            tracing::warn!(id, %method, path, %status, error = ?String::from_utf8_lossy(&error), "a request has failed");
+            tracing::warn!(id, %method, path, %status, error = ?String::from_utf8_lossy(&error), "request failed");
         } else {
             tracing::debug!(id, %method, path, %status, "request");
         }
@@ -172,7 +175,7 @@ impl Server {
         response.map(|body| {
             Body::http_body(body.map_err(move |error| {
                 let _running = &state;
-                tracing::warn!(id, %error, "a response was broken off");
+                tracing::warn!(id, %error, "response aborted");
                 error
             }))
         })

@@ -125,12 +125,12 @@ impl Bucket {
 
     /// Returns the error that says that the bucket does not exist.
     pub(crate) fn missing(&self) -> S3Error {
-        s3_error!(NoSuchBucket, "There is no bucket {}.", self.name)
+        s3_error!(NoSuchBucket, "The bucket {} does not exist.", self.name)
     }
 
     /// Returns the error for a `key` that was not found: `NoSuchKey`, or `NoSuchBucket` if that is the reason.
     async fn lacks(&self, key: &str) -> S3Error {
-        let no_key = || s3_error!(NoSuchKey, "The bucket {} has no key {key:?}.", self.name);
+        let no_key = || s3_error!(NoSuchKey, "The key {key:?} does not exist in the bucket {}.", self.name);
         self.require().await.err().unwrap_or_else(no_key)
     }
 
@@ -282,7 +282,7 @@ pub(crate) fn entries_after<'a>(
 pub(crate) fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes)
-        .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot get random numbers: {error}")))?;
+        .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot generate random numbers: {error}")))?;
     Ok(crate::checksums::hex(&bytes))
 }
 

@@ -196,7 +196,12 @@ impl<'a> Upload<'a> {
     ) -> S3Result {
         to.clear().await?;
         // A late repetition of a part causes this. The client's next attempt finds out whether its list still holds.
-        let changed = || s3_error!(SlowDown, "A part was replaced or removed meanwhile. Try again.");
+        let changed = || {
+            s3_error!(
+                SlowDown,
+                "A part was replaced or removed while the upload was being completed. Try again."
+            )
+        };
         let failed = |error: Error| {
             if error.is_conflict() || error.is_not_found() {
                 changed()
@@ -279,7 +284,7 @@ async fn no_such_upload(bucket: &Bucket) -> S3Error {
     bucket.require().await.err().unwrap_or_else(|| {
         s3_error!(
             NoSuchUpload,
-            "This key has no such upload. It may have been completed, aborted, or idle for too long."
+            "The multipart upload does not exist. It may have been completed or aborted, or it may have expired."
         )
     })
 }
@@ -355,7 +360,7 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
 pub(crate) async fn remove_idle_periodically(store: Arc<Store>, keep: Duration) {
     loop {
         if let Err(error) = remove_idle(&store, keep).await {
-            tracing::warn!(error = error.message(), "cannot remove idle multipart uploads");
+            tracing::warn!(error = error.message(), "failed to remove idle multipart uploads");
         }
         tokio::time::sleep(SCAN_INTERVAL.min(keep)).await;
     }

@@ -55,7 +55,7 @@ pub(crate) fn simplify(document: &[u8]) -> S3Result<Vec<u8>> {
                 None => {
                     let name = reference.decode().map_err(malformed)?;
                     text += resolve_xml_entity(&name)
-                        .ok_or_else(|| malformed("it uses an entity that XML does not predefine"))?;
+                        .ok_or_else(|| malformed("it uses an entity that is not predefined in XML"))?;
                 }
             },
             Event::Eof if depth > 0 => return Err(malformed("it ends inside an element")),
@@ -111,14 +111,14 @@ fn decode(document: &[u8]) -> S3Result<Cow<'_, str>> {
 
 fn decode_utf16(document: &[u8], unit: fn([u8; 2]) -> u16) -> S3Result<Cow<'static, str>> {
     let (pairs, []) = document.as_chunks() else {
-        return Err(malformed("it ends inside a character"));
+        return Err(malformed("it ends in the middle of a character"));
     };
     let characters = char::decode_utf16(pairs.iter().copied().map(unit));
     characters.collect::<Result<_, _>>().map_err(malformed)
 }
 
 fn malformed(why: impl Display) -> S3Error {
-    s3_error!(MalformedXML, "The XML document cannot be read: {why}.")
+    s3_error!(MalformedXML, "The XML document is not valid: {why}.")
 }
 
 #[cfg(test)]

@@ -173,7 +173,11 @@ impl OpenFile {
         if let Err(errno) = recorded {
             if was_acknowledged || !is_last {
                 let name = &state.view.known.entry.name;
-                tracing::error!(inode = self.node.0, name, "buffered writes are given up: {errno}");
+                tracing::error!(
+                    inode = self.node.0,
+                    name,
+                    "discarded buffered writes that could not be stored: {errno}"
+                );
                 (state.losses, state.loss) = (state.losses + 1, errno);
                 if state.view.is_truncated() {
                     state.lost_truncation = state.losses;
