@@ -51,7 +51,7 @@ fn a_configuration_is_checked_and_printed() {
     assert!(checked.status.success() && checked.stdout.is_empty());
     let said = String::from_utf8(checked.stderr).unwrap();
     assert_eq!(said.lines().count(), 1, "{said}");
-    for word in ["chunkserver c1", "is fine", path.to_str().unwrap()] {
+    for word in ["chunkserver c1", "is valid", path.to_str().unwrap()] {
         assert!(said.contains(word), "{word:?} is not in: {said}");
     }
     let printed = run(&path, &["--print-config", "--set", "rack=r7"]);

@@ -69,13 +69,13 @@ fn a_stopped_append_says_where_to_go_on() {
     let (cluster, gate, client, mut writer) = held_append(&bytes);
     writer.signal(Signal::INT);
     gate.open();
-    let ended = writer.wait().fails(130, &["went into /log"]);
+    let ended = writer.wait().fails(130, &["appended to /log"]);
     let (before, _) = ended.stderr.split_once(" bytes of").unwrap();
     let told: usize = before.rsplit(' ').next().unwrap().parse().unwrap();
     let read = || cluster.runtime().block_on(get(&client, LOG)).unwrap();
     let there = read();
     assert!(bytes.starts_with(&there), "what is there is no prefix");
-    if ended.stderr.contains("perhaps more") {
+    if ended.stderr.contains("possibly more") {
         assert!(told <= there.len(), "{} bytes are there: {ended}", there.len());
         return;
     }
@@ -204,7 +204,7 @@ fn a_reader_follows() {
     tail.signal(Signal::INT);
     let ended = tail.wait();
     assert_eq!(ended.code(), 130);
-    for said in ["became shorter", "was replaced"] {
+    for said in ["was truncated", "was replaced"] {
         assert!(ended.stderr.contains(said), "{ended}");
     }
 }
@@ -252,7 +252,7 @@ fn a_lone_writer_keeps_others_out_until_it_is_done() {
         alone.append(&b"1"[..]).await.unwrap();
         let refused = other.append(&b"2"[..]).await.unwrap_err();
         assert_eq!(refused.code(), ErrorCode::Conflict);
-        assert!(refused.report().contains("only writer"), "{}", refused.report());
+        assert!(refused.report().contains("exclusive writing"), "{}", refused.report());
         assert_eq!(
             client.open_exclusive(&path).await.unwrap_err().code(),
             ErrorCode::Conflict

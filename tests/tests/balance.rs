@@ -146,7 +146,7 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
         .gabion()
         .args(["admin", "balance", "stop", "--apply"])
         .run()
-        .fails(6, &["cannot stop balance"]);
+        .fails(6, &["cannot stop rebalancing"]);
     switch(&cluster, "stop");
     valves.open();
     until("what was under way has ended", DEADLINE, || {

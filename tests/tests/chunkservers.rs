@@ -164,7 +164,7 @@ fn refuses_one_copy(placement_wait: &str) -> Cluster {
         .args(["--wait", "5s", "upload", "-", "/f"]);
     upload
         .run_with(b"x")
-        .fails(5, &["TOO_FEW_SERVERS", "c2", "c3", "2 are needed"]);
+        .fails(5, &["TOO_FEW_SERVERS", "c2", "c3", "2 required"]);
     assert_eq!(cluster.stat("/f"), None);
     cluster
 }
@@ -241,7 +241,7 @@ fn many_unreachable_files_cost_one_wait() {
         .run();
     outcome.fails(
         5,
-        &["64 of 64 files", "not tried after that", "TOO_FEW_SERVERS", dead, hung],
+        &["64 of 64 files", "after the last error", "TOO_FEW_SERVERS", dead, hung],
     );
     cluster.resume(hung);
 }

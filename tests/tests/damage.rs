@@ -31,7 +31,7 @@ fn assert_named(cluster: &Cluster, victim: &str, codes: &[i32]) {
     // A server that has ended is not waited for as long as an operator would.
     let outcome = cluster.verify().args(["--wait", "10s", "replicas"]).run();
     let log = std::fs::read_to_string(&cluster.node(victim).log).unwrap();
-    let was_quicker = ["chunk set aside", "damaged chunk"]
+    let was_quicker = ["replica quarantined", "found damaged replica at startup"]
         .iter()
         .any(|what| log.contains(what));
     let is_mended = was_quicker && outcome.code() == 0;

@@ -215,7 +215,7 @@ fn a_file_that_cannot_be_read_is_set_aside() {
     });
     // The disk reads again; nobody believes those replicas any more.
     let said = cluster.node(VICTIM).process().log();
-    let set_aside = |line: &str| line.contains("chunk set aside") && line.contains(&format!("chunk={failed} "));
+    let set_aside = |line: &str| line.contains("replica quarantined") && line.contains(&format!("chunk={failed} "));
     assert!(said.lines().any(set_aside), "{failed}: {said}");
     assert_right(&cluster, &files);
     until("good replicas take their place", DEADLINE, || {
@@ -253,7 +253,7 @@ fn a_disk_that_is_not_mounted_is_not_a_new_one() {
     assert_eq!(cluster.await_finding("DISK_FAILED", 8)["count"], 1);
     let said = cluster.node(VICTIM).process().log();
     assert!(
-        said.contains("no mount point") && said.contains("--adopt-disk"),
+        said.contains("not a mount point") && said.contains("--adopt-disk"),
         "{said}"
     );
     assert_right(&cluster, &files);

@@ -120,7 +120,7 @@ fn pipes_and_devices_take_the_bytes_as_they_come() {
     assert!(after.file_type().is_char_device());
     assert_eq!((after.mode(), after.mtime()), (before.mode(), before.mtime()));
     let resumed = download(&cluster, &["--resume"], "/f", null).run();
-    resumed.fails(2, &["cannot be read again", "--resume"]);
+    resumed.fails(2, &["cannot be read back", "--resume"]);
     assert_eq!(left_in(&dir).len(), 2);
 }
 

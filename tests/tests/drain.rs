@@ -63,7 +63,7 @@ fn a_server_is_drained_under_load_though_the_leader_dies() {
     load.await_progress(10, DEADLINE);
     server(&cluster, ["drain", "c2", "--apply"]).run().ok();
     let refused = server(&cluster, ["remove", "c2", "--apply"]).run();
-    refused.fails(4, &["cannot remove", "c2", "fewer replicas elsewhere", "repair"]);
+    refused.fails(4, &["cannot remove", "c2", "would be under-replicated", "repair"]);
     until("replicas are on their way and some are left", DEADLINE, || {
         let left = held(&cluster, "c2")?["needed"].as_u64()?;
         (cluster.copying() > 0 && left > 0).then_some(())
@@ -104,7 +104,7 @@ fn a_server_is_drained_under_load_though_the_leader_dies() {
     let said = &said[said
         .rfind("was removed")
         .unwrap_or_else(|| panic!("it says why: {said}"))..];
-    assert!(said.contains("empty directory"), "and what to do: {said}");
+    assert!(said.contains("empty directories"), "and what to do: {said}");
     std::fs::remove_dir_all(&cluster.node("c2").dir).unwrap();
     cluster.start("c2");
     cluster.wait_ready();
@@ -165,10 +165,7 @@ fn a_disk_is_drained_though_the_leader_and_its_server_are_restarted() {
     assert_eq!(of(&cluster, &drained).unwrap().1, "serving", "that was only the plan");
     cluster.begin_maintenance(&["c4"]);
     let refused = disk(&cluster, ["drain", "c2", &drained, "--apply"]).run();
-    refused.fails(
-        5,
-        &["cannot drain", "2 other servers", "3 replicas", "add a chunkserver"],
-    );
+    refused.fails(5, &["cannot drain", "2 available", "3 replicas", "add a chunkserver"]);
     cluster.end_maintenance(&["c4"]);
 
     disk(&cluster, ["drain", "c2", &drained, "--apply"]).run().ok();
@@ -300,7 +297,7 @@ fn waiting_for_a_drain_survives_the_leader_and_names_obstacles() {
     let start = server(&cluster, ["drain", "c2", "--force", "--apply", "--wait", "1m"]);
     start.run().ok();
     let blocked = server(&cluster, ["drain", "c2", "--wait"]).env("GABION_WAIT", "3s");
-    let words = ["cannot end", "need 4 replicas", "3 other chunkservers"];
+    let words = ["cannot finish", "need 4 replicas", "3 other chunkservers"];
     blocked.run().fails(5, &words);
     server(&cluster, ["drain", "c2", "--cancel", "--apply"]).run().ok();
 

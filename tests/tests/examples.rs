@@ -19,7 +19,7 @@ fn read(cluster: &Cluster, path: &str) -> Vec<u8> {
 #[test]
 fn put_get_stores_a_file_and_reads_it() {
     let cluster = Cluster::borrowed();
-    let shown = "/new/greeting has 14 bytes\nHello, world!\nworld\n/new/greeting is not replaced unless we say so\n";
+    let shown = "/new/greeting has 14 bytes\nHello, world!\nworld\n/new/greeting already exists, and is replaced only on request\n";
     // The second run replaces the file.
     for _ in 0..2 {
         assert_eq!(
@@ -46,7 +46,7 @@ fn parallel_tree_stores_every_file() {
     }
     let stored = example(&cluster, "parallel_tree").arg(&local).arg("/tree").run().ok();
     let bytes: usize = files.iter().map(|(_, bytes)| bytes.len()).sum();
-    assert_eq!(stored.text(), format!("\n41 files with {bytes} bytes are in /tree\n"));
+    assert_eq!(stored.text(), format!("\nuploaded 41 files ({bytes} bytes) to /tree\n"));
     assert!(stored.stderr.contains(&format!("\r{bytes} bytes")), "{stored}");
     for (name, bytes) in &files {
         assert!(read(&cluster, &format!("/tree/{name}")) == *bytes, "{name}");
@@ -58,7 +58,10 @@ fn append_many_loses_no_record() {
     let cluster = Cluster::borrowed();
     for total in [1000, 2000] {
         let appended = example(&cluster, "append_many").arg("/events").run().ok();
-        assert_eq!(appended.text(), format!("1000 records appended, /events has {total}\n"));
+        assert_eq!(
+            appended.text(),
+            format!("appended 1000 records; /events has {total} lines\n")
+        );
     }
     let text = String::from_utf8(read(&cluster, "/events")).expect("records are text");
     for task in 0..50 {
@@ -104,7 +107,7 @@ fn snapshots_tells_what_has_changed() {
     let compared = example(&cluster, "snapshots").arg("/reports").run().ok();
     assert_eq!(
         compared.text(),
-        "january has changed\nmarch is new\nfebruary is deleted, and was: 7 sold\n"
+        "january has changed\nmarch is new\nfebruary was deleted; it contained: 7 sold\n"
     );
     assert_eq!(cluster.names("/reports"), ["january", "march"]);
     assert_eq!(read(&cluster, "/reports/january"), b"13 sold");

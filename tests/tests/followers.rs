@@ -175,7 +175,7 @@ fn an_older_copy_of_a_running_master_is_refused() {
     cluster.start(&victim);
     let (success, log) = cluster.wait_ended(&victim, DEADLINE);
     assert!(!success, "{victim} must not start from an older copy");
-    for part in ["STALE_DIRECTORY", "is not the one its peers know", "under a new id"] {
+    for part in ["STALE_DIRECTORY", "is stale", "with a new id"] {
         assert!(log.contains(part), "{part:?} is not in {log}");
     }
     cluster.gabion().args(["mkdir", "/after"]).run().ok();

@@ -240,7 +240,7 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     // A drop needs room in the disk's log, and the failed upload may have used all of it.
     let full = until("the chunkservers try to drop replicas", DEADLINE, || {
         let logs = logs(&cluster);
-        (logs.contains("replica dropped") || logs.contains("could not be dropped yet")).then_some(logs)
+        (logs.contains("replica deleted") || logs.contains("cannot delete replica")).then_some(logs)
     });
     assert!(!full.contains("out of service"), "{full}");
     assert!(cluster.gabion().args(["cat", "/before"]).run().ok().stdout == bytes);
@@ -321,7 +321,7 @@ fn masters_go_on_after_the_end_of_their_quota() {
         FailingCalls::begin_with("error=EDQUOT", process, "raft-log", "write", "1+", &paths, &calls)
     });
     let failing: Vec<_> = failing.collect();
-    let anew = |name: &String| cluster.node(name).process().log().contains("begins anew");
+    let anew = |name: &String| cluster.node(name).process().log().contains("restarting the master");
     until("all masters have begun anew", DEADLINE, || {
         cluster.masters().iter().all(anew).then_some(())
     });
@@ -374,7 +374,7 @@ fn three_full_masters_are_no_outage() {
             (outcome.code() != 0).then_some(outcome)
         });
         let where_room_is_needed = disks[0].path().display().to_string();
-        refused.fails(9, &["/late", "m1", &where_room_is_needed, "make room"]);
+        refused.fails(9, &["/late", "m1", &where_room_is_needed, "free up disk space"]);
         cluster.gabion().args(["mkdir", "/dir"]).run().fails(9, &["/dir"]);
         cluster.await_finding("MASTERS_FULL", 9);
         until("the status shows it", DEADLINE, || {
@@ -448,7 +448,7 @@ fn a_master_that_finds_its_disk_full_goes_on() {
     cluster.operator().args(["admin", "raft", "snapshot"]).run().ok();
     until("the master notices", DEADLINE, || {
         let log = cluster.node("m1").process().log();
-        log.contains("the disk was full; trying again").then_some(())
+        log.contains("the disk was full; retrying").then_some(())
     });
     until("the snapshot is there", DEADLINE, || {
         (cluster.status_of("m1")?.snapshot >= Some(before.applied)).then_some(())

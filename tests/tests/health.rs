@@ -74,13 +74,13 @@ fn lost_chunkservers_are_found_and_their_findings_end() {
     await_well(&cluster);
     cluster.kill("c3");
     await_event(&cluster, "SERVER_LOST", "c3");
-    await_event(&cluster, "REPAIR_STUCK", "needs 3 chunkservers in service and has 2");
+    await_event(&cluster, "REPAIR_STUCK", "needs 3 chunkservers in service but has 2");
     assert_eq!(cluster.await_finding("CHUNKS_UNDER", 8)["count"], 1);
     // The exit code is another one while a healthy server is suspected by accident.
     let waited = until("the worst finding is a warning", DEADLINE, || {
         Some(admin(&cluster, "health --wait 1s")).filter(|outcome| outcome.code() == 8)
     });
-    waited.fails(8, &["not recovered"]);
+    waited.fails(8, &["did not recover"]);
     for user in [cluster.operator(), cluster.gabion()] {
         let status = user.args(["admin", "status"]).run().ok();
         assert!(status.text().contains("warning SERVER_LOST"), "{status}");
@@ -103,7 +103,7 @@ fn lost_chunkservers_are_found_and_their_findings_end() {
         cluster.start(&name);
     }
     await_well(&cluster);
-    await_event(&cluster, "SERVER_STARTED", "c3 has started again");
+    await_event(&cluster, "SERVER_STARTED", "c3 restarted");
     await_event(&cluster, "SERVER_LOST", "ended");
     assert!(!admin(&cluster, "events").ok().text().contains("secret"));
 }

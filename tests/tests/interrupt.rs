@@ -130,7 +130,7 @@ fn what_is_left_undone_is_never_told_as_done() {
         let outcome = running.wait();
         gate.open();
         assert!(done() < NAMES);
-        outcome.fails(130, &["stopped by the user"]);
+        outcome.fails(130, &["interrupted by the user"]);
     };
     stop(&["upload", "-r", many, "/uploaded"], &made("/uploaded"));
     stop(&["sync", many, "gabion:/synced"], &made("/synced"));

@@ -242,7 +242,7 @@ fn masters_from_an_older_copy_make_nobody_remove_anything() {
     assert!(inventories(&cluster).unwrap().iter().all(|server| server.unknown == 0));
     let status = cluster.operator().args(["admin", "inventory", "status"]).run().ok();
     assert!(
-        status.text().contains("forgotten") && status.stderr.contains("old copy"),
+        status.text().contains("forgotten") && status.stderr.contains("outdated copies"),
         "{status}"
     );
     cluster.await_finding("CHUNKS_FORGOTTEN", 7);

@@ -8,7 +8,7 @@ use gabion_tests::proxy::LateOrders;
 use gabion_tests::{DEADLINE, until};
 
 /// What a server says of a leader whose time is over.
-const REFUSED: &str = "orders of an overruled leader are not obeyed";
+const REFUSED: &str = "ignoring instructions from a stale leader";
 
 /// Files lose one of their three replicas and get it back, on the same server, because there is no other. Then the servers
 /// hear all those orders again, twice, the last first, in place of what is due: first as the word of the leader that

@@ -261,13 +261,13 @@ fn a_disk_too_slow_for_the_times_is_told_of() {
         // State time is logged every second, so that there is always something to sync.
         let log = cluster.node("m1").process().log();
         log.lines()
-            .find(|line| line.contains("syncs too slowly"))
+            .find(|line| line.contains("syncs are too slow"))
             .map(str::to_owned)
     });
     drop(late);
     for part in [
         "raft.heartbeat = 75ms",
-        "set raft.heartbeat of all masters to",
+        "set raft.heartbeat to at least",
         "slowest=",
         "sync_max=187.5ms",
     ] {

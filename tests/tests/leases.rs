@@ -153,7 +153,7 @@ fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
         let ended = writer.process.wait();
         if writer.path != "/killed" {
             // In part: what it wrote before is there, and it says how much.
-            ended.fails(8, &[writer.path, "the write lease was lost", "not renewed in time"]);
+            ended.fails(8, &[writer.path, "the write lease expired", "not renewed in time"]);
         }
         writer.feeding.join().unwrap();
         assert!(

@@ -51,7 +51,7 @@ fn a_new_cluster_rises_by_itself() {
     assert_eq!(masters.len(), 3, "{now}");
     assert!(masters.iter().all(|master| master["state"] == "ready"), "{now}");
     let outcome = upgrade(&cluster).args(["finish"]).run().ok();
-    assert!(outcome.stderr.contains("nothing is to be done"), "{outcome}");
+    assert!(outcome.stderr.contains("nothing to do"), "{outcome}");
     cluster.kill_all();
     cluster.start_all();
     cluster.wait_ready();

@@ -72,7 +72,9 @@ fn links_stand_for_what_they_lead_to_or_for_themselves_as_each_command_has_it() 
         "f\n/d\nnowhere\n"
     );
     assert_eq!(shell.says(&["readlink", "-f", "/dir/l"]), "/d/f\n");
-    shell.run(&["readlink", "/d/f"]).fails(2, &["/d/f", "it is none"]);
+    shell
+        .run(&["readlink", "/d/f"])
+        .fails(2, &["/d/f", "it is not a symlink"]);
     shell.run(&["ln", "-s", "f", "/d/l"]).fails(4, &["/d/l", "--force"]);
     shell.run(&["ln", "f", "/d/hard"]).fails(2, &["hard links", "ln -s"]);
     // Shown.
@@ -109,7 +111,7 @@ fn links_stand_for_what_they_lead_to_or_for_themselves_as_each_command_has_it() 
     shell.run(&["cat", "/dangling"]).fails(3, &["/nowhere does not exist"]);
     shell
         .run(&["cat", "/circle"])
-        .fails(4, &["/circle leads over more than 40 symbolic links", "readlink"]);
+        .fails(4, &["/circle exceeds the limit of 40 symlinks", "readlink"]);
     shell.0.gabion().args(["append", "-", "/dir/l"]).run_with(b"two\n").ok();
     assert_eq!(shell.cat("/d/f"), "one\ntwo\n");
     shell.run(&["truncate", "4", "/dir/l"]).ok();
@@ -130,7 +132,7 @@ fn links_stand_for_what_they_lead_to_or_for_themselves_as_each_command_has_it() 
         let line = [&["upload"], more].concat();
         shell.0.gabion().args(line).run_with(b"new\n")
     };
-    upload(&["-", "/dir/l"]).fails(4, &["/d/l exists"]);
+    upload(&["-", "/dir/l"]).fails(4, &["/d/l already exists"]);
     upload(&["--force", "-", "/dir/l"]).ok();
     assert_eq!(
         (shell.cat("/d/f"), shell.says(&["readlink", "/d/l"])),
@@ -253,7 +255,7 @@ fn trees_keep_their_links_both_ways() {
     // Followed: what leads nowhere or back is told, the rest is there.
     let flat = shell.0.scratch("flat");
     let followed = shell.0.gabion().args(["download", "-r", "-L", "/t"]).arg(&flat).run();
-    followed.fails(8, &["dangling", "d/up", "leads back"]);
+    followed.fails(8, &["dangling", "d/up", "would cause a loop"]);
     assert_eq!(
         (read(&flat.join("l")), read(&flat.join("dir/f"))),
         ("1".to_owned(), "1".to_owned())
@@ -317,10 +319,10 @@ fn a_tree_that_changes_between_downloads_writes_nothing_outside() {
     shell.put("/t/a/precious", "overwritten");
     shell.put("/t/a/new", "planted");
     let refused = download(&["--force", "--preserve", "/t/."]);
-    refused.fails(8, &["out/a", "symbolic link"]);
+    refused.fails(8, &["out/a", "it is a symlink"]);
     untouched("downloaded over the link of an earlier run");
     let sync = |more: &[&str]| shell.0.gabion().arg("sync").args(more).arg("gabion:/t").arg(&out).run();
-    sync(&["--preserve"]).fails(8, &["a is a directory in the source and a link in the target"]);
+    sync(&["--preserve"]).fails(8, &["a is a directory in the source but a link in the target"]);
     untouched("synced over the link");
     sync(&["--delete"]).ok();
     untouched("synced, and the link removed");
@@ -373,7 +375,7 @@ fn a_link_that_appears_during_a_download_is_not_written_through() {
     std::fs::remove_dir(out.join("b")).expect("nothing is written there before the first file is complete");
     symlink(&outside, out.join("b")).unwrap();
     gate.open();
-    running.wait().fails(8, &["/t/b/precious", "/t/b/l", "symbolic link"]);
+    running.wait().fails(8, &["/t/b/precious", "/t/b/l", "it is a symlink"]);
     assert!(content::same(&out.join("a/large"), &here.join("a/large")));
     let names: Vec<_> = left_in(&outside).into_iter().map(|(path, _)| path).collect();
     assert_eq!(

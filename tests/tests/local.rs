@@ -152,7 +152,7 @@ fn what_a_restart_cannot_mend_stays_down_and_says_why() {
         (local.processes().len() == 2).then_some(())
     });
     let status = until("the reason is told", DEADLINE, || {
-        Some(local.run("status")).filter(|status| status.stderr.contains("c1 stays down"))
+        Some(local.run("status")).filter(|status| status.stderr.contains("c1 failed and will not be restarted"))
     });
     assert!(
         status.text().contains("c1   does not run") && status.stderr.contains("STALE_DIRECTORY"),
@@ -182,7 +182,7 @@ fn the_foreground_ends_with_all_its_nodes() {
             .env("NOTIFY_SOCKET", &manager.1)
             .start();
         assert_eq!(manager.receive(), "READY=1");
-        let _ = local.run("").fails(4, &["runs already"]);
+        let _ = local.run("").fails(4, &["is already running"]);
         running.signal(signal);
         let ended = running.wait().ok();
         assert!(ended.stderr.contains("eval \"$("), "{ended}");

@@ -131,7 +131,7 @@ fn searches_trees_and_patterns_say_what_is_there() {
     xattr(&["set", "/t/b.log", "user.bytes"]).run_with(b"\0\xff").ok();
     xattr(&["set", "/t/b.log", "user.large"])
         .run_with(&vec![0; 65 << 10])
-        .fails(4, &["at most 65536"]);
+        .fails(4, &["the limit is 65536"]);
     cluster.gabion().args(["mv", "/t/b.log", "/t/moved"]).run().ok();
     assert_eq!(xattr(&["get", "/t/moved", "user.bytes"]).run().ok().stdout, b"\0\xff");
     assert_eq!(
@@ -170,7 +170,7 @@ fn searches_trees_and_patterns_say_what_is_there() {
         .gabion()
         .args(["ls", "/t/*.none"])
         .run()
-        .fails(3, &["nothing matches /t/*.none"]);
+        .fails(3, &["no path matches /t/*.none"]);
     let into = cluster.scratch("got");
     std::fs::create_dir(&into).unwrap();
     let du = cluster
@@ -202,7 +202,7 @@ fn searches_trees_and_patterns_say_what_is_there() {
         .gabion()
         .args(["rm", "/t/*.nothing"])
         .run()
-        .fails(3, &["nothing matches"]);
+        .fails(3, &["no path matches"]);
     cluster.gabion().args(["rm", "-f", "/t/*.nothing"]).run().ok();
 }
 

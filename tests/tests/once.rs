@@ -202,7 +202,7 @@ fn leadership_is_handed_over_once() {
     let _ = cluster.operator().args(["admin", "raft", "transfer-leader"]).run().ok();
     assert_eq!(proxies.lost().len(), 1, "the planned loss did not happen");
     let mut requests: Vec<_> = cluster.events().iter().map(|event| event["text"].clone()).collect();
-    requests.retain(|text| text.to_string().contains("hand its leadership over"));
+    requests.retain(|text| text.to_string().contains("transfer leadership"));
     requests.dedup();
-    assert_eq!(requests, [format!("asked {leader} to hand its leadership over")]);
+    assert_eq!(requests, [format!("asked {leader} to transfer leadership")]);
 }

@@ -207,7 +207,10 @@ fn the_room_of_a_killed_client_comes_back() {
     let local = cluster.scratch("large");
     std::fs::write(&local, &large).unwrap();
     let refused = cluster.gabion().arg("upload").arg(&local).arg("/q/large").run();
-    refused.fails(9, &["quota of /q", "reserved by writes under way", "gabion quota get"]);
+    refused.fails(
+        9,
+        &["quota of /q", "reserved by writes in progress", "gabion quota get"],
+    );
     upload.signal(Signal::KILL);
     drop(upload.stdin.take());
     assert_eq!(upload.wait().code(), 128 + 9);

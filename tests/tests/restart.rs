@@ -81,11 +81,11 @@ fn there_is_no_order_of_starting() {
     // Whoever led before is dead: nobody is sent there.
     let outcome = cluster.gabion().args(["--wait", "5s", "cat", "/f"]).run();
     let asked = ["m1", "m2", "m3"].map(|name| cluster.node(name).address.clone());
-    let mut said = vec!["NO_QUORUM", "1 of 3 masters are up"];
+    let mut said = vec!["NO_QUORUM", "1 of 3 masters responded"];
     said.extend(asked.iter().map(String::as_str));
     let outcome = outcome.fails(5, &said);
     assert!(
-        !outcome.stderr.contains("as the leader"),
+        !outcome.stderr.contains("and reports that"),
         "it points to a leader that is dead: {outcome}"
     );
     cluster.start("m3");

@@ -75,7 +75,7 @@ fn chunk_files(cluster: &Cluster, server: &str, path: &str) -> Vec<(ChunkId, Pat
 /// Chunks whose copy a server has set aside since it was started, as it says itself.
 fn set_aside(cluster: &Cluster, server: &str) -> BTreeSet<String> {
     let log = cluster.node(server).process().log();
-    let lines = log.lines().filter(|line| line.contains("chunk set aside"));
+    let lines = log.lines().filter(|line| line.contains("replica quarantined"));
     let chunk = |line: &str| Some(line.split("chunk=").nth(1)?.split_whitespace().next()?.to_owned());
     lines.filter_map(chunk).collect()
 }
@@ -299,7 +299,7 @@ fn good_copies_that_readers_report_are_cleared() {
     }
     let cleared = |cluster: &Cluster| {
         let log = cluster.node("c2").process().log();
-        log.contains("a reported replica was read again and is whole")
+        log.contains("verified a replica that was reported as damaged; it is intact")
     };
     until(
         "a reader reported a replica and its server cleared it",
@@ -337,7 +337,7 @@ fn an_operator_scrubs_a_path_or_a_server() {
     cluster.stop("c2");
     let outcome = cluster.operator().args(["admin", "scrub", "start"]).run();
     assert_eq!(outcome.code(), 8, "{outcome}");
-    assert!(outcome.stderr.contains("not begun yet: c2"), "{outcome}");
+    assert!(outcome.stderr.contains("has not started yet on c2"), "{outcome}");
     // The order is repeated: a server that comes back obeys it.
     cluster.start("c2");
     cluster.wait_ready();

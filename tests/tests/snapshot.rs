@@ -84,12 +84,18 @@ fn assert_refused(cluster: &Cluster) {
         &["chown", "ann", inside],
     ];
     for arguments in attempts {
-        refused(arguments, &[".snapshot/s0", "never changes"]);
+        refused(arguments, &[".snapshot/s0", "snapshots are read-only"]);
     }
-    refused(&["rm", inside], &[inside, "never changes"]);
-    refused(&["mkdir", "/d/.snapshot"], &["/d/.snapshot", "never changes"]);
-    refused(&["rm", "-r", "/d"], &["/d has snapshots", "gabion snapshot list"]);
-    refused(&["rm", "-r", "--now", "/d"], &["/d has snapshots"]);
+    refused(&["rm", inside], &[inside, "snapshots are read-only"]);
+    refused(&["mkdir", "/d/.snapshot"], &["/d/.snapshot", "snapshots are read-only"]);
+    refused(
+        &["rm", "-r", "/d"],
+        &["/d or a directory below it has snapshots", "gabion snapshot list"],
+    );
+    refused(
+        &["rm", "-r", "--now", "/d"],
+        &["/d or a directory below it has snapshots"],
+    );
     refused(&["snapshot", "create", "/d@s0"], &["s0", "exists"]);
     let gone = cluster.gabion().args(["snapshot", "rm", "/d@none"]).run();
     gone.fails(3, &["none"]);
@@ -288,7 +294,7 @@ fn what_a_restoration_replaces_is_in_the_trash() {
 
     let told = gabion(&["snapshot", "restore", "/d@s"]).stderr;
     assert!(
-        told.contains("2 files") && told.contains("2 entries removed into the trash"),
+        told.contains("2 files") && told.contains("2 entries moved to the trash"),
         "{told}"
     );
     assert_eq!(gabion(&["cat", "/d/f"]).text(), "old");

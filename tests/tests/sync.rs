@@ -214,7 +214,9 @@ fn nothing_is_removed_on_doubt() {
     std::fs::remove_file(here.join("a")).unwrap();
     let strange = <std::ffi::OsString as std::os::unix::ffi::OsStringExt>::from_vec(b"caf\xe9".to_vec());
     std::fs::write(here.join(&strange), "").unwrap();
-    up(&["--delete"]).run().fails(8, &["nothing is removed", "not utf-8"]);
+    up(&["--delete"])
+        .run()
+        .fails(8, &["skipping all deletions", "not valid UTF-8"]);
     assert!(cluster.stat("/there/a").is_some());
     std::fs::remove_file(here.join(&strange)).unwrap();
     up(&["--delete"]).run().ok();
@@ -299,7 +301,7 @@ fn what_is_excluded_is_not_removed() {
     // A directory in the place of which the source has a file: what is excluded in it would go with it.
     write(&source.join("old"), "a file");
     let refused = sync().arg(&source).arg("gabion:/target").run();
-    refused.fails(8, &["old is a file in the source and a directory in the target"]);
+    refused.fails(8, &["old is a file in the source but a directory in the target"]);
     assert!(cluster.stat("/target/old/deep/kept.log").is_some());
 }
 

@@ -121,7 +121,7 @@ fn a_source_that_changes_while_it_is_read_is_told() {
         (running.wait(), local)
     };
     let (grown, local) = upload("log", |file| file.write_all_at(b"more", LENGTH));
-    assert!(grown.ok().stderr.contains("log grew while it was read"));
+    assert!(grown.ok().stderr.contains("log grew during the upload"));
     File::options()
         .write(true)
         .open(&local)
@@ -131,7 +131,7 @@ fn a_source_that_changes_while_it_is_read_is_told() {
     cluster.gabion().arg("check").arg(&local).arg("/log").run().ok();
 
     let (changed, local) = upload("source", |file| file.write_all_at(b"other", 0));
-    changed.fails(4, &["source", "changed while it was read", "may mix old and new"]);
+    changed.fails(4, &["source", "changed during the upload", "a mix of old and new"]);
     // And what is compared afterwards is found to differ.
     cluster
         .gabion()
@@ -142,7 +142,7 @@ fn a_source_that_changes_while_it_is_read_is_told() {
         .fails(8, &[]);
 
     let (cut, _) = upload("short", |file| file.set_len(MIB));
-    cut.fails(4, &["short", "became shorter", "1048576 bytes instead of 134217728"]);
+    cut.fails(4, &["short", "was truncated", "from 134217728 to 1048576 bytes"]);
     assert!(cluster.stat("/short").is_none());
 }
 
@@ -184,7 +184,7 @@ fn a_file_that_changes_while_it_is_fetched_is_never_mixed() {
             std::fs::remove_file(&target).unwrap();
         } else {
             told += 1;
-            outcome.fails(4, &["/f", "changed while it was read", "begin again"]);
+            outcome.fails(4, &["/f", "modified while it was being read", "read the file again"]);
         }
         assert_eq!(left_in(&downloads), [], "something was left behind");
         let fetched = cluster.gabion().args(["cat", "/f"]).run().ok();

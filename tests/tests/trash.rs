@@ -158,7 +158,7 @@ fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
     empty().run().fails(2, &["--force"]);
     empty().args(["-f", "/none"]).run().fails(3, &["/none"]);
     let one = empty().args(["-f", "/large"]).run().ok();
-    assert!(one.stderr.contains("removed for good 1 file, 3.0 MiB"), "{one}");
+    assert!(one.stderr.contains("permanently deleted 1 file, 3.0 MiB"), "{one}");
     assert_eq!(trash(&cluster).len(), 1);
     until("the large file's chunks are gone", DEADLINE, || {
         (cluster.chunk_files() == 6).then_some(())

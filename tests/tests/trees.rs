@@ -162,7 +162,7 @@ fn a_copy_shows_one_moment_of_what_others_write() {
         .gabion()
         .args(["cp", "-r", "/copy1", "/copy2"])
         .run()
-        .fails(4, &["/copy2/copy1", "not replaced"]);
+        .fails(4, &["/copy2/copy1", "cannot replace an existing directory"]);
     cluster
         .gabion()
         .args(["cp", "-r", "/copy1", "/copy1/d3"])

@@ -564,7 +564,7 @@ mod tests {
             ("gabion mkdir -m 999 /a", "octal"),
             ("gabion chmod u+x /a", "octal"),
             ("gabion touch -d tomorrow /a", "a time such as"),
-            ("gabion list --wait never", "span of time"),
+            ("gabion list --wait never", "not a duration"),
             ("gabion cat", "required"),
             ("gabion quota set /a", "required"),
             ("gabion quota set /a --bytes much", "invalid value"),

@@ -129,8 +129,8 @@ fn a_refusal_names_its_cause() {
     for (key, value, cause) in [
         ("timing.lots", "5s", "timing.lost"),
         ("", "5s", "gabion admin config list"),
-        ("timing.lost", "30", "span of time"),
-        ("timing.lost", "", "span of time"),
+        ("timing.lost", "30", "not a duration"),
+        ("timing.lost", "", "not a duration"),
         ("timing.lost", "1500ms", "at least timing.suspect"),
         ("timing.suspect", "16s", "at least timing.suspect"),
         ("repair.source", "1GB", "64MiB"),

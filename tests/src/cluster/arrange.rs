@@ -99,7 +99,7 @@ impl Cluster {
     /// If the upload failed, or the missing replicas are not created within [`DEADLINE`].
     #[track_caller]
     pub fn assert_stored(&self, upload: Outcome) {
-        if upload.unlike(8, &["fewer replicas than asked for"]).is_none() {
+        if upload.unlike(8, &["fewer replicas than requested"]).is_none() {
             self.await_whole(scaled(DEADLINE, 10 * DEADLINE));
         } else {
             upload.ok();

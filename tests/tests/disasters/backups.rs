@@ -167,7 +167,7 @@ fn a_backup_that_is_killed_at_any_step_leaves_the_others_intact() {
             verify(&cluster, &backups(&cluster)).arg("--all").run().ok();
             // Every round begins without leftovers, so that a later call is reached.
             back_up(&cluster).args(["--keep", "1"]).run().ok();
-            outcome.stderr.contains("made backup")
+            outcome.stderr.contains("created backup")
         });
         assert!(completed_at > Some(2), "{calls}: {completed_at:?}");
     }

@@ -50,7 +50,7 @@ fn former_masters_stop_when_they_meet_the_restored_one() {
         .args(["admin", "raft", "add", "2", "--apply", "--client", &node.address]);
     add.args(["--raft", node.raft_address.as_ref().unwrap()])
         .run()
-        .fails(4, &["was a member before"]);
+        .fails(4, &["was used before"]);
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()
-        .fails(4, &["no backup is made"]);
+        .fails(4, &["refusing to create a backup"]);
 
     Procedure::read("disaster-recovery.md", "Restore from a surviving master", "m1").run(&mut cluster);
     cluster.wait_ready();
@@ -160,6 +160,6 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()
-        .fails(4, &["no backup is made", "were restored"]);
+        .fails(4, &["refusing to create a backup", "were restored"]);
     assert_right(&cluster, &[file, upload(&cluster, "/newer", 100)]);
 }

@@ -72,7 +72,7 @@ impl Procedure {
             ["gabion", "admin", "salvage", "--to", to, ..] => {
                 until("no upload from before the restore is open", DEADLINE, || {
                     let planned = cluster.operator().args(["admin", "salvage", "--to", to]).run();
-                    planned.unlike(4, &["still count an upload as open"])
+                    planned.unlike(4, &["still consider the upload to be in progress"])
                 });
                 cluster.operator()
             }

@@ -53,7 +53,7 @@ fn a_survivor_has_every_acknowledged_write_and_running_clients_go_on() {
     let mut procedure = Procedure::read(PAGE, "Restore from a surviving master", "m1");
     procedure.step(&mut cluster, 1);
     let shown = procedure.step(&mut cluster, 2).unwrap().ok();
-    assert!(shown.stderr.contains("may have acknowledged changes after"), "{shown}");
+    assert!(shown.stderr.contains("other masters acknowledged after"), "{shown}");
     procedure.run(&mut cluster);
     load.await_progress(40, DEADLINE);
     let report = load.stop();

@@ -114,7 +114,7 @@ fn every_kind_of_write_since_the_backup_comes_back() {
 
     let planned = until("the lease of the open upload has ended", DEADLINE, || {
         let run = salvage(&cluster).run();
-        run.unlike(4, &["still count an upload as open"])
+        run.unlike(4, &["still consider the upload to be in progress"])
             .map(|_| listed(salvage(&cluster)))
     });
     assert!(cluster.stat("/salvaged").is_none(), "that was only the plan");
@@ -220,7 +220,7 @@ fn hints_survive_repair_and_compaction_and_a_silent_chunkserver_is_reported() {
     hurried().run().fails(5, &["c1", "--force"]);
     assert!(cluster.stat("/salvaged").is_none());
     let forced = hurried().arg("--force").run().ok();
-    assert!(forced.stderr.contains("chunks that only c1 holds"), "{forced}");
+    assert!(forced.stderr.contains("chunks that are stored only on c1"), "{forced}");
     assert_eq!(cluster.names("/salvaged/by-path"), ["repaired", "rotated"]);
     assert_eq!(read(&cluster, "/salvaged/by-path/repaired"), b"/repaired");
     assert!(read(&cluster, "/salvaged/by-path/rotated").starts_with(&compacted));

@@ -101,8 +101,8 @@ fn a_second_server_with_the_same_name_is_reported() {
     let (number, address) = (cluster.number_of("c2"), cluster.spare_address(1));
     let twin = second_server(&cluster, "c2", &cluster.scratch("twin"), &address).start();
     let finding = cluster.await_finding("SERVER_REFUSED", 8);
-    assert_mentions(&finding, "details", &[&address, "serves under this name"]);
-    assert!(kill_unless_ended(twin).stderr.contains("a name and a key of its own"));
+    assert_mentions(&finding, "details", &[&address, "this name is already in use"]);
+    assert!(kill_unless_ended(twin).stderr.contains("its own name and key"));
     await_healthy(&cluster);
     assert_eq!(cluster.number_of("c2"), number);
     assert!(admin(&cluster, "events").ok().text().contains("SERVER_REFUSED"));

@@ -47,9 +47,9 @@ fn no_write_is_acknowledged_while_no_disk_is_mounted() {
             unmount(&mut cluster, name);
         }
         let finding = await_refused(&cluster, 2, 7);
-        assert_mentions(&finding, "details", &["without its former disks", "mount its disks"]);
+        assert_mentions(&finding, "details", &["without its previous disks", "mount its disks"]);
         let waiting = &finding["subjects"][0].as_str().unwrap()[..2];
-        shows(&cluster, waiting, "/ready", 503, &["without its former disks"]);
+        shows(&cluster, waiting, "/ready", 503, &["without its previous disks"]);
         for replicas in [1, 3] {
             upload(&cluster, "/new", replicas).fails(5, &["/new"]);
         }
@@ -59,7 +59,7 @@ fn no_write_is_acknowledged_while_no_disk_is_mounted() {
             .into_iter()
             .find(|server| server.name == waiting);
         let removal = format!("server remove {} --apply", original.unwrap().server);
-        admin(&cluster, &removal).fails(4, &["no other replica"]);
+        admin(&cluster, &removal).fails(4, &["no readable replica left"]);
 
         for name in ALL {
             mount(&mut cluster, name);

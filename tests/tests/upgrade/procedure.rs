@@ -53,7 +53,7 @@ fn follow_the_manual(release: Release) {
             let outcome = tool(&cluster, "gabion admin upgrade next -o json").run();
             // A chunkserver that has just stopped may be named again, but no other server is.
             assert!(outcome.code() == 5 || outcome.json()["server"] == name, "{outcome}");
-            outcome.unlike(5, &[name, "does not answer"]).is_none().then_some(())
+            outcome.unlike(5, &[name, "is not responding"]).is_none().then_some(())
         });
         cluster.start(name);
     }

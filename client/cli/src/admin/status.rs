@@ -496,7 +496,7 @@ leader    m2, term 4, log 100, applied 99, snapshot none yet
 files     3 files in 1 directory, 1.2 GiB
 health    warning; for advice, run `gabion admin health`
           warning SERVER_LOST: 1 chunkserver lost: c2
-          warning CHUNKS_UNDER: 2 chunks with fewer replicas than wanted
+          warning CHUNKS_UNDER: 2 chunks under-replicated
 
 MASTER  ROLE      MATCHED  LAG  CLIENTS  MASTERS  DISK FREE  VERSION  UPTIME
 m1      follower       98    2  h1:7001  h1:7101          -  0.1.0         -
