@@ -6,45 +6,18 @@
 //!
 //! Start reading at [`apply`]; then [`key`] (what is stored), [`command`] and [`reply`] (what is logged and answered).
 //!
-//! | file | subject |
+//! | module | subject |
 //! |---|---|
-//! | [`level`] | the commands that may be logged while masters of several releases work together |
-//! | `sessions` | running each client's command exactly once |
-//! | `edits` | commands that begin at an inode, with a precondition and attributes |
-//! | `names`, `totals` | directories and their entries; totals of what each directory holds |
-//! | `symlinks`, `link_changes` | resolving paths over symlinks; creating and changing symlinks |
-//! | `targets` | where files and symlinks appear |
-//! | `uploads`, `upload_end` | files that are being written, until they appear or are given up |
-//! | `upload_targets` | where they appear if a directory was renamed meanwhile |
-//! | `holes` | ranges of files that no chunk holds |
-//! | `chunk_pools` | chunks allocated ahead for small files |
-//! | `file_copies`, `tree_copies` | copying files and directories by reference to their chunks |
-//! | [`salvage`] | new files from chunks that the masters had lost |
-//! | `changes`, `ranges` | changing files: append, overwrite, truncate; many ranges at once |
-//! | [`compaction`] | replacing many small chunks by a large one |
-//! | `write_leases` | the right to be the only writer of a file |
-//! | `quotas` | limits for what a directory holds, and space that writes under way reserve |
-//! | `replicas` | changing how many replicas a file's chunks should have |
-//! | `chunks`, `moves` | allocation, seals, references, replicas, garbage; the rows of moves in progress |
-//! | `snapshots` | names for what a directory held at a revision |
-//! | `history` | keeping and reading the old values that snapshots see |
-//! | `trash` | the trash: removals that can be undone |
-//! | [`balance`] | moving replicas from full chunkservers to emptier ones |
-//! | [`repair`] | background replicas of sealed chunks, and dropping replicas |
-//! | `reclaim` | deleting in steps what unlinked inodes held |
-//! | [`inventory`] | replicas that chunkservers hold and no row names |
-//! | [`recovery`] | the rows of a restore and of the last backup; files that lack chunks |
-//! | [`settings`] | settings that operators have changed |
-//! | [`events`] | the history of the cluster for operators; open findings and their mutes |
-//! | `clock`, `deadlines` | state time, and the work that is due |
-//! | `plans` | what the leader plans in the background |
-//! | `servers` | registration of chunkservers, the replicas they removed, damage reports |
-//! | [`conditions`] | admin states: chunkservers that are drained, in maintenance or removed |
-//! | [`restored`] | what other commands need to know about the last restore |
-//! | [`read`], `lookup`, `chunk_lookup` | queries, and the reads that commands share with them |
+//! | `commands` | what is logged and what is answered |
+//! | `namespace` | directories, names, symlinks, quotas, snapshots, the trash |
+//! | `files` | uploads, changes of files, compaction |
+//! | `replication` | chunks and their replicas: repair, balance, inventory |
+//! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
+//! | [`recovery`] | backups, restores and salvage |
+//! | `history` | the old values of rows that snapshots still see |
+//! | [`read`], `lookup` | queries, and the reads that commands share with them |
+//! | [`key`], [`rows`], `tx` | what is stored, and the transaction in which a command reads and changes it |
 //! | [`check`] | checking the invariants |
-//!
-//! Files above use those below them, never the other way round; this one is the top.
 //!
 //! Invariants, checked by [`check`] after every test program:
 //! * a refused command changes nothing but its stored reply: it works in its own batch, which is dropped;
@@ -58,77 +31,45 @@
 //!   totals equal a walk;
 //! * a directory with a quota grows only up to it, counting what writes under way have reserved.
 
-mod attributes;
-pub mod balance;
-mod changes;
 pub mod check;
-mod chunk_lookup;
-mod chunk_pools;
-mod chunks;
-pub(crate) mod client_command;
-mod clock;
-pub mod command;
-pub mod compaction;
-pub mod conditions;
-mod deadlines;
-mod edits;
-pub mod events;
-mod file_copies;
+mod cluster;
+mod commands;
+mod files;
 mod history;
-mod holes;
-pub mod inventory;
 pub mod key;
-pub mod level;
-mod link_changes;
 mod lookup;
-mod moves;
-mod names;
-mod plans;
-mod quotas;
-mod ranges;
+mod namespace;
 pub mod read;
-mod reclaim;
 pub mod recovery;
-mod refusal;
-pub mod repair;
-mod replicas;
-pub mod reply;
-pub mod restored;
-mod resumable;
-mod row_key;
+mod replication;
 pub mod rows;
-pub mod salvage;
-mod servers;
-mod sessions;
-pub mod settings;
-mod snapshots;
-mod symlinks;
-mod targets;
-mod totals;
-mod trash;
-mod tree_copies;
 mod tx;
-pub mod unlinked;
-mod upload_end;
-mod upload_targets;
-mod uploads;
-mod write_leases;
 
-pub use command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError};
-pub use deadlines::TICK_ROWS_MAX;
+pub use cluster::deadlines::TICK_ROWS_MAX;
+pub use cluster::level::{LEVEL_FIRST, LEVEL_KNOWN};
+pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
+pub use cluster::{conditions, events, level, settings};
+pub(crate) use commands::client_command;
+pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError};
+pub use commands::reply::{GrantedChunk, Outcome, Refusal, Reply};
+pub use commands::{command, reply};
+pub use files::compaction;
+pub use files::uploads::OPEN_CHUNKS_MAX;
 pub use key::Settings;
-pub use level::{LEVEL_FIRST, LEVEL_KNOWN};
-pub use reply::{GrantedChunk, Outcome, Refusal, Reply};
-pub use servers::DAMAGE_TEXT_BYTES_MAX;
+pub use namespace::unlinked;
+pub use recovery::{restored, salvage};
+pub use replication::{balance, inventory, repair};
 pub use tx::LogAt;
-pub use uploads::OPEN_CHUNKS_MAX;
 
+use cluster::{clock, servers, sessions};
+use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::messages::master::SizeHint;
 use key::{
     Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
     LevelKey, Total, TotalKey,
 };
+use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash, tree_copies};
 use rows::{Batch, RowsError};
 use tx::{ApplyContext, ApplyError, Tx};
 

@@ -3,11 +3,11 @@
 
 use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
 
+use super::commands::reply::Refusal;
 use super::key::{
     self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
     Revision, Value,
 };
-use super::reply::Refusal;
 use super::rows::Rows;
 use super::rows::{Batch, RowKey, RowsError};
 

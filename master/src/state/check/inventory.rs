@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use gabion_protocol::ids::{ServerId, StateTime};
 
 use super::{Loaded, Report};
-use crate::state::inventory::dropping;
 use crate::state::key::{Key as _, KeyOnly, Unknown, UnknownKey, UnknownStatsKey, Value as _};
+use crate::state::replication::inventory::dropping;
 use crate::state::rows::Row;
 
 impl Loaded {

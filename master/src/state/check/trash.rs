@@ -7,7 +7,7 @@ use crate::state::key::{
     Body, ClockKey, DentryKey, ExtentKey, KeptOpenKey, Key, ReadersKey, ReclaimProgressKey, TotalKey, TrashKey,
     TrashPath, TrashPathKey, TrashTotal, TrashTotalKey,
 };
-use crate::state::trash;
+use crate::state::namespace::trash;
 
 impl Loaded {
     fn now(&self) -> gabion_protocol::ids::StateTime {

@@ -11,11 +11,11 @@
 use gabion_protocol::ids::{ChunkId, Ino};
 
 use super::read::SnapshotScope;
-use crate::state::chunks;
 use crate::state::key::{
     self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, SnapshotRef, SnapshotRefs,
     SnapshotRefsKey, Total, Value, Versioned, must_keep,
 };
+use crate::state::replication::chunks;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::Tx;
 

@@ -5,7 +5,7 @@ use gabion_protocol::limits::REPLY_SLOTS;
 use serde::{Deserialize, Serialize};
 
 use super::ReplyKey;
-use crate::state::reply::Reply;
+use crate::state::commands::reply::Reply;
 
 /// A client's session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,14 +6,14 @@ use gabion_protocol::messages::master::{Entry, FileHandle, TrashRef};
 use gabion_protocol::path::FsPath;
 
 use super::{Place, ReadError, now, resolve};
+use crate::state::commands::reply::Refusal;
 use crate::state::key;
 use crate::state::key::InodeKey;
-use crate::state::reply::Refusal;
+use crate::state::namespace::symlinks::{self, FinalSymlink};
+use crate::state::namespace::unlinked::Top;
+use crate::state::namespace::{names, trash, unlinked};
 use crate::state::rows::Rows;
-use crate::state::symlinks::{self, FinalSymlink};
 use crate::state::tx::if_allowed;
-use crate::state::unlinked::Top;
-use crate::state::{names, trash, unlinked};
 
 /// A file that is to be read, with the handle by which the client finds it again.
 #[derive(Debug, Clone)]

@@ -16,9 +16,9 @@ use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
+use crate::state::commands::reply::Refusal;
 use crate::state::history;
 use crate::state::key::{self, AttributesKey, Body, Dentry, DentryKey, Key as _, Revision, TotalKey};
-use crate::state::reply::Refusal;
 use crate::state::rows::{Rows, RowsError};
 
 /// Most names that are read from a directory at a time.

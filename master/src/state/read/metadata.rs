@@ -11,9 +11,9 @@ use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
 use crate::state::history;
 use crate::state::key::{AttributesKey, Parent, TotalKey};
+use crate::state::namespace::snapshots::{self, ResolvedEntry};
+use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::rows::{Rows, RowsError};
-use crate::state::snapshots::{self, ResolvedEntry};
-use crate::state::symlinks::{self, FinalSymlink};
 
 /// Returns the metadata of an inode, live or in a snapshot, under the name `name`.
 ///

@@ -7,11 +7,12 @@
 use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
+use crate::state::cluster::servers;
 use crate::state::key::{self, ChunkKey, ClusterKey, Phase, Replica, ReplicaState, ServerKey, UnknownKey};
-use crate::state::repair::REPLICAS_MAX;
+use crate::state::replication::chunks;
+use crate::state::replication::repair::REPLICAS_MAX;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx, at_most};
-use crate::state::{chunks, servers};
 
 /// Returns whether `server` may get a row for a replica that it holds: the replica is from before the last restore, its chunk is
 /// in use, and the server has no other replica of the chunk, or only an older one that this one has replaced.

@@ -6,12 +6,13 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId};
 use gabion_protocol::limits::{DEPTH_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::MissingFile;
 
+use crate::state::history;
 use crate::state::key::{
     self, ChunkKey, Extent, ExtentKey, HistoryKey, InodeKey, Key as _, OldValue, ReplicaState, Revision, SnapshotKey,
     TrashKey, Value as _,
 };
+use crate::state::replication::chunk_lookup;
 use crate::state::rows::{Row, Rows, RowsError};
-use crate::state::{chunk_lookup, history};
 
 /// Rows that one page reads.
 const PAGE_ROWS: usize = 8192;

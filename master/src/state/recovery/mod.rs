@@ -5,9 +5,13 @@
 //! | this one | begins and finishes a restore, and records a backup |
 //! | `adoption` | takes in replicas that repair or balance made after the backup |
 //! | `missing` | lists the files that lack a chunk |
+//! | [`restored`] | tells other commands about the last restore |
+//! | [`salvage`] | creates files from chunks that the masters had lost |
 
 mod adoption;
 mod missing;
+pub mod restored;
+pub mod salvage;
 
 use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
 use serde::{Deserialize, Serialize};
@@ -15,14 +19,14 @@ use serde::{Deserialize, Serialize};
 pub use adoption::is_adoptable;
 pub use missing::missing_files;
 
+use super::commands::reply::{Outcome, Refusal};
 use super::key::{
     ChunkKey, Cluster, ClusterKey, Counters, CountersKey, ForgottenIdsKey, LastBackup, LastBackupKey, Restore,
     RestoreKey,
 };
-use super::reply::{Outcome, Refusal};
+use super::replication::{chunks, repair};
 use super::rows::RowsError;
 use super::tx::{ApplyError, Tx};
-use super::{chunks, repair};
 
 /// A step of a backup or a restore **[format]**.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

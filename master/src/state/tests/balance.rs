@@ -4,9 +4,9 @@ use gabion_protocol::messages::master::Damage;
 
 use super::repair::{drop_of, made, refused, row, states, stored};
 use super::*;
-use crate::state::balance::{self, ReplicaMove};
 use crate::state::key::Move;
 use crate::state::key::ReplicaState::{Copying, Dropping, Live};
+use crate::state::replication::balance::{self, ReplicaMove};
 
 fn move_of(machine: &Machine, id: ChunkId, from: u32, to: u32) -> Command {
     Command::MoveReplicas {

@@ -4,9 +4,9 @@ use gabion_protocol::limits::MAINTENANCE_MS_MAX;
 use gabion_protocol::messages::master::AdminStateChange;
 
 use super::*;
-use crate::state::conditions;
+use crate::state::cluster::conditions;
 use crate::state::key::{Chunk, Condition, ReplicaState};
-use crate::state::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan, replications};
+use crate::state::replication::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan, replications};
 
 const C1: ServerId = ServerId(1);
 

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::plan::events::note;
-use crate::state::events::{HealthChange, LEVEL, health_log, page};
+use crate::state::cluster::events::{HealthChange, LEVEL, health_log, page};
 use crate::state::key::{EventKey, Mute, OpenFinding};
 
 fn machine() -> Machine {

@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::state::check::row_decodes;
 use crate::state::key::{Upload, *};
-use crate::state::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
+use crate::state::replication::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
 mod balance;
 mod edits;

@@ -3,8 +3,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::inventory::{self as rules, ReplicaLookup, UNKNOWN_ALWAYS, standing, unknown_limit};
 use crate::state::key::{DamageKey, ForgottenIds, ForgottenIdsKey, ReplicaState, UnknownKey, UnknownStats};
+use crate::state::replication::inventory as rules;
+use crate::state::replication::inventory::{ReplicaLookup, UNKNOWN_ALWAYS, standing, unknown_limit};
 use gabion_protocol::messages::master::AdminStateChange;
 
 const KEEP_MS: u64 = 3_000;

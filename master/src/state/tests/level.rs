@@ -1,9 +1,9 @@
 //! The feature level: what happens above and below it. That it rises, and how far: see `exactly_once`.
 
 use super::super::key::{Key as _, Level, LevelKey, Value as _};
-use super::super::level::check_rows;
 use super::super::rows::says_newer;
 use super::*;
+use crate::state::cluster::level::check_rows;
 
 /// A machine of a cluster at this level.
 fn at_level(level: u32) -> Machine {

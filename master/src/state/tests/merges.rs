@@ -4,7 +4,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, COMPACTION_INPUTS_MAX, COMPACTIONS
 use gabion_protocol::messages::master::{Change, CopyFiles, FileChange, SpliceAt};
 
 use super::*;
-use crate::state::compaction::{self, CompactionPlan, CompactionStep, RUN_MIN};
+use crate::state::files::compaction::{self, CompactionPlan, CompactionStep, RUN_MIN};
 use crate::state::key::{Extent, Kind, Phase};
 
 fn change(file: Ino, what: Change) -> ClientCommand {

@@ -4,10 +4,10 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber};
 use gabion_protocol::messages::master::{AdminStateChange, Damage};
 
 use super::*;
-use crate::state::inventory::{ReplicaLookup, standing};
 use crate::state::key::{Chunk, ReplicaState};
 use crate::state::recovery::{RecoveryStep, missing_files};
-use crate::state::repair::{ReplicaDrop, ReplicationPlan};
+use crate::state::replication::inventory::{ReplicaLookup, standing};
+use crate::state::replication::repair::{ReplicaDrop, ReplicationPlan};
 
 const TIMELINE: Timeline = Timeline(40_000_000);
 

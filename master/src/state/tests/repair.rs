@@ -6,9 +6,9 @@ use gabion_protocol::messages::master::{AdminStateChange, Damage};
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::balance::ReplicaMove;
 use crate::state::key::{Chunk, Phase, Replica, ReplicaState};
-use crate::state::repair::{self, CreatedReplica, ReplicaDrop, ReplicationPlan};
+use crate::state::replication::balance::ReplicaMove;
+use crate::state::replication::repair::{self, CreatedReplica, ReplicaDrop, ReplicationPlan};
 
 /// One thing a leader or a chunkserver may say about replicas; numbers choose among what there is.
 #[derive(Debug, Clone)]

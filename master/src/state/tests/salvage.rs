@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::{ChunkStanding, FoundChunk, SalvageStep, 
 
 use super::*;
 use crate::state::key::{ChunkKey, ClusterKey, Phase, Value as _};
-use crate::state::salvage::lookup;
+use crate::state::recovery::salvage::lookup;
 
 /// The counters of the chunks that the masters of [`forgetful`] have lost.
 const LOST: std::ops::Range<u64> = 50..100;

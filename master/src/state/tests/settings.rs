@@ -4,9 +4,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::plan::events::note;
-use crate::state::events::health_log;
+use crate::state::cluster::events::health_log;
+use crate::state::cluster::settings::{LEVEL, SettingUpdate, file_defaults, stored};
 use crate::state::key::FileDefaults;
-use crate::state::settings::{LEVEL, SettingUpdate, file_defaults, stored};
 
 /// Returns the command that sets the default number of replicas, as the change that follows `after` others.
 pub(super) fn set_replicas(after: u64, replicas: u8) -> Command {

@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{
 
 use super::*;
 use crate::state::key::Kind;
-use crate::state::tree_copies::LOOKS_MAX;
+use crate::state::namespace::tree_copies::LOOKS_MAX;
 
 fn begin(source: &str, to: &str) -> ClientCommand {
     ClientCommand::CopyTree(TreeCopy::Begin {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::state::key::{Cluster, ClusterKey, Phase, Value as _};
-use crate::state::unlinked::{Waiting, bytes, open_file, waiting};
+use crate::state::namespace::unlinked::{Waiting, bytes, open_file, waiting};
 
 /// How long a file waits for a reader, and tokens to read last; half of a token's life is for slow readers.
 const STAY_MS: u64 = 2 * SETTINGS.token_ms;

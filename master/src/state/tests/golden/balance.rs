@@ -1,8 +1,8 @@
 //! Everything of copies that move from full servers to emptier ones: rows and commands.
 
 use super::*;
-use crate::state::balance::ReplicaMove;
 use crate::state::key::{Balance, BalanceKey, Move, MoveKey};
+use crate::state::replication::balance::ReplicaMove;
 
 pub(super) fn all(golden: &mut Golden) {
     let (from, to) = (SERVER, ServerId(4));

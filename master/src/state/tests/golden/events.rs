@@ -3,7 +3,7 @@
 use gabion_protocol::health::{Event, Severity};
 
 use super::*;
-use crate::state::events::HealthChange;
+use crate::state::cluster::events::HealthChange;
 
 pub(super) fn all(golden: &mut Golden) {
     let event = Event {

@@ -1,7 +1,7 @@
 //! Everything of large chunks in the place of small ones: rows and commands.
 
 use super::*;
-use crate::state::compaction::{CompactionPlan, CompactionStep};
+use crate::state::files::compaction::{CompactionPlan, CompactionStep};
 use crate::state::key::{Compaction, CompactionKey, Fragmented, FragmentedKey, InputExtent};
 
 pub(super) fn all(golden: &mut Golden) {

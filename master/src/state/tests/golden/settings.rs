@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::plan::events::note;
-use crate::state::settings::SettingUpdate;
+use crate::state::cluster::settings::SettingUpdate;
 
 pub(super) fn all(golden: &mut Golden) {
     let defaults = Some(FileDefaults {

@@ -1,7 +1,7 @@
 //! Merges in the model: a run of a file's bytes lies in another chunk, and nothing else is different.
 
 use super::*;
-use crate::state::compaction::{self, CompactionPlan, CompactionStep};
+use crate::state::files::compaction::{self, CompactionPlan, CompactionStep};
 use crate::state::key::Compaction;
 
 #[derive(Debug, Clone)]

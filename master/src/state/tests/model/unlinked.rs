@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::super::*;
 use crate::state::key::Body;
-use crate::state::unlinked;
+use crate::state::namespace::unlinked;
 
 #[derive(Debug, Clone)]
 pub(super) enum Step {

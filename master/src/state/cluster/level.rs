@@ -1,0 +1,98 @@
+//! The feature level: which commands may be logged while masters of several releases work together **[format]**.
+//!
+//! A master refuses a logged command that it does not know, and goes on; others carry it out. From then on their rows
+//! would differ, and nothing would show it. So every command needs a level ([`Command::needs_level`]), the cluster has
+//! one, and the leader logs nothing above it. [`Command::SetLevel`] raises the cluster's level once every master knows
+//! the next one. The level never goes down, and a master that does not know it stops.
+//!
+//! | level | what may be logged and stored |
+//! |---|---|
+//! | 1 | what the first release knows |
+//! | 2 | what the second one knows |
+//! | 3 | everything added since then; this level is still open |
+//!
+//! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
+
+use super::{deadlines, events, settings};
+use crate::state::commands::client_command::rules;
+use crate::state::commands::command::Command;
+use crate::state::commands::refusal::Refusal;
+use crate::state::commands::reply::Outcome;
+use crate::state::files::compaction::CompactionStep;
+use crate::state::key::{Level, LevelKey};
+use crate::state::lookup;
+use crate::state::rows::{Rows, RowsError};
+use crate::state::tx::{ApplyError, Tx};
+/// The highest feature level this program knows, and the one a cluster begins with. The latter is the same in every
+/// release, as it is part of the first command's outcome.
+pub use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX as LEVEL_KNOWN};
+
+impl Command {
+    /// Returns the feature level that the cluster must have before the command is logged. Every variant is named, here
+    /// or in the rules of clients' commands, so that a new one does not compile without its level.
+    #[must_use]
+    pub fn needs_level(&self) -> u32 {
+        match self {
+            // These two set the level, so they cannot depend on it.
+            Self::Bootstrap(_) | Self::SetLevel { .. } => 0,
+            Self::Client(request) => rules(&request.op).level,
+            Self::Tick { .. }
+            | Self::RegisterServer { .. }
+            | Self::ReplicasDropped { .. }
+            | Self::DamageFound { .. }
+            | Self::DamageCleared { .. }
+            | Self::MarkHash
+            | Self::BeginTrash { .. }
+            | Self::AddReplicas { .. }
+            | Self::ReplicasCreated { .. }
+            | Self::ReplicasAbandoned { .. }
+            | Self::DropReplicas { .. }
+            | Self::DamageSuspected { .. }
+            | Self::UnknownFound { .. }
+            | Self::UnknownAccepted { .. }
+            | Self::DamageDoubted { .. }
+            | Self::AdvanceIdCounters { .. }
+            | Self::MoveReplicas { .. }
+            | Self::Merge(
+                CompactionStep::Begin(_)
+                | CompactionStep::Commit { .. }
+                | CompactionStep::Abort { .. }
+                | CompactionStep::MarkFileDone { .. },
+            ) => 1,
+            Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
+            Self::RecordEvent { .. } => events::LEVEL,
+            Self::Recovery(_) => gabion_protocol::hello::LEVEL_RECOVERY,
+            Self::ChangeSetting { .. } => settings::LEVEL,
+        }
+    }
+}
+
+/// Raises the cluster's feature level to `level`. Refuses a lower one; a level above what this program knows stops it.
+pub(in crate::state) fn set(tx: &mut Tx<'_>, level: u32) -> Result<Outcome, ApplyError> {
+    if level < tx.world.level {
+        return Err(Refusal::LevelDown { level: tx.world.level }.into());
+    }
+    check_known(level)?;
+    tx.put(&LevelKey, &Level { level });
+    Ok(Outcome::Done)
+}
+
+/// Fails with [`RowsError::Newer`] if this program does not know `level`: its outcomes could differ from those of other
+/// masters.
+pub(in crate::state) fn check_known(level: u32) -> Result<(), RowsError> {
+    if level > LEVEL_KNOWN {
+        return Err(RowsError::Newer {
+            level,
+            known: LEVEL_KNOWN,
+        });
+    }
+    Ok(())
+}
+
+/// Checks that this program knows the feature level of the cluster that `rows` belong to.
+///
+/// # Errors
+/// [`RowsError::Newer`] if it does not; another [`RowsError`] if the rows cannot be read.
+pub fn check_rows(rows: &dyn Rows) -> Result<(), RowsError> {
+    check_known(lookup::level(rows)?)
+}

@@ -1,0 +1,565 @@
+//! Refusals: the rule that forbade a command, its error code, and advice for the user **[format]**.
+//!
+//! A refusal is stored as part of a reply. It holds facts; its text is made when the reply leaves the master.
+
+mod advice;
+mod code;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::{ChunkId, Generation, Ino, ServerId, StateTime, UploadGeneration};
+use gabion_protocol::limits;
+use gabion_protocol::messages::master::{FileVersion, TrashRef};
+use gabion_protocol::path::FsPath;
+use serde::{Deserialize, Serialize};
+
+/// Why a command was refused. A refused command changed nothing. The order of the variants is the format: append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    /// The cluster has not been initialised yet.
+    #[error("the cluster is not initialised yet")]
+    NotReady,
+    /// The command does not decode.
+    #[error("the command cannot be decoded")]
+    Malformed,
+    /// The cluster's feature level is too low for the command.
+    #[error("this requires feature level {needs}, but the cluster is at level {level}")]
+    Level {
+        /// The level that the command needs.
+        needs: u32,
+        /// The cluster's level.
+        level: u32,
+    },
+    /// The session is unknown, and too old to tell whether the command ran.
+    #[error("the client's session has expired, so it is not known whether the command ran")]
+    SessionExpired,
+    /// The client has said that it received the reply to this sequence number, so that the reply is deleted.
+    #[error("the client has already acknowledged the response to this request, so the response is no longer stored")]
+    AnsweredBefore,
+    /// The sequence number is beyond the session's window of stored replies.
+    #[error("more than {slots} commands are in flight, starting at sequence number \
+        {answered_below}", slots = limits::REPLY_SLOTS)]
+    WindowExceeded {
+        /// The first sequence number whose reply the client may not have received.
+        answered_below: u64,
+    },
+    /// Nothing is at the path.
+    #[error("{path} does not exist")]
+    NotFound {
+        /// The path.
+        path: FsPath,
+    },
+    /// Something is at the path already.
+    #[error("{path} already exists")]
+    Exists {
+        /// The path.
+        path: FsPath,
+    },
+    /// A directory is at the path, and the command is for files.
+    #[error("{path} is a directory")]
+    IsDirectory {
+        /// The path.
+        path: FsPath,
+    },
+    /// A file is at the path, where a directory is needed.
+    #[error("{path} is not a directory")]
+    NotDirectory {
+        /// The path.
+        path: FsPath,
+    },
+    /// The directory at the path holds entries.
+    #[error("{path} is not empty")]
+    NotEmpty {
+        /// The path.
+        path: FsPath,
+    },
+    /// The root directory cannot be moved, removed or replaced.
+    #[error("the root directory cannot be moved, removed or replaced")]
+    Root,
+    /// A directory cannot be moved or copied into itself.
+    #[error("a directory cannot be moved or copied into itself")]
+    IntoItself,
+    /// Paths at the new place would exceed the limits for depth and length.
+    #[error(
+        "a path below the destination would exceed the limit of {} components or {} bytes",
+        limits::DEPTH_MAX,
+        limits::PATH_BYTES_MAX
+    )]
+    PathsTooLong,
+    /// The number of replicas is out of range.
+    #[error("the number of replicas must be from 1 to {}, not {asked}", limits::REPLICAS_MAX)]
+    Replicas {
+        /// The number that was asked for.
+        asked: u8,
+    },
+    /// The length of chunks is out of range.
+    #[error(
+        "the chunk size must be a multiple of {} from {} to {} bytes, not {asked}",
+        limits::BLOCK_BYTES,
+        limits::CHUNK_BYTES_MIN,
+        limits::CHUNK_BYTES_MAX
+    )]
+    ChunkBytes {
+        /// The length that was asked for, in bytes.
+        asked: u64,
+    },
+    /// A list in the command is too long.
+    #[error("the request has {asked} items, but the limit is {limit}")]
+    TooMany {
+        /// Its number of items.
+        asked: u64,
+        /// The limit.
+        limit: u64,
+    },
+    /// Too few chunkservers can take a replica of a new chunk.
+    #[error("not enough chunkservers can store a replica ({usable} available, {needed} required)")]
+    TooFewServers {
+        /// Chunkservers that the leader chose and that can take one.
+        usable: u8,
+        /// Chunkservers that are needed.
+        needed: u8,
+    },
+    /// The upload has expired, was given up, or never existed.
+    #[error("upload {upload} has expired, was aborted, or does not exist")]
+    UploadGone {
+        /// The upload.
+        upload: Ino,
+    },
+    /// The upload is committed already.
+    #[error("upload {upload} is already committed")]
+    UploadCommitted {
+        /// The file that it has become.
+        upload: Ino,
+    },
+    /// Another client owns the upload.
+    #[error("upload {upload} was taken over by another client (generation {generation})")]
+    UploadFenced {
+        /// The upload.
+        upload: Ino,
+        /// The generation of that owner.
+        generation: UploadGeneration,
+    },
+    /// The chunk is not open, or was not granted to this upload.
+    #[error("chunk {chunk} is not an open chunk of this upload")]
+    ChunkNotOpen {
+        /// The chunk.
+        chunk: ChunkId,
+    },
+    /// The chunk has another generation than the command names.
+    #[error("the request is outdated, because chunk {chunk} is now at generation {generation}")]
+    ChunkFenced {
+        /// The chunk.
+        chunk: ChunkId,
+        /// Its generation.
+        generation: Generation,
+    },
+    /// The sealed chunk would leave a gap in the file, or overlap.
+    #[error("chunk {chunk} would start at offset {offset}, but the file ends at offset {expected}")]
+    SealOutOfOrder {
+        /// The chunk.
+        chunk: ChunkId,
+        /// Offset at which it would begin, in bytes.
+        offset: u64,
+        /// Offset at which the file ends, in bytes.
+        expected: u64,
+    },
+    /// The length of the sealed chunk is zero, or more than a chunk of the file may have.
+    #[error("{length} bytes is not a valid length for chunk {chunk}")]
+    SealLength {
+        /// The chunk.
+        chunk: ChunkId,
+        /// The length in bytes.
+        length: u64,
+    },
+    /// The seal names a chunkserver twice, or one that was not granted a replica of the chunk.
+    #[error("chunkserver number {server} is listed twice for chunk {chunk}, or was not assigned a replica of it")]
+    SealMember {
+        /// The chunk.
+        chunk: ChunkId,
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// Too few chunkservers hold the chunk to acknowledge its write.
+    #[error("chunk {chunk} is stored on too few chunkservers ({members} stored, {needed} required)")]
+    TooFewMembers {
+        /// The chunk.
+        chunk: ChunkId,
+        /// Chunkservers that hold it.
+        members: u8,
+        /// Chunkservers that must hold it.
+        needed: u8,
+    },
+    /// The file would exceed the limit for its length.
+    #[error("the file would exceed the maximum size of {} bytes", limits::FILE_BYTES_MAX)]
+    FileTooLong,
+    /// The recorded chunks have another length than the client's commit says.
+    #[error("the stored chunks contain {recorded} bytes, but the client reported {told}")]
+    Length {
+        /// Length that the client gave, in bytes.
+        told: u64,
+        /// Length that the masters recorded, in bytes.
+        recorded: u64,
+    },
+    /// The recorded chunks have another CRC than the client's commit says.
+    #[error("the stored chunks have CRC {recorded:08x}, but the client reported {told:08x}")]
+    Crc {
+        /// CRC that the client gave.
+        told: u32,
+        /// CRC that the masters recorded.
+        recorded: u32,
+    },
+    /// These masters belong to another cluster already.
+    #[error("these masters already belong to another cluster")]
+    Bootstrapped,
+    /// A setting of the new cluster is out of range.
+    #[error("a setting is out of range")]
+    Settings,
+    /// The feature level never goes down.
+    #[error("the cluster is at feature level {level}, and the level cannot be lowered")]
+    LevelDown {
+        /// The cluster's level.
+        level: u32,
+    },
+    /// No such chunkserver was ever registered with these masters.
+    #[error("chunkserver number {server} has never been registered with these masters")]
+    ServerUnknown {
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// The directory belongs to another chunkserver, or to another incarnation of this one.
+    #[error(
+        "this directory belongs to another chunkserver, or is not the one that chunkserver number {server} registered \
+         with"
+    )]
+    ServerForeign {
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// The directory is an older copy, because its boot counter went back.
+    #[error(
+        "this directory is an outdated copy, because its start counter is below the {boot} starts recorded for \
+         chunkserver number {server}"
+    )]
+    ServerStale {
+        /// The chunkserver.
+        server: ServerId,
+        /// The highest boot counter that the masters have seen.
+        boot: u64,
+    },
+    /// A chunkserver with an empty directory has taken the server's name over. Masters do not return this, because a
+    /// server that comes back gets its name back; the variant remains for the format.
+    #[error(
+        "chunkserver number {server} was replaced by number {by}, which has the same name and started with empty \
+         directories"
+    )]
+    ServerRetired {
+        /// The chunkserver.
+        server: ServerId,
+        /// The number of the chunkserver that has the name.
+        by: ServerId,
+    },
+    /// The name, rack or address of a chunkserver is empty or too long.
+    #[error(
+        "the name and address must not be empty, and the name, address and rack may each be at most {} bytes long",
+        limits::NAME_BYTES_MAX
+    )]
+    ServerName,
+    /// The file wants another number of replicas than its chunk was granted for.
+    #[error("the chunk was allocated for {granted} replicas, but the file needs {asked}")]
+    PoolReplicas {
+        /// Replicas that the chunk was granted for.
+        granted: u8,
+        /// Replicas that the file wants.
+        asked: u8,
+    },
+    /// The trash has no such entry: it was never removed, was restored already, or its time is over.
+    #[error("it is not in the trash, because it was never deleted, was already restored, or was deleted permanently")]
+    NotInTrash {
+        /// The entry that was asked for.
+        what: TrashRef,
+    },
+    /// The directory into which the entry would be restored does not exist.
+    #[error("the directory {directory} does not exist")]
+    NoPlaceToRestore {
+        /// The directory.
+        directory: FsPath,
+    },
+    /// Something else is at the path to which the entry would be restored.
+    #[error("another file or directory now exists at {path}")]
+    PlaceTaken {
+        /// The path.
+        path: FsPath,
+    },
+    /// The chunk is not sealed or does not exist. Only replicas of sealed chunks are added or dropped one by one.
+    #[error("chunk {chunk} is not sealed or does not exist")]
+    ChunkNotSealed {
+        /// The chunk.
+        chunk: ChunkId,
+    },
+    /// The chunk has other replicas than those that the plan was made for.
+    #[error("the replicas of chunk {chunk} have changed since the operation was planned")]
+    ReplicasChanged {
+        /// The chunk.
+        chunk: ChunkId,
+    },
+    /// The chunkserver cannot get a replica of the chunk.
+    #[error(
+        "chunkserver number {server} cannot store a replica of chunk {chunk}, because it already has one, is listed \
+         twice, was replaced, or is not registered"
+    )]
+    ReplicaTarget {
+        /// The chunk.
+        chunk: ChunkId,
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// Without the replica that is to be dropped, too few good ones would remain.
+    #[error("too few healthy replicas of chunk {chunk} would remain ({left} left, {needed} required)")]
+    ReplicasNeeded {
+        /// The chunk.
+        chunk: ChunkId,
+        /// Good replicas that would remain: live ones without reports of damage, on servers that are neither drained
+        /// nor removed.
+        left: u8,
+        /// How many must remain.
+        needed: u8,
+    },
+    /// A chunkserver has written something else than the chunk: the length or CRC differs.
+    #[error("the length or CRC of the new replica does not match chunk {chunk}")]
+    ReplicaDiffers {
+        /// The chunk.
+        chunk: ChunkId,
+    },
+    /// The mode has more bits than there are permissions.
+    #[error("{asked:o} is not a valid mode; it must be from 0 to 7777 in octal")]
+    Mode {
+        /// The mode that was asked for.
+        asked: u32,
+    },
+    /// The source path leads to another file, or to another version of it, than in the step before.
+    #[error("{path} has changed since the copy started")]
+    SourceChanged {
+        /// The path.
+        path: FsPath,
+    },
+    /// No file to copy from is given.
+    #[error("no source file was specified")]
+    NoSource,
+    /// One file cannot be made of files with different numbers of replicas.
+    #[error("{path} has {replicas} replicas, but the other files have {others}")]
+    ReplicaCountsDiffer {
+        /// The source file that differs.
+        path: FsPath,
+        /// Replicas that it wants.
+        replicas: u8,
+        /// Replicas that the first source or the upload wants.
+        others: u8,
+    },
+    /// The name of the owner or group is too long or contains a zero byte.
+    #[error(
+        "owner and group names must be at most {} bytes long and must not contain NUL bytes",
+        limits::NAME_BYTES_MAX
+    )]
+    OwnerName,
+    /// The name of the extended attribute is empty, too long, or contains a zero byte.
+    #[error(
+        "an attribute name must be 1 to {} bytes long and must not contain NUL bytes",
+        limits::NAME_BYTES_MAX
+    )]
+    AttributeName,
+    /// The extended attributes of the file would exceed their limit.
+    #[error(
+        "the attribute names and values would total {bytes} bytes, but the limit is {}",
+        limits::ATTRIBUTES_BYTES_MAX
+    )]
+    AttributesTooLarge {
+        /// Bytes of all names and values.
+        bytes: u64,
+    },
+    /// The file has no extended attribute of that name.
+    #[error("{path} has no attribute with that name")]
+    NoAttribute {
+        /// The path of the file.
+        path: FsPath,
+    },
+    /// The file has no name any more: it was removed or replaced.
+    #[error("file {file} was deleted or replaced after it was opened")]
+    FileGone {
+        /// The file.
+        file: Ino,
+    },
+    /// The range has more extents than one command may change.
+    #[error("the range spans more than {limit} extents, which is too many for one operation")]
+    TooManyPieces {
+        /// How many it may change.
+        limit: u64,
+    },
+    /// Another client holds the write lease of the file, so that no other client may change it.
+    #[error(
+        "{holder} has the file open for exclusive writing (unless renewed, its lease expires at cluster time {until})"
+    )]
+    Leased {
+        /// Name of the holder, as it gave it.
+        holder: String,
+        /// State time at which the lease ends, unless it is renewed.
+        until: StateTime,
+    },
+    /// The client's write lease has ended, because it was not renewed in time.
+    #[error("the write lease expired because it was not renewed in time{}", by(.holder))]
+    LeaseLost {
+        /// Name of the client that holds the lease instead, if there is one.
+        holder: Option<String>,
+    },
+    /// The duration of the write lease is out of range.
+    #[error("a write lease must last from 1 to {} ms, not {asked}", limits::WRITE_LEASE_MS_MAX)]
+    LeaseTime {
+        /// The duration that was asked for, in milliseconds.
+        asked: u64,
+    },
+    /// An operator has removed the chunkserver for ever.
+    #[error("chunkserver number {server} was removed from the cluster permanently")]
+    ServerRemoved {
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// The duration of the maintenance is out of range.
+    #[error("maintenance must last from 1 to {} ms, not {asked}", limits::MAINTENANCE_MS_MAX)]
+    MaintenanceTime {
+        /// The duration that was asked for, in milliseconds.
+        asked: u64,
+    },
+    /// An operator has stopped balance.
+    #[error("an operator has stopped rebalancing")]
+    BalanceStopped,
+    /// The path is in a snapshot, which never changes.
+    #[error("{path} is in a snapshot, and snapshots are read-only")]
+    InSnapshot {
+        /// The path.
+        path: FsPath,
+    },
+    /// The directory has snapshots, or holds one that has: without it they could not be reached.
+    #[error("{path} or a directory below it has snapshots or is being copied")]
+    HasSnapshots {
+        /// The path of the directory.
+        path: FsPath,
+    },
+    /// The name of the snapshot breaks a rule.
+    #[error(
+        "a snapshot name must be a valid file name, must not contain @, and must not be {}",
+        limits::SNAPSHOT_DIRECTORY
+    )]
+    SnapshotName,
+    /// There are as many snapshots, and copies under way, as are possible.
+    #[error("the cluster has reached the limit of {} snapshots", limits::SNAPSHOTS_MAX)]
+    TooManySnapshots,
+    /// The directory would hold more than its quota allows.
+    #[error("the quota of {directory} is {limit} {}, with {used} used{}, and this operation needs {needed} \
+        more", what(.is_bytes), under_way(.reserved))]
+    QuotaExceeded {
+        /// The directory.
+        directory: FsPath,
+        /// Whether the limit for bytes is exceeded; otherwise it is the one for files and directories.
+        is_bytes: bool,
+        /// The limit.
+        limit: u64,
+        /// What the directory holds.
+        used: u64,
+        /// What writes under way have reserved.
+        reserved: u64,
+        /// What the command needs in addition.
+        needed: u64,
+    },
+    /// The quota limits neither bytes nor entries.
+    #[error("a quota needs a limit on bytes, entries or both")]
+    NoLimit,
+    /// The path leads over too many symlinks or names, perhaps in a circle.
+    #[error(
+        "resolving {path} exceeds the limit of {} symlinks or {} path components",
+        limits::LINKS_MAX,
+        limits::WALK_NAMES_MAX
+    )]
+    TooManyLinks {
+        /// The path that was asked for.
+        path: FsPath,
+    },
+    /// The target of the symlink breaks a rule.
+    #[error(
+        "a symlink target must be 1 to {} bytes long, with no NUL bytes and no component longer than {} bytes",
+        limits::PATH_BYTES_MAX,
+        limits::NAME_BYTES_MAX
+    )]
+    LinkTarget,
+    /// The file has other extents than those that were to be compacted.
+    #[error("the extents of file {file} have changed since the compaction was planned")]
+    ExtentsChanged {
+        /// The file.
+        file: Ino,
+    },
+    /// The sum of all files' lengths would exceed what can be counted.
+    #[error("the total size of all files, including holes, would exceed {} bytes", u64::MAX)]
+    TooManyBytes,
+    /// The place does not hold what the client has demanded.
+    #[error("the precondition failed: found {} at that \
+        path", .found.map_or_else(|| "nothing".to_owned(), |found| format!("version {found}")))]
+    PreconditionFailed {
+        /// What is there.
+        found: Option<FileVersion>,
+    },
+    /// The ranges of a write break a rule.
+    #[error(
+        "the ranges must be in ascending order, must not overlap, must end within the file, and must add up to the \
+         length of their chunk"
+    )]
+    Ranges,
+    /// The path leads over a symlink, which the client has forbidden.
+    #[error("{path} passes through a symlink, which this request does not allow")]
+    Symlink {
+        /// The path that was asked for.
+        path: FsPath,
+    },
+    /// A range cannot be copied by reference.
+    #[error("the range must be within one extent, or consist of whole extents that match its checksum")]
+    RangeNotShared,
+    /// Salvage names a chunk that it may not use.
+    #[error("chunk {chunk} was salvaged or removed in the meantime")]
+    NotSalvageable {
+        /// The chunk.
+        chunk: ChunkId,
+    },
+}
+
+fn what(is_bytes: &bool) -> &'static str {
+    if *is_bytes { "bytes" } else { "files and directories" }
+}
+
+fn under_way(reserved: &u64) -> String {
+    match reserved {
+        0 => String::new(),
+        reserved => format!(" and {reserved} reserved by writes in progress"),
+    }
+}
+
+fn by(holder: &Option<String>) -> String {
+    holder
+        .as_ref()
+        .map_or_else(String::new, |holder| format!(", and {holder} now holds the lease"))
+}
+
+impl Refusal {
+    /// Returns whether the refusal is not stored as the command's reply, so that the same command may be sent again and
+    /// succeed. This is so only where the leader's choice, or the missing cluster, was the reason; a late duplicate of
+    /// such a command can do no harm.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::TooFewServers { .. } | Self::NotReady)
+    }
+
+    /// Returns the error that is sent to the client. Its message begins with `cannot` ([`crate::state::Command::cannot`]).
+    #[must_use]
+    pub fn to_wire(&self, cannot: &str) -> WireError {
+        let error = WireError::new(self.code(), format!("{cannot}: {self}"));
+        match self.help() {
+            Some(help) => error.help(help),
+            None => error,
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! The content of files: uploads, later changes, and compaction.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `uploads`, `upload_end` | files that are being written, until they are committed or aborted |
+//! | `upload_targets` | the directory in which an upload appears, even if it is renamed meanwhile |
+//! | `resumable` | uploads that outlive their client |
+//! | `chunk_pools` | chunks that are allocated in advance for small files |
+//! | `holes` | ranges that read as zeros and have no chunk |
+//! | `changes`, `ranges` | append, overwrite and truncate; many ranges in one command |
+//! | `write_leases` | the permission to be the only writer of a file |
+//! | `file_copies` | copying files by reference |
+//! | [`compaction`] | replacing many small chunks with one large chunk |
+
+pub(super) mod changes;
+pub(super) mod chunk_pools;
+pub mod compaction;
+pub(super) mod file_copies;
+pub(super) mod holes;
+pub(super) mod ranges;
+pub(super) mod resumable;
+pub(super) mod upload_end;
+pub(super) mod upload_targets;
+pub(super) mod uploads;
+pub(super) mod write_leases;

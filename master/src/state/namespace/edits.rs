@@ -1,0 +1,237 @@
+//! Edits: commands that name their place from an inode, compare what is there, and set attributes in the same entry.
+//!
+//! The path is made absolute, and the action is carried out by the function that the plain command calls. So the rules
+//! for symlinks, snapshots and quotas hold as they are.
+//!
+//! Invariant: the precondition is compared with the very inode that the action replaces, removes or changes.
+
+use gabion_protocol::ids::{Ino, SessionId};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, KEEP_OPEN_MS};
+use gabion_protocol::messages::master::{
+    AttributeFilter, AttributeUpdate, CopyFiles, Edit, EditAction, FileVersion, Precondition,
+};
+use gabion_protocol::path::FsPath;
+
+use super::symlinks::{self, FinalSymlink, PathEnd};
+use super::{attributes, link_changes, names, targets, trash, unlinked};
+use crate::state::commands::reply::{Outcome, Refusal};
+use crate::state::files::upload_end::CommitChecksum;
+use crate::state::files::uploads::Owner;
+use crate::state::files::{chunk_pools, file_copies, ranges, upload_end, upload_targets, uploads};
+use crate::state::key::{Body, InodeKey, KeptOpenKey, Parent, TrashKey};
+use crate::state::read;
+use crate::state::tx::{ApplyError, Tx, at_most};
+
+/// The place of an edit.
+struct Target {
+    /// Its path from the root; `None` for a file that is kept open.
+    path: Option<FsPath>,
+    /// The inode that is there.
+    found: Option<Ino>,
+}
+
+/// Carries an edit out.
+pub(in crate::state) fn run(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    edit: &Edit,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    let target = target(tx, session, edit)?;
+    if let Some(precondition) = edit.options.precondition {
+        compare(tx, precondition, target.found)?;
+    }
+    let kept = match target.found {
+        Some(ino) if edit.options.keep_open && target.path.is_some() => {
+            matches!(tx.require(&InodeKey(ino))?.body, Body::File(_)).then_some(ino)
+        }
+        Some(_) | None => None,
+    };
+    if let Some(file) = kept {
+        unlinked::keep_open(tx, file, KEEP_OPEN_MS);
+    }
+    let outcome = act(tx, session, edit, &target, wall_ms)?;
+    if let Some(file) = kept
+        && (tx.require(&InodeKey(file))?.parent.ino != Parent::NOWHERE || tx.get(&TrashKey(file))?.is_some())
+    {
+        // It has its name still, or can get it back.
+        tx.delete(&KeptOpenKey(file));
+    }
+    let Outcome::Entry(entry) = outcome else {
+        return Ok(outcome);
+    };
+    update(
+        tx,
+        target.path.as_ref().unwrap_or(&edit.path),
+        entry.ino,
+        &edit.options.attributes,
+    )?;
+    let metadata = read::metadata::of_inode(tx.rows(), entry.ino, &AttributeFilter::None)?;
+    Ok(Outcome::Metadata(Box::new(metadata)))
+}
+
+/// Finds the place of an edit. Refuses one in a snapshot, and a base that is gone.
+fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyError> {
+    let (path, replace) = match &edit.action {
+        EditAction::Commit { upload, generation, .. } => {
+            let (_, state) = Owner::new(session, *upload, *generation).claim(tx)?;
+            (upload_targets::current_path(tx, *upload, &state)?, state.replace)
+        }
+        action => {
+            let path = match names::absolute(tx.rows(), edit.base, &edit.path) {
+                Err(ApplyError::Refused(_))
+                    if edit.path.is_root() && unlinked::is_kept_open(tx.rows(), edit.base, tx.now())? =>
+                {
+                    return Ok(Target {
+                        path: None,
+                        found: Some(edit.base),
+                    });
+                }
+                path => path?,
+            };
+            match action {
+                EditAction::CreateFile { options, .. } => (path, options.replace),
+                action => (
+                    path,
+                    matches!(action, EditAction::Compose { .. } | EditAction::CopyRange(_)),
+                ),
+            }
+        }
+    };
+    // As for `O_EXCL`, a symlink is something, wherever it leads.
+    let last = match edit.options.precondition {
+        Some(Precondition::Absent) => FinalSymlink::Keep,
+        _ => targets::Place::of(&path, false, replace).last,
+    };
+    let way = symlinks::walk(tx.rows(), &path, last)?;
+    if edit.options.no_symlinks && way.path != path {
+        return Err(Refusal::Symlink { path }.into());
+    }
+    if way.path.is_in_snapshot() {
+        return Err(Refusal::InSnapshot { path: way.path }.into());
+    }
+    let found = match way.end {
+        PathEnd::Entry { dentry, .. } => Some(dentry.ino),
+        PathEnd::Snapshots { .. } | PathEnd::Missing(_) | PathEnd::Blocked(_) => None,
+    };
+    Ok(Target {
+        path: Some(way.path),
+        found,
+    })
+}
+
+/// Refuses the edit unless `precondition` holds for the inode that was found.
+fn compare(tx: &Tx<'_>, precondition: Precondition, found: Option<Ino>) -> Result<(), ApplyError> {
+    let found = match found {
+        Some(ino) => Some(FileVersion {
+            ino,
+            generation: tx.require(&InodeKey(ino))?.generation,
+        }),
+        None => None,
+    };
+    match precondition.holds(found) {
+        true => Ok(()),
+        false => Err(Refusal::PreconditionFailed { found }.into()),
+    }
+}
+
+/// Calls the function that carries the action out. The outcome is an entry if something is at the place afterwards.
+fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    let path = target.path.as_ref().ok_or(Refusal::FileGone { file: edit.base });
+    let found = || {
+        target.found.ok_or_else(|| Refusal::NotFound {
+            path: target.path.as_ref().unwrap_or(&edit.path).clone(),
+        })
+    };
+    match &edit.action {
+        EditAction::Update => names::answer(tx, &edit.path, found()?),
+        EditAction::Mkdir { parents, mode } => {
+            let path = path?;
+            // A symlink to a directory would count as that directory, which would get the attributes.
+            if *parents && edit.options.no_symlinks {
+                symlinks::refuse_any(tx.rows(), path, FinalSymlink::Follow)?;
+            }
+            names::mkdir(tx, path, *parents, *mode, wall_ms)
+        }
+        EditAction::Symlink { target } => {
+            link_changes::make(tx, targets::Place::of(path?, false, false), target, None, wall_ms)
+        }
+        EditAction::CreateFile { options, chunk: None } => uploads::create_empty(tx, path?, options, wall_ms),
+        EditAction::CreateFile {
+            options,
+            chunk: Some(chunk),
+        } => {
+            let owner = Owner::new(session, chunk.upload, chunk.generation);
+            chunk_pools::put_file(tx, owner, path?, options, &chunk.seal, wall_ms)
+        }
+        &EditAction::Commit {
+            upload,
+            generation,
+            ref seals,
+            length,
+            crc,
+        } => {
+            let whole = CommitChecksum { length, crc, wall_ms };
+            upload_end::commit(tx, Owner::new(session, upload, generation), seals, whole)
+        }
+        EditAction::Compose { sources } => {
+            if edit.options.no_symlinks {
+                at_most(sources.len(), BATCH_ROWS_MAX)?;
+                for source in sources {
+                    symlinks::refuse_any(tx.rows(), source, FinalSymlink::Follow)?;
+                }
+            }
+            let copy = CopyFiles {
+                sources: sources.clone(),
+                to: path?.clone(),
+                replace: true,
+                parents: true,
+                keep_time: false,
+            };
+            file_copies::copy(tx, &copy, wall_ms)
+        }
+        // The version names the source, so a symlink on its path cannot lead to another file.
+        EditAction::CopyRange(range) => file_copies::copy_range(tx, range, path?, wall_ms),
+        EditAction::Rename {
+            from_base,
+            from,
+            replace,
+        } => {
+            let from = names::absolute(tx.rows(), *from_base, from)?;
+            if edit.options.no_symlinks {
+                symlinks::refuse_any(tx.rows(), &from, FinalSymlink::Keep)?;
+            }
+            names::rename(tx, &from, path?, *replace)
+        }
+        EditAction::Remove => names::remove(tx, path?, false),
+        EditAction::MoveToTrash => trash::put(tx, path?, false, wall_ms),
+        EditAction::Write(changes) => {
+            let file = found()?;
+            ranges::write(tx, session, file, changes, wall_ms)?;
+            names::answer(tx, &edit.path, file)
+        }
+        // A file that has a name needs no keeping.
+        EditAction::KeepOpen | EditAction::Release if path.is_ok() => Ok(Outcome::Done),
+        EditAction::KeepOpen => {
+            unlinked::keep_open(tx, edit.base, KEEP_OPEN_MS);
+            Ok(Outcome::Done)
+        }
+        EditAction::Release => {
+            unlinked::keep_open(tx, edit.base, 0);
+            Ok(Outcome::Done)
+        }
+    }
+}
+
+/// Sets the attributes of the inode `ino`. `path` is only for refusals.
+fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) -> Result<(), ApplyError> {
+    names::check_mode(update.mode)?;
+    at_most(update.changes.len(), BATCH_ROWS_MAX)?;
+    if update.mode.is_some() || update.modified_ms.is_some() {
+        names::set_mode_and_time(tx, ino, update.mode, update.modified_ms)?;
+    }
+    if !update.changes.is_empty() {
+        attributes::change_of(tx, path, ino, &update.changes)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,196 @@
+//! The trash as its users see it: a removal can be undone for some time.
+//!
+//! A removal unlinks one inode, with all that is below it, in one small log entry; restoring works the same way. What
+//! the inode holds is not changed, so that its totals remain right and count nowhere else.
+//!
+//! Invariants: a removal has three rows ([`TrashRecord`], its [`TrashPath`], and its [`KeyOnly`] with the deadline),
+//! all or none; nothing is restored after its deadline, because reclaiming may have begun.
+
+use std::cmp::Reverse;
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits;
+use gabion_protocol::messages::master::{TrashId, TrashRef};
+use gabion_protocol::path::FsPath;
+
+use super::names;
+use super::symlinks::{self, FinalSymlink};
+use super::totals::Weight;
+use super::unlinked;
+use crate::state::commands::reply::{Outcome, Refusal};
+use crate::state::key::{
+    self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
+    TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
+};
+use crate::state::rows::{Rows, RowsError};
+use crate::state::tx::{ApplyError, Tx, at_most, if_allowed};
+
+/// Sets how long removals can be undone, unless that is set already.
+pub(in crate::state) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError> {
+    if tx.get(&TrashTermsKey)?.is_none() {
+        tx.put(&TrashTermsKey, &TrashTerms { keep_ms });
+    }
+    Ok(Outcome::Done)
+}
+
+/// Returns how long removals can be undone.
+pub(in crate::state) fn terms(rows: &dyn Rows) -> Result<TrashTerms, RowsError> {
+    Ok(key::get(rows, &TrashTermsKey)?.unwrap_or_default())
+}
+
+/// Returns what the trash holds in all.
+pub(in crate::state) fn total(rows: &dyn Rows) -> Result<TrashTotal, RowsError> {
+    Ok(key::get(rows, &TrashTotalKey)?.unwrap_or_default())
+}
+
+/// Moves a file, directory or symlink to the trash, or removes it for good if the cluster keeps no trash.
+pub(in crate::state) fn put(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    recursive: bool,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    let TrashTerms { keep_ms } = terms(tx.rows())?;
+    if keep_ms == 0 {
+        return names::remove(tx, path, recursive);
+    }
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+    let ino = names::removable(tx.rows(), path, recursive)?;
+    let inode = tx.require(&InodeKey(ino))?;
+    let weight = names::unlink(tx, ino, &inode)?;
+    let kept = TrashRecord {
+        path: path.clone(),
+        removed: tx.moment(),
+        removed_ms: wall_ms,
+        deadline: tx.now().plus(keep_ms),
+    };
+    unlinked::put(tx, ino, inode, kept.deadline);
+    tx.put(&path_key(&kept), &TrashPath { ino });
+    tx.put(&TrashKey(ino), &kept);
+    count(tx, weight, u64::wrapping_add)?;
+    Ok(Outcome::Trashed {
+        ino,
+        files: weight.files,
+        directories: weight.directories,
+        bytes: weight.bytes,
+        keep_ms,
+    })
+}
+
+/// Returns the key of a removal in the index by path.
+pub(in crate::state) fn path_key(kept: &TrashRecord) -> TrashPathKey {
+    TrashPathKey {
+        path: kept.path.clone(),
+        removed: Reverse(kept.removed),
+    }
+}
+
+/// Adds the weight of a removal to the totals of the trash, or subtracts it, as `change` does. The holes of files
+/// count, so that the sum may wrap around; later subtractions bring it back.
+fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64) -> Result<(), RowsError> {
+    let mut total = total(tx.rows())?;
+    total.entries = change(total.entries, 1);
+    total.files = change(total.files, weight.files);
+    total.directories = change(total.directories, weight.directories);
+    total.bytes = change(total.bytes, weight.bytes);
+    if total == TrashTotal::default() {
+        tx.delete(&TrashTotalKey);
+    } else {
+        tx.put(&TrashTotalKey, &total);
+    }
+    Ok(())
+}
+
+/// Returns the inode that was last removed from a path.
+fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
+    let newest = key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path.clone()), 1)?;
+    Ok(newest.first().map(|(_, removed)| removed.ino))
+}
+
+/// Returns a removal that can still be undone. Refuses the command if there is none.
+pub(in crate::state) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord), ApplyError> {
+    let ino = match what {
+        TrashRef::Ino(ino) => Some(*ino),
+        TrashRef::Path(path) => match newest_of(rows, path)? {
+            Some(ino) => Some(ino),
+            // It may be stored under the path to which a symlink in this one leads.
+            None => match if_allowed(symlinks::walk(rows, path, FinalSymlink::Keep))? {
+                Some(way) if way.path != *path => newest_of(rows, &way.path)?,
+                Some(_) | None => None,
+            },
+        },
+    };
+    let now = key::require(rows, &ClockKey)?.now;
+    if let Some(ino) = ino
+        && let Some(kept) = key::get(rows, &TrashKey(ino))?
+        && kept.deadline > now
+    {
+        return Ok((ino, kept));
+    }
+    Err(Refusal::NotInTrash { what: what.clone() }.into())
+}
+
+/// Restores a removed inode to the path `to`, or to its former path if that is `None`.
+pub(in crate::state) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
+    let (ino, kept) = find(tx.rows(), what)?;
+    let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&kept.path), FinalSymlink::Keep)?;
+    let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
+    let parent = names::find_directory(tx.rows(), &above).map_err(|error| match error {
+        ApplyError::Refused(Refusal::NotFound { path }) => Refusal::NoPlaceToRestore { directory: path }.into(),
+        error => error,
+    })?;
+    if tx.get(&DentryKey::new(parent, name))?.is_some() {
+        return Err(Refusal::PlaceTaken { path: to.clone() }.into());
+    }
+    let inode: Inode = tx.require(&InodeKey(ino))?;
+    if !Weight::of(tx.rows(), ino, &inode)?.fits(to) {
+        return Err(Refusal::PathsTooLong.into());
+    }
+    forget(tx, ino)?;
+    let deadline = kept.deadline;
+    tx.delete(&ReclaimKey { deadline, ino });
+    names::link(tx, parent, name, ino, inode)?;
+    names::answer(tx, to, ino)
+}
+
+/// Deletes removals for good: they are reclaimed as soon as no client reads them. Those that are not in the trash any
+/// more are skipped: the client's list may be out of date.
+pub(in crate::state) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, ApplyError> {
+    at_most(entries.len(), limits::BATCH_ROWS_MAX)?;
+    let before = total(tx.rows())?;
+    for &TrashId { ino, removed } in entries {
+        let Some(kept) = tx.get(&TrashKey(ino))? else {
+            continue;
+        };
+        if kept.removed.0 != removed || kept.deadline <= tx.now() {
+            continue;
+        }
+        forget(tx, ino)?;
+        let due_at = |deadline| ReclaimKey { deadline, ino };
+        tx.delete(&due_at(kept.deadline));
+        let inode = tx.require(&InodeKey(ino))?;
+        if !unlinked::keep(tx, ino, &inode)? {
+            tx.put(&due_at(tx.now()), &KeyOnly);
+        }
+    }
+    let after = total(tx.rows())?;
+    Ok(Outcome::Removed {
+        files: before.files.saturating_sub(after.files),
+        directories: before.directories.saturating_sub(after.directories),
+        bytes: before.bytes.saturating_sub(after.bytes),
+    })
+}
+
+/// Deletes the rows of a removal that cannot be undone any more, or is being undone, except for its [`KeyOnly`].
+/// Returns whether there was one.
+pub(in crate::state) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
+    let Some(kept) = tx.get(&TrashKey(ino))? else {
+        return Ok(false);
+    };
+    let inode = tx.require(&InodeKey(ino))?;
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    tx.delete(&path_key(&kept));
+    tx.delete(&TrashKey(ino));
+    count(tx, weight, u64::wrapping_sub)?;
+    Ok(true)
+}

@@ -1,0 +1,363 @@
+//! Queries: what the master's server reads of the state. Pure functions over rows, as of a snapshot or of the latest
+//! command.
+
+mod handles;
+pub mod key_listing;
+pub mod metadata;
+
+use gabion_protocol::ids::{Ino, RequestId, ServerId};
+use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
+use gabion_protocol::messages::master::{
+    Attributes, Entry, Page, QuotaReport, SnapshotAfter, SnapshotPage, TrashAfter, TrashEntry, TrashId, TrashPage,
+    TrashRef, TrashTotals,
+};
+use gabion_protocol::path::FsPath;
+
+use super::commands::reply::Refusal;
+use super::history;
+use super::key::{
+    self, AttributesKey, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key,
+    ReclaimKey, ReplyKey, Revision, SnapshotKey, Total, TotalKey, TrashKey, TrashRecord, TrashTerms, TrashTermsKey,
+};
+use super::lookup::extent_before;
+use super::namespace::snapshots::{self, ResolvedEntry};
+use super::namespace::symlinks::{self, FinalSymlink, PathEnd};
+use super::namespace::{quotas, trash};
+use super::rows::{Rows, RowsError};
+use super::tx::ApplyError;
+
+pub use super::lookup::{cluster, entry, entry_at, level, now, path_of, upload};
+pub use super::namespace::snapshots::Place;
+pub use super::replication::chunk_lookup::{
+    chunk, chunk_info, chunks, damage, damage_reports, damage_reports_after, damaged, degraded, drop_orders,
+    drop_orders_in_turn, held, is_damaged, server, servers,
+};
+pub use handles::{Opened, absolute, handle_of, inode, open, stat_inode};
+
+/// Why a query has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// A rule forbids it; [`Refusal::to_wire`] makes the error that is sent.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The store failed.
+    #[error(transparent)]
+    Rows(#[from] RowsError),
+}
+
+impl From<ApplyError> for ReadError {
+    fn from(stop: ApplyError) -> Self {
+        match stop {
+            ApplyError::Refused(refusal) => Self::Refused(refusal),
+            ApplyError::Rows(error) => Self::Rows(error),
+        }
+    }
+}
+
+/// Returns whether the command `request` has run and its reply is still stored.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn has_run(rows: &dyn Rows, request: RequestId) -> Result<bool, RowsError> {
+    let answered = key::get(rows, &ReplyKey::of(request.session, request.sequence))?;
+    Ok(answered.is_some_and(|answered| answered.sequence == request.sequence))
+}
+
+/// Returns whether the namespace holds nothing but its root, and never held anything else.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn is_unused(rows: &dyn Rows) -> Result<bool, RowsError> {
+    // Every inode takes a number, also that of an upload that was never finished.
+    Ok(key::get(rows, &CountersKey)?.is_none_or(|counters| counters.ino == INO_FIRST))
+}
+
+/// Returns what the whole namespace holds, without the root directory itself.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn totals(rows: &dyn Rows) -> Result<Total, RowsError> {
+    Ok(key::get(rows, &TotalKey(Ino::ROOT))?.unwrap_or_default())
+}
+
+/// Returns the inode that `path` leads to. All symlinks are followed.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::IsDirectory`] for the virtual directory that lists snapshots; [`Refusal::TooManyLinks`] if following
+/// symlinks does not end; or [`ReadError::Rows`].
+pub fn resolve(rows: &dyn Rows, path: &FsPath) -> Result<Place, ReadError> {
+    match snapshots::resolve(rows, path, FinalSymlink::Follow)? {
+        ResolvedEntry::Entry(place) => Ok(place),
+        ResolvedEntry::List { .. } => Err(Refusal::IsDirectory { path: path.clone() }.into()),
+    }
+}
+
+/// Returns the entry at `path`. A symlink at the end of the path is not followed.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn stat(rows: &dyn Rows, path: &FsPath) -> Result<Entry, ReadError> {
+    let name = path.name().unwrap_or("/");
+    Ok(match snapshots::resolve(rows, path, FinalSymlink::Keep)? {
+        ResolvedEntry::Entry(place) => place.entry(rows, name)?,
+        ResolvedEntry::List { root } => snapshot_list(rows, root)?,
+    })
+}
+
+/// Returns the entry of the virtual directory that lists the snapshots of the directory `root`.
+fn snapshot_list(rows: &dyn Rows, root: Ino) -> Result<Entry, RowsError> {
+    let inode = key::require(rows, &InodeKey(root))?;
+    let mut entry = entry(rows, SNAPSHOT_DIRECTORY, root, &inode)?;
+    entry.children = key::scan_prefix::<SnapshotKey>(rows, &SnapshotKey::prefix(root), SNAPSHOTS_MAX)?.len() as u64;
+    entry.length = 0;
+    Ok(entry)
+}
+
+/// Follows all symlinks of `path`, and returns the path without symlinks with the entry there.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn follow(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, Entry), ReadError> {
+    let path = symlinks::walk(rows, path, FinalSymlink::Follow)?.path;
+    let entry = stat(rows, &path)?;
+    Ok((path, entry))
+}
+
+/// Follows all symlinks of `path`, and returns the path without symlinks and whether anything is there. The last name
+/// may be missing, but the directory that would hold it must exist.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn place(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, bool), ReadError> {
+    let way = symlinks::walk(rows, path, FinalSymlink::Follow)?;
+    match way.end {
+        PathEnd::Missing(path) if path != way.path => Err(Refusal::NotFound { path }.into()),
+        PathEnd::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
+        PathEnd::Missing(path) => Ok((path, false)),
+        PathEnd::Entry { .. } | PathEnd::Snapshots { .. } => Ok((way.path, true)),
+    }
+}
+
+/// Returns the owner, group and extended attributes of what is at `path`. A symlink at the end of the path is not
+/// followed.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn attributes(rows: &dyn Rows, path: &FsPath) -> Result<Attributes, ReadError> {
+    let row = match snapshots::resolve(rows, path, FinalSymlink::Keep)? {
+        ResolvedEntry::Entry(Place { ino, at, .. }) => history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default(),
+        ResolvedEntry::List { .. } => key::Attributes::default(),
+    };
+    Ok(Attributes {
+        owner: row.owner,
+        group: row.group,
+        extended: row.extended.into_iter().collect(),
+    })
+}
+
+/// Returns how many items a page has if a client asks for `asked`: at least one, and `most` at most.
+fn page_limit(asked: u32, most: usize) -> usize {
+    usize::try_from(asked).map_or(most, |asked| asked.clamp(1, most))
+}
+
+/// Returns at most `limit` entries of the directory at `path` after the name `after`, in the order of their names'
+/// bytes.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn list(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, ReadError> {
+    let (found, more) = children(rows, path, after, limit)?;
+    let entries = found.iter().map(|(name, place)| place.entry(rows, name));
+    Ok(Page {
+        entries: entries.collect::<Result<_, _>>()?,
+        more,
+    })
+}
+
+/// Names with their inodes, and whether more follow.
+type Children = (Vec<(String, Place)>, bool);
+
+/// Returns the names and inodes of a page of [`list`].
+fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
+    let limit = page_limit(limit, LIST_PAGE_MAX);
+    let (directory, at) = match snapshots::resolve(rows, path, FinalSymlink::Follow)? {
+        ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at),
+        ResolvedEntry::Entry(_) => return Err(Refusal::NotDirectory { path: path.clone() }.into()),
+        ResolvedEntry::List { root } => return Ok(list_snapshots(rows, root, after, limit)?),
+    };
+    let prefix = DentryKey::prefix(directory);
+    let from = after.map_or_else(|| prefix.clone(), |after| key::after(&DentryKey::new(directory, after)));
+    let mut names = history::scan::<DentryKey>(rows, &from, &key::prefix_end(&prefix), limit + 1, at)?;
+    let more = key::cut(&mut names, limit);
+    let mut entries = Vec::with_capacity(names.len());
+    let live = names.iter().filter(|_| at.is_none()).map(|(_, dentry)| dentry.ino);
+    let mut scanned = super::lookup::neighbouring_inodes(rows, live.collect())?;
+    for (DentryKey { name, .. }, key::Dentry { ino, .. }) in names {
+        let place = match scanned.remove(&ino) {
+            Some(inode) => Place { ino, inode, at },
+            None => Place::read(rows, ino, at)?,
+        };
+        entries.push((name, place));
+    }
+    Ok((entries, more))
+}
+
+/// Returns a page of the snapshots of the directory `root`, each as an entry that shows the directory as it was then.
+fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize) -> Result<Children, RowsError> {
+    let after = after.map(|after| SnapshotKey {
+        root,
+        name: after.to_owned(),
+    });
+    let mut found = key::scan_after(rows, &SnapshotKey::prefix(root), after.as_ref(), limit + 1)?;
+    let more = key::cut(&mut found, limit);
+    let mut entries = Vec::with_capacity(found.len());
+    for (SnapshotKey { name, .. }, snapshot) in found {
+        entries.push((name, Place::read(rows, root, Some(snapshot.moment))?));
+    }
+    Ok((entries, more))
+}
+
+/// Returns at most `limit` snapshots after `after`, of the directory `of` or of all directories.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn snapshots(
+    rows: &dyn Rows,
+    of: Option<&FsPath>,
+    after: Option<&SnapshotAfter>,
+    limit: u32,
+) -> Result<SnapshotPage, ReadError> {
+    Ok(snapshots::page(rows, of, after, page_limit(limit, LIST_PAGE_MAX))?)
+}
+
+/// Returns the quota and use of the directory at `path`, and those of the directories above it that have a quota.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
+/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
+pub fn quota(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ReadError> {
+    Ok(quotas::report(rows, path)?)
+}
+
+/// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn trash(rows: &dyn Rows, after: Option<TrashAfter>, limit: u32) -> Result<TrashPage, RowsError> {
+    let limit = page_limit(limit, LIST_PAGE_MAX);
+    let now = now(rows)?;
+    // An entry that is due cannot be restored, whether a tick has begun to reclaim it or not.
+    let mut from = ReclaimKey::prefix(now.plus(1));
+    if let Some(TrashAfter { goes, ino }) = after {
+        from = from.max(key::after(&ReclaimKey { deadline: goes, ino }));
+    }
+    let mut found = key::scan::<ReclaimKey>(rows, &from, &key::prefix_end(ReclaimKey::ALL), limit + 1)?;
+    let more = key::cut(&mut found, limit);
+    let mut entries = Vec::with_capacity(found.len());
+    for (row, _) in found {
+        entries.push(trash_entry(rows, row.ino, key::require(rows, &TrashKey(row.ino))?)?);
+    }
+    let total = trash::total(rows)?;
+    Ok(TrashPage {
+        entries,
+        more,
+        now,
+        keep_ms: trash::terms(rows)?.keep_ms,
+        totals: TrashTotals {
+            entries: total.entries,
+            files: total.files,
+            directories: total.directories,
+            bytes: total.bytes,
+        },
+    })
+}
+
+/// Returns one entry of the trash.
+///
+/// # Errors
+/// [`Refusal::NotInTrash`] if there is no such entry, or it cannot be restored any more; or [`ReadError::Rows`].
+pub fn trashed(rows: &dyn Rows, what: &TrashRef) -> Result<TrashEntry, ReadError> {
+    let (ino, kept) = trash::find(rows, what)?;
+    Ok(trash_entry(rows, ino, kept)?)
+}
+
+fn trash_entry(rows: &dyn Rows, ino: Ino, kept: TrashRecord) -> Result<TrashEntry, RowsError> {
+    let inode = key::require(rows, &InodeKey(ino))?;
+    Ok(TrashEntry {
+        id: TrashId {
+            ino,
+            removed: kept.removed.0,
+        },
+        entry: entry(rows, kept.path.name().unwrap_or("/"), ino, &inode)?,
+        path: kept.path,
+        removed_ms: kept.removed_ms,
+        goes: kept.deadline,
+    })
+}
+
+/// Returns how long removed files can be restored; `None` before that is set.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn trash_terms(rows: &dyn Rows) -> Result<Option<TrashTerms>, RowsError> {
+    key::get(rows, &TrashTermsKey)
+}
+
+/// An extent of a file, with the chunk that holds it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileExtent {
+    /// Offset in the file at which the extent begins, in bytes.
+    pub offset: u64,
+    /// The extent.
+    pub extent: Extent,
+    /// Its chunk.
+    pub chunk: Chunk,
+    /// Chunkservers whose replica is reported damaged.
+    pub damaged: Vec<ServerId>,
+}
+
+/// Returns at most `limit` extents of the file `ino` as of the revision `at`, from the one that holds `offset` on, and
+/// whether more follow.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn extents(
+    rows: &dyn Rows,
+    ino: Ino,
+    at: Option<Revision>,
+    offset: u64,
+    limit: u32,
+) -> Result<(Vec<FileExtent>, bool), RowsError> {
+    let limit = page_limit(limit, GRANT_CHUNKS_MAX * 4);
+    let offset = first_extent(rows, ino, at, offset)?;
+    let (from, end) = ExtentKey::range_from(ino, offset);
+    let mut found = history::scan::<ExtentKey>(rows, &from, &end, limit + 1, at)?;
+    let more = key::cut(&mut found, limit);
+    let mut extents = Vec::with_capacity(found.len());
+    for (key, extent) in found {
+        extents.push(FileExtent {
+            offset: key.offset,
+            extent,
+            chunk: key::require(rows, &ChunkKey(extent.chunk))?,
+            damaged: damaged(rows, extent.chunk)?
+                .into_iter()
+                .map(|(server, _)| server)
+                .collect(),
+        });
+    }
+    Ok((extents, more))
+}
+
+/// Returns the offset of the extent that holds `offset`, or `offset` itself if that is in a hole.
+fn first_extent(rows: &dyn Rows, ino: Ino, at: Option<Revision>, offset: u64) -> Result<u64, RowsError> {
+    let before = extent_before(rows, ino, at, offset.saturating_add(1))?;
+    let holds = before.filter(|(key, extent)| key.offset + extent.length > offset);
+    Ok(holds.map_or(offset, |(key, _)| key.offset))
+}
