@@ -17,11 +17,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::access::Keys;
-use super::http::{MasterSource, count_leader_changes};
+use super::background::{health, leader, probes, space};
+use super::chunkservers::peer_heartbeats;
 use super::memory::Memory;
 use super::memory::probes::Probes;
+use super::operators::http::{MasterSource, count_leader_changes};
+use super::operators::{overview, settings};
+use super::requests::listen;
 use super::shared::{Master, liveness_timeouts};
-use super::{health, leader, listen, overview, peer_heartbeats, probes, settings, space};
 use crate::config::Config;
 use crate::fleet::FleetMonitor;
 use crate::grant_rows::GrantRowsCache;

@@ -9,3 +9,4 @@
 pub(super) mod backup;
 mod behind;
 mod restore;
+pub(super) mod salvage;

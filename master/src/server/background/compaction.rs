@@ -1,0 +1,329 @@
+//! The leader's part in compaction: it searches for files in many small chunks, has chunkservers build large chunks of them,
+//! and lets the large chunk take the place of the small ones when all its replicas are there.
+//!
+//! What counts is in the log: a compaction in progress is a row, so a new leader goes on, and orders are made from the rows.
+//! In memory there is only what may be lost: the positions of the scans, the time since when a compaction has been known, and
+//! what servers reported of its replicas; they report it again to a new leader that sends the same orders. Proposals are bound
+//! to the term in which they were planned. Repair goes first: no compaction begins while it has work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::hello::LEVEL_HINTS;
+use gabion_protocol::hint::{FileName, Hint, Origin, Position};
+use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId};
+use gabion_protocol::limits::{COMPACTIONS_PER_SERVER_MAX, MERGE_SOURCES_MAX};
+use gabion_protocol::messages::master::{CompactOrder, CompactionInput, Order, Response};
+use gabion_protocol::path::FsPath;
+use gabion_protocol::process::{monotonic, write_time_us};
+
+use super::rounds::{next_round, rest_after};
+use crate::plan::cluster_view::ClusterView;
+use crate::plan::compaction::sweep::{Found, Sweep, SweepInput};
+use crate::plan::compaction::{CompactionDecision, ReplicaResult, decide};
+use crate::plan::search::chunk_view;
+use crate::server::access::{OrderAccess, Signer};
+use crate::server::memory::compactions::CompactionReports;
+use crate::server::requests::placement::seed;
+use crate::server::shared::{Master, read_many};
+use crate::state::compaction::{self, CompactionStep};
+use crate::state::key::{Compaction, InputExtent, ReplicaState};
+use crate::state::rows::{Rows, RowsError};
+use crate::state::{Command, read};
+use crate::store::state_db::View;
+
+/// Interval of the rounds: no client waits for a compaction.
+const LOOK: Duration = Duration::from_secs(1);
+/// Least time between two rounds, however often one is asked for.
+const LOOK_MIN: Duration = Duration::from_millis(100);
+/// Longest time for one compaction: enough for some two hundred inputs on a busy disk.
+const BUILD_TIME: Duration = Duration::from_secs(180);
+/// Most files that are counted as waiting for compaction.
+const WAITING_MAX: usize = 1000;
+
+/// What a leader keeps in memory from one round to the next.
+#[derive(Debug, Default)]
+struct CompactorState {
+    sweep: Sweep,
+    /// Since when this leader has known each compaction in progress.
+    since: BTreeMap<ChunkId, Duration>,
+}
+
+/// The result of one round.
+#[derive(Debug, Default)]
+struct CompactionScan {
+    /// Compactions that end: their file, how, and the large chunk.
+    ends: Vec<(Ino, CompactionDecision, ChunkId)>,
+    found: Found,
+}
+
+/// Runs compactions for as long as this master leads in `term`.
+pub(super) async fn run_while_leading(master: &Master, term: u64) {
+    *master.memory.compactions.reports.lock() = CompactionReports::default();
+    let mut memory = CompactorState::default();
+    let mut rest = LOOK_MIN;
+    loop {
+        if next_round(rest, LOOK, &master.memory.compactions.wake).await.is_none() {
+            continue;
+        }
+        let began = monotonic();
+        let look = match master.scan_fragmented_files(&mut memory).await {
+            Ok(look) => look,
+            Err(error) => {
+                tracing::debug!(%error, "cannot scan for files to compact");
+                continue;
+            }
+        };
+        rest = LOOK_MIN.max(rest_after(began));
+        if let Err(error) = master.propose_compactions(term, look, &mut memory).await {
+            tracing::debug!(%error, "cannot commit a compaction step");
+        }
+    }
+}
+
+impl Master {
+    /// Runs one round on a thread that may wait for the disk. If it fails or has nothing to look at, `memory` is forgotten.
+    async fn scan_fragmented_files(&self, memory: &mut CompactorState) -> Result<CompactionScan, WireError> {
+        let mut taken = std::mem::take(memory);
+        let any = self.read_stale(|view| {
+            Ok(!compaction::under_way(view)?.is_empty() || !compaction::fragmented(view, None, 1)?.is_empty())
+        });
+        if !any.await? {
+            return Ok(CompactionScan::default());
+        }
+        let view = self.raft.stale_view().await;
+        let heard = self.memory.compactions.reports.lock().results.clone();
+        let may_begin = !self.memory.repairs.is_busy();
+        let fleet = self.repair_fleet().await?;
+        let (now, seed) = (monotonic(), seed());
+        let looking = read_many(view, move |view| {
+            let look = scan(view, &fleet, &heard, &mut taken, may_begin, (now, seed))?;
+            Ok((taken, look))
+        });
+        let (taken, look) = looking.await?;
+        *memory = taken;
+        let mut reports = self.memory.compactions.reports.lock();
+        reports.results.retain(|(chunk, _), _| memory.since.contains_key(chunk));
+        Ok(look)
+    }
+
+    /// Proposes the results of a round in the term in which they were planned.
+    async fn propose_compactions(
+        &self,
+        term: u64,
+        look: CompactionScan,
+        memory: &mut CompactorState,
+    ) -> Result<(), WireError> {
+        for (file, verdict, chunk) in look.ends {
+            let why = match verdict {
+                CompactionDecision::Wait => continue,
+                CompactionDecision::GiveUp(why) => why.to_owned(),
+                CompactionDecision::Exchange(seal) => {
+                    let (length, command) = (seal.length, Command::Merge(CompactionStep::Commit { seal }));
+                    match self.log(&command, Some(term)).await?.0 {
+                        Ok(_) => {
+                            tracing::info!(%file, %chunk, length, "compaction finished");
+                            self.memory.compactions.reports.lock().done += 1;
+                            continue;
+                        }
+                        Err(refusal) => refusal.to_string(),
+                    }
+                }
+            };
+            tracing::info!(%file, %chunk, why, "compaction aborted");
+            memory.sweep.avoid(file, monotonic());
+            let command = Command::Merge(CompactionStep::Abort { chunk });
+            self.propose_in_term(term, &command).await?;
+        }
+        for (file, changed) in look.found.settled {
+            let command = Command::Merge(CompactionStep::MarkFileDone { file, changed });
+            self.propose_in_term(term, &command).await?;
+        }
+        if !look.found.plans.is_empty() {
+            self.ensure_ids_unused().await?;
+        }
+        for plan in look.found.plans {
+            let file = plan.file;
+            tracing::debug!(%file, from = plan.from, to = plan.to, targets = ?plan.targets, "starting compaction");
+            let command = Command::Merge(CompactionStep::Begin(plan));
+            if let Err(refusal) = self.log(&command, Some(term)).await?.0 {
+                tracing::debug!(%file, %refusal, "cannot start compaction");
+                memory.sweep.avoid(file, monotonic());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many compactions are done, in progress and waiting.
+    pub(in crate::server) async fn merges(&self, view: View) -> Result<Response, WireError> {
+        let done = self.memory.compactions.reports.lock().done;
+        read_many(view, move |view| {
+            Ok(Response::Merges {
+                done,
+                under_way: compaction::under_way(view)?.len() as u64,
+                waiting: compaction::fragmented(view, None, WAITING_MAX)?.len() as u64,
+            })
+        })
+        .await
+    }
+}
+
+/// Decides about the compactions in progress, and, if `may_begin`, searches for files that need one. `now` is monotonic.
+fn scan(
+    rows: &dyn Rows,
+    fleet: &ClusterView,
+    heard: &BTreeMap<(ChunkId, ReplicaNumber), ReplicaResult>,
+    memory: &mut CompactorState,
+    may_begin: bool,
+    (now, seed): (Duration, u64),
+) -> Result<CompactionScan, RowsError> {
+    let under_way = compaction::under_way(rows)?;
+    let mut since = BTreeMap::new();
+    let mut building: BTreeMap<ServerId, usize> = BTreeMap::new();
+    let mut look = CompactionScan::default();
+    for (id, row) in &under_way {
+        let Some(chunk) = read::chunk(rows, *id)? else { continue };
+        let began = *memory.since.get(id).unwrap_or(&now);
+        since.insert(*id, began);
+        for copy in &chunk.replicas {
+            *building.entry(copy.server).or_default() += 1;
+        }
+        let verdict = if !compaction::is_current(rows, row)? {
+            CompactionDecision::GiveUp("the file has changed")
+        } else if now.saturating_sub(began) > BUILD_TIME {
+            CompactionDecision::GiveUp("the compaction timed out")
+        } else {
+            let of = |number| heard.get(&(*id, number)).copied();
+            decide((*id, row), &chunk, of, |server| {
+                fleet.standing(server).needs_replacing()
+            })
+        };
+        if verdict != CompactionDecision::Wait {
+            look.ends.push((row.file, verdict, *id));
+        }
+    }
+    memory.since = since;
+    if may_begin {
+        let scene = SweepInput {
+            fleet,
+            under_way: &under_way,
+            building,
+            now,
+            state_now: read::now(rows)?,
+            seed,
+        };
+        look.found = memory.sweep.round(rows, &scene)?;
+    }
+    Ok(look)
+}
+
+/// Returns the orders to build large chunks on a chunkserver, each with the small chunks to read, the chunkservers that have
+/// them, and the tokens for that. The replicas in `built` need no order: their result was reported already.
+///
+/// # Errors
+/// [`RowsError`] if the rows cannot be read.
+pub(in crate::server) fn compact_orders(
+    rows: &dyn Rows,
+    access: &OrderAccess,
+    built: &BTreeSet<(ChunkId, ReplicaNumber)>,
+) -> Result<Vec<Order>, RowsError> {
+    let mut orders = Vec::new();
+    for (id, row) in compaction::under_way(rows)? {
+        if orders.len() < COMPACTIONS_PER_SERVER_MAX
+            && let Some(order) = compact_order(rows, access, built, id, &row)?
+        {
+            orders.push(match hint(rows, id, row.file)? {
+                Some(hint) => Order::CompactWithHint(order, hint),
+                None => Order::Compact(order),
+            });
+        }
+    }
+    Ok(orders)
+}
+
+/// Returns the hint for the large chunk `id` of `file`; `None` if the cluster stores no hints yet.
+fn hint(rows: &dyn Rows, id: ChunkId, file: Ino) -> Result<Option<Hint>, RowsError> {
+    if read::level(rows)? < LEVEL_HINTS {
+        return Ok(None);
+    }
+    let path = read::path_of(rows, file)?.and_then(|path| FsPath::parse(&path).ok());
+    let origin = Origin {
+        written_us: write_time_us(),
+        replicas: read::chunk(rows, id)?.map_or(0, |chunk| chunk.wanted),
+        position: Position::Compaction,
+        name: path.map(FileName::absolute),
+    };
+    Ok(Some(origin.to_hint()))
+}
+
+/// Returns the order to build a chunkserver's replica of the large chunk `id`; `None` if there is nothing to build.
+fn compact_order(
+    rows: &dyn Rows,
+    access: &OrderAccess,
+    built: &BTreeSet<(ChunkId, ReplicaNumber)>,
+    id: ChunkId,
+    row: &Compaction,
+) -> Result<Option<CompactOrder>, RowsError> {
+    let Some(chunk) = read::chunk(rows, id)? else {
+        return Ok(None);
+    };
+    let ours = chunk.replica_on(access.target, ReplicaState::Copying);
+    let Some(replica) = ours.filter(|number| !built.contains(&(id, *number))) else {
+        return Ok(None);
+    };
+    let mut signer = access.signer(rows)?;
+    let mut pieces = Vec::with_capacity(row.pieces.len());
+    for piece in &row.pieces {
+        let Some(piece) = compaction_input(rows, access, piece, &mut signer)? else {
+            // The file has changed: this compaction is about to be abandoned.
+            return Ok(None);
+        };
+        pieces.push(piece);
+    }
+    Ok(Some(CompactOrder {
+        chunk: id,
+        generation: chunk.generation,
+        replica,
+        owner: row.file,
+        file_offset: row.offset,
+        pieces,
+        accesses: signer.accesses(),
+        hint: Hint::default(),
+    }))
+}
+
+/// Returns an input of a compaction with the chunkservers to read it from: the building server itself if it has a replica,
+/// then those with the fewest open streams.
+fn compaction_input(
+    rows: &dyn Rows,
+    access: &OrderAccess,
+    piece: &InputExtent,
+    signer: &mut Signer<'_>,
+) -> Result<Option<CompactionInput>, RowsError> {
+    let Some(view) = chunk_view(rows, piece.chunk)? else {
+        return Ok(None);
+    };
+    let mut sources = access.sources(&view, signer)?;
+    sources.sort_by_key(|source| {
+        let streams = open_streams(rows, access, source.server);
+        (!source.healthy, source.server != access.target, streams)
+    });
+    let tokens = sources.into_iter().take(MERGE_SOURCES_MAX).map(|source| source.token);
+    Ok(Some(CompactionInput {
+        chunk: piece.chunk,
+        chunk_length: view.chunk.length,
+        chunk_crc: view.chunk.crc,
+        offset: piece.chunk_offset,
+        length: piece.length,
+        crc: piece.crc,
+        sources: tokens.collect(),
+    }))
+}
+
+/// Returns the number of streams that a server has open.
+fn open_streams(rows: &dyn Rows, access: &OrderAccess, server: ServerId) -> u32 {
+    let row = read::server(rows, server).ok().flatten();
+    let seen = row.and_then(|row| access.fleet.fleet.seen(server, row.incarnation));
+    seen.map_or(u32::MAX, |seen| seen.load.streams)
+}

@@ -1,0 +1,155 @@
+//! Watches the cluster's health, so that findings have an age and events although no operator looks; and mutes findings.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use gabion_protocol::config::Span;
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::health::Severity;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::MUTE_MS_MAX;
+use gabion_protocol::messages::master::{Health, Response, TrafficReport};
+use gabion_protocol::process::monotonic;
+use gabion_protocol::text::printable;
+
+use crate::plan::events::EventPlanner;
+use crate::server::memory::activity::Reading;
+use crate::server::operators::events::note_command;
+use crate::server::shared::{Master, read_many};
+use crate::state::events::{self, HealthChange};
+use crate::state::key::Mute;
+use crate::state::{Command, read};
+use crate::timer::every;
+
+/// Interval at which the health is checked.
+const PERIOD: Duration = Duration::from_secs(1);
+/// Time that a new leader needs for the chunkservers' reports, after the time in which silent ones become lost.
+const REPORTS: Duration = Duration::from_secs(5);
+
+/// Checks the health in each period while this master leads or no master does. Runs for ever.
+pub(in crate::server) async fn watch(master: Arc<Master>) {
+    let mut timer = every(PERIOD);
+    let mut planner = None;
+    loop {
+        timer.tick().await;
+        let counters = &master.memory.counters;
+        master.memory.health.activity.lock().advance(Reading {
+            // In whole seconds, so that a tick that comes a moment early does not make a period longer.
+            at: Duration::from_secs(monotonic().as_secs()),
+            commands: counters.command_count.load(Ordering::Relaxed),
+            durations: counters.commands.counts(),
+        });
+        let checked = match (master.epoch(), master.working_leader()) {
+            (Some(epoch), _) => master.log_findings(epoch.term, &mut planner).await,
+            (None, None) => master.make_overview(false).await.map(drop),
+            (None, Some(_)) => {
+                master.memory.health.forget();
+                Ok(())
+            }
+        };
+        if let Err(error) = checked {
+            tracing::debug!(%error, "cannot check the cluster's health");
+        }
+    }
+}
+
+impl Master {
+    /// Records how much a chunkserver has read and written. Fails if the report is not from its registered directory.
+    pub(in crate::server) async fn traffic_report(
+        &self,
+        identity: &Identity,
+        report: TrafficReport,
+    ) -> Result<Response, WireError> {
+        self.check_reporter(identity, report.server, report.incarnation).await?;
+        let totals = [report.read_bytes, report.written_bytes];
+        self.memory.health.activity.lock().report(report.server, totals);
+        Ok(Response::Done)
+    }
+
+    /// Makes an overview, and logs the events that it calls for. `planner` is that of the last term that this master led.
+    async fn log_findings(&self, term: u64, planner: &mut Option<(u64, EventPlanner)>) -> Result<(), WireError> {
+        let recount = self.may_have_unhealthy_chunks().await?;
+        let (overview, log) = self.make_overview(recount).await?;
+        let is_counting = recount && overview.chunks.counted_at_ms.is_none();
+        if overview.level < events::LEVEL || !overview.is_from_leader() || is_counting {
+            return Ok(());
+        }
+        planner.take_if(|(led, _)| *led != term);
+        let informed_at = monotonic() + self.settings().timing.lost.0 + REPORTS;
+        let (_, planner) = planner.get_or_insert_with(|| (term, EventPlanner::new(informed_at)));
+        for (event, change) in planner.plan(&overview, &log, monotonic()) {
+            match event.severity {
+                Severity::Note => tracing::info!(code = event.code, text = event.text, "event"),
+                Severity::Warning | Severity::Error => tracing::warn!(code = event.code, text = event.text, "finding"),
+            }
+            self.propose_in_term(term, &Command::RecordEvent { event, change })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a count of the chunks could find or clear anything. It reads every chunk's row, which a healthy cluster
+    /// is spared unless an overview is asked for.
+    async fn may_have_unhealthy_chunks(&self) -> Result<bool, WireError> {
+        let (last, at) = (self.memory.replica_counts.last(), self.fleet_now());
+        if last.under_replicated > 0 || last.damaged > 0 {
+            return Ok(true);
+        }
+        read_many(self.raft.stale_view().await, move |view| {
+            for (id, row) in read::servers(view)? {
+                let is_gone = row.retired || at.fleet.health(id, row.incarnation, at.now) == Health::Lost;
+                if is_gone && !read::held(view, id, None, 1)?.is_empty() {
+                    return Ok(true);
+                }
+            }
+            Ok(!read::degraded(view, 1)?.is_empty() || !read::damage_reports(view, 1)?.is_empty())
+        })
+        .await
+    }
+
+    /// Mutes the finding `code` for `for_ms` milliseconds, or ends its mute if that is 0.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if no such finding stands: as in Ceph, a fault cannot be muted before it is seen;
+    /// [`ErrorCode::LimitExceeded`] above [`MUTE_MS_MAX`]; [`ErrorCode::WrongVersion`] below the feature level of events; or a
+    /// redirect to the leader.
+    pub(in crate::server) async fn mute(
+        &self,
+        operator: &Identity,
+        code: &str,
+        for_ms: u64,
+    ) -> Result<Response, WireError> {
+        let (cannot, span) = (format!("cannot mute {}", printable(code)), Span::from_millis(for_ms));
+        if for_ms > MUTE_MS_MAX {
+            let message = format!(
+                "{cannot}: {span} is longer than the maximum of {}",
+                Span::from_millis(MUTE_MS_MAX)
+            );
+            return Err(WireError::new(ErrorCode::LimitExceeded, message));
+        }
+        let (overview, log) = self.make_overview(true).await?;
+        let finding = overview.findings.into_iter().find(|finding| finding.code == code);
+        let (text, change) = match (for_ms, log.mutes.get(code), finding) {
+            (0, None, _) => return Ok(Response::Done),
+            (0, Some(mute), _) => ("unmuted".to_owned(), HealthChange::Unmute { until: mute.until }),
+            (_, _, None) => {
+                let error = WireError::new(ErrorCode::NotFound, format!("{cannot}: no such finding is active"));
+                return Err(error.help("list the active findings with `gabion admin health`"));
+            }
+            (_, _, Some(finding)) => {
+                let mute = Mute {
+                    until: overview.now.plus(for_ms),
+                    count: finding.count,
+                    subjects: finding.subjects,
+                };
+                (
+                    format!("muted for {span}: {}", finding.summary),
+                    HealthChange::Mute(mute),
+                )
+            }
+        };
+        self.propose(&note_command(code, &text, Some(operator), change)).await?;
+        Ok(Response::Done)
+    }
+}

@@ -1,0 +1,293 @@
+//! The cluster's feature level (see [`crate::state::level`]): refuses commands that need a higher one, and raises it.
+//!
+//! The level rises only if every master, voter or learner, answers at that moment and knows the new level. No server joins
+//! meanwhile, and a change of leaders ends the attempt. One case remains: a master can be replaced by an older program between
+//! its answer and the log entry. That program stops when it comes to the entry, and the newer one goes on from there.
+//!
+//! From [`gabion_protocol::hello::LEVEL_CHUNKSERVERS`] on, every chunkserver must send heartbeats and know the new level too.
+//! Older chunkservers are refused afterwards, so rising without a silent one could make its replicas unavailable.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::hello::cluster_level_for_chunkserver;
+use gabion_protocol::ids::MasterId;
+use gabion_protocol::messages::master::{MasterLevel, ServerProgram, UpgradeStatus};
+
+use crate::server::shared::{Master, just_beginning, read_view};
+use crate::state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
+use crate::timer::every;
+
+/// Longest wait for the masters to report which level they know.
+const ASK: Duration = Duration::from_secs(1);
+/// How long a new cluster keeps clients waiting for a silent master. Once it is used, only an operator raises its level; but a
+/// majority must be able to serve.
+const FIRST_RISE_WAIT: Duration = Duration::from_secs(5);
+
+impl Master {
+    /// Checks that the cluster's feature level allows `command`: below it, some master might not know the command.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongVersion`] if the level is too low; [`ErrorCode::Busy`] if it is about to rise; or a redirect to the
+    /// leader.
+    pub(in crate::server) async fn check_level(&self, command: &Command) -> Result<(), WireError> {
+        let needs = self.memory.levels.needed(command);
+        if needs <= self.memory.levels.seen.load(Ordering::Relaxed).max(LEVEL_FIRST) {
+            return Ok(());
+        }
+        // In a box, because this is rare, and every future that logs a command contains it.
+        Box::pin(self.require_level(needs, &command.cannot())).await
+    }
+
+    /// As [`Self::check_level`], for anything that `needs` a level. The message of an error begins with `cannot`.
+    pub(in crate::server) async fn require_level(&self, needs: u32, cannot: &str) -> Result<(), WireError> {
+        // Asked first: the other way round, a cluster that rises in between would seem to stay low.
+        let will_rise = self.will_rise_to(needs).await?;
+        let level = self.cluster_level().await?;
+        if needs <= level {
+            return Ok(());
+        }
+        if level < LEVEL_FIRST {
+            return Err(just_beginning());
+        }
+        if will_rise {
+            let message = format!("{cannot} yet: the new cluster has not reached feature level {needs}");
+            return Err(WireError::new(ErrorCode::Busy, message)
+                .why("the level is raised automatically as soon as all masters respond")
+                .help(
+                    "start the masters that are down; `gabion admin upgrade status` shows which ones are not \
+                     responding",
+                ));
+        }
+        Err(Refusal::Level { needs, level }.to_wire(cannot))
+    }
+
+    /// Returns whether the cluster is expected to reach `level` without an operator: it is new, and no server is known to be
+    /// too old.
+    async fn will_rise_to(&self, level: u32) -> Result<bool, WireError> {
+        Ok(self.is_new_and_low().await? && level <= self.reachable_level().await?)
+    }
+
+    /// Raises the level of a new cluster that has begun too low, because a master answered late or the leader changed. Gives up
+    /// after [`FIRST_RISE_WAIT`].
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(super) async fn rise_before_first_use(&self) -> Result<(), WireError> {
+        let began = Instant::now();
+        while self.is_new_and_low().await? {
+            match self.raise_to_reachable_level().await {
+                Ok(()) => break,
+                Err(_) if began.elapsed() < FIRST_RISE_WAIT => tokio::time::sleep(ASK / 10).await,
+                Err(error) => {
+                    tracing::warn!(%error, "the new cluster is starting at a lower feature level; run `gabion admin \
+                        upgrade status` to see why");
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the cluster's feature level. Only the leader answers.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(in crate::server) async fn cluster_level(&self) -> Result<u32, WireError> {
+        let level = read_view(self.view().await?, |view| Ok(read::level(view)?)).await?;
+        self.memory.levels.seen.fetch_max(level, Ordering::Relaxed);
+        Ok(level)
+    }
+
+    /// Returns the cluster's feature level, and the highest one that each master knows. Only the leader answers.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(in crate::server) async fn upgrade_status(&self) -> Result<UpgradeStatus, WireError> {
+        let level = self.cluster_level().await?;
+        let peers = self.raft.peer_levels(ASK).await.into_iter();
+        let mut masters: Vec<_> = peers
+            .map(|(id, peer)| MasterLevel {
+                id: MasterId(id),
+                known: peer.known,
+                silent: peer.silent.map(|error| error.message),
+            })
+            .collect();
+        masters.push(MasterLevel {
+            id: self.id,
+            known: Some(LEVEL_KNOWN),
+            silent: None,
+        });
+        masters.sort_by_key(|master| master.id);
+        let newest = masters.iter().filter_map(|master| master.known).max();
+        Ok(UpgradeStatus {
+            level,
+            newest: newest.unwrap_or(level),
+            masters,
+        })
+    }
+
+    /// Raises the cluster's feature level to `level`; does nothing if it is as high already.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`] names the servers that do not know the level or do not answer; [`ErrorCode::Busy`] while a
+    /// server is joining; or a redirect to the leader.
+    pub(in crate::server) async fn raise_level(&self, level: u32) -> Result<(), WireError> {
+        let command = Command::SetLevel { level };
+        // Read before the masters are asked: their answers must not count for the leader of another term.
+        let term = self.leading()?.term;
+        let Ok(_alone) = self.memory.levels.rising.try_write() else {
+            let message = format!(
+                "{} now: a server is joining, or the level is already being raised",
+                command.cannot()
+            );
+            return Err(WireError::new(ErrorCode::Busy, message));
+        };
+        let status = self.upgrade_status().await?;
+        if level <= status.level {
+            return Ok(());
+        }
+        let servers = self.servers_in_the_way(level).await?;
+        if let Some(error) = refusal(&command.cannot(), &status, &servers, level) {
+            return Err(error);
+        }
+        self.propose_in_term(term, &command).await?;
+        tracing::info!(level, "raised the cluster's feature level");
+        Ok(())
+    }
+
+    /// Raises the level of a new cluster as far as its servers allow.
+    async fn raise_to_reachable_level(&self) -> Result<(), WireError> {
+        let level = self.reachable_level().await?;
+        if level > self.cluster_level().await? {
+            self.raise_level(level).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the chunkservers that keep the cluster from rising to `level`. While nothing was ever stored, a silent one
+    /// does not if its last program was new enough.
+    async fn servers_in_the_way(&self, level: u32) -> Result<Vec<ServerProgram>, WireError> {
+        let is_unused = read_view(self.view().await?, |view| Ok(read::is_unused(view)?)).await?;
+        let mut servers = self.server_programs().await?;
+        servers.retain(|server| {
+            let was_new_enough = server.program.is_some() && !server.is_too_old(level);
+            !(server.is_ready(level) || is_unused && was_new_enough)
+        });
+        Ok(servers)
+    }
+
+    /// Returns the highest level that a new cluster can have with the servers that this master has heard from.
+    async fn reachable_level(&self) -> Result<u32, WireError> {
+        let programs = self
+            .server_programs()
+            .await?
+            .into_iter()
+            .filter_map(|server| server.program);
+        let limits = programs.map(|program| cluster_level_for_chunkserver(program.level));
+        let limits = limits.chain(self.raft.lowest_peer_level());
+        Ok(limits.fold(self.level_for_new_clusters(), u32::min))
+    }
+
+    /// Returns the feature level that a new cluster rises to if its servers know it.
+    fn level_for_new_clusters(&self) -> u32 {
+        self.config.cluster.level.unwrap_or(LEVEL_KNOWN)
+    }
+
+    /// Returns whether the cluster holds nothing but its root, and is below the configured level for new clusters.
+    async fn is_new_and_low(&self) -> Result<bool, WireError> {
+        let wanted = self.level_for_new_clusters();
+        let view = self.view().await?;
+        read_view(view, move |view| {
+            Ok(read::level(view)? < wanted && read::is_unused(view)?)
+        })
+        .await
+    }
+
+    /// Returns the level for a cluster that has no state yet: the highest that it can have if all masters answer, else the
+    /// first.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(super) async fn level_to_begin_with(&self) -> Result<u32, WireError> {
+        if self.level_for_new_clusters() == LEVEL_FIRST {
+            return Ok(LEVEL_FIRST);
+        }
+        // This comes first, because it makes the masters name their levels.
+        let status = self.upgrade_status().await?;
+        let level = self.reachable_level().await?;
+        let is_possible = status.in_the_way(level).next().is_none();
+        Ok(if is_possible { level } else { LEVEL_FIRST })
+    }
+}
+
+/// Returns the error that names the servers that keep the level from rising; `None` if there are none.
+fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], level: u32) -> Option<WireError> {
+    let knows = |known: Option<u32>| {
+        known.map_or_else(
+            || "has not reported its feature level yet".to_owned(),
+            |known| format!("supports feature level {known}"),
+        )
+    };
+    let masters = status.in_the_way(level).map(|master| {
+        let silent = master
+            .silent
+            .as_ref()
+            .map(|why| format!(" and is not responding: {why}"));
+        (
+            format!("m{}", master.id),
+            knows(master.known) + &silent.unwrap_or_default(),
+        )
+    });
+    let servers = servers.iter().map(|server| {
+        let known = server.program.as_ref().map(|program| program.level);
+        let silent = if server.is_silent {
+            " and is not sending heartbeats"
+        } else {
+            ""
+        };
+        (server.name.clone(), knows(known) + silent)
+    });
+    let obstacles: Vec<_> = masters.chain(servers).collect();
+    if obstacles.is_empty() {
+        return None;
+    }
+    let names: Vec<_> = obstacles.iter().map(|(name, _)| name.as_str()).collect();
+    let message = format!(
+        "{cannot}: these servers run an older release or are not responding: {}",
+        names.join(", ")
+    );
+    let error = WireError::new(ErrorCode::Conflict, message)
+        // A retry does not help: an operator has to update or start those servers first.
+        .action(Action::GiveUp)
+        .help(
+            "install the newer release on those servers and start them, then try again; `gabion admin upgrade status` \
+             shows the progress",
+        );
+    Some(
+        obstacles
+            .into_iter()
+            .fold(error, |error, (name, why)| error.tried(name, why)),
+    )
+}
+
+/// Raises the level of a cluster that holds nothing but its root as far as its servers allow, up to the configured one, so that new
+/// clusters have all features. Runs for ever while this master leads.
+pub(super) async fn lead(master: &Master) {
+    let mut timer = every(master.config.timing.tick.0);
+    // A cluster that is being created gets its level together with its state.
+    timer.reset();
+    loop {
+        timer.tick().await;
+        let raised = match master.is_new_and_low().await {
+            Ok(true) => master.raise_to_reachable_level().await,
+            // This holds for good: inode numbers are never used twice, and levels never go down.
+            Ok(false) => return std::future::pending().await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = raised {
+            tracing::debug!(%error, "cannot raise the feature level of the new cluster yet");
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! Connects to advertised addresses as a client would. A heartbeat only shows that a server can reach the masters, not that
+//! clients can reach the server.
+//!
+//! The leader probes all chunkservers and masters, and the masters that configuration files name although they are not members.
+//! A follower probes only itself, for its readiness. Only servers that are known to run are probed, so a stopped server is not
+//! reported twice. A probe is a handshake, which every release answers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use gabion_protocol::error::WireError;
+use gabion_protocol::frame::Kind;
+use gabion_protocol::health::{Observations, Overview};
+use gabion_protocol::hello::{PeerInfo, Target};
+use gabion_protocol::ids::{MasterId, ServerId, StateTime, Timeline};
+use gabion_protocol::keys::{Identity, Role, unwrap_connection_key};
+use gabion_protocol::limits::NAME_BYTES_MAX;
+use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query, Request, Response, Status};
+use gabion_protocol::net::{Dialer, dial};
+use gabion_protocol::process::monotonic;
+
+use crate::server::chunkservers::admission::subject;
+use crate::server::chunkservers::heartbeat::{check, unknown};
+use crate::server::memory::processes::Run;
+use crate::server::shared::Master;
+use crate::state::key::Server;
+use crate::state::read;
+use crate::timer::every;
+
+/// Time between two rounds. An address that has failed is probed in every round.
+const ROUND: Duration = Duration::from_millis(500);
+/// Time between two probes of an address that works.
+const PERIOD: Duration = Duration::from_secs(10);
+/// Most chunkservers that are probed in one round. This limits the cost in a large cluster, where probes are rarer instead.
+const SERVERS_PER_ROUND: usize = 64;
+/// Time between two checks of the masters that are listed but are not members.
+const OUTSIDERS_PERIOD: Duration = Duration::from_secs(2);
+/// Timeout of a probe.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Probes addresses in rounds. Runs for ever.
+pub(in crate::server) async fn watch(master: Arc<Master>) {
+    let servers = async {
+        let mut timer = every(ROUND);
+        loop {
+            timer.tick().await;
+            if let Err(error) = master.probe_servers().await {
+                tracing::debug!(%error, "cannot probe the chunkservers' addresses");
+            }
+        }
+    };
+    let members = async {
+        let mut timer = every(ROUND);
+        loop {
+            timer.tick().await;
+            master.probe_members().await;
+        }
+    };
+    let outsiders = async {
+        let mut timer = every(OUTSIDERS_PERIOD);
+        loop {
+            timer.tick().await;
+            master.probe_outsiders().await;
+        }
+    };
+    tokio::join!(Box::pin(servers), Box::pin(members), Box::pin(outsiders));
+}
+
+/// Connects to `address`, and returns the process that answers there.
+async fn probe(address: &str, dialer: &Dialer) -> Result<Run, WireError> {
+    let connection = dial(address, dialer, TIMEOUT).await?;
+    connection.close();
+    Ok(connection.peer().introduction.incarnation)
+}
+
+impl Master {
+    /// Returns how this master connects to the server `id` of `role`: as a client, because these ports admit no masters.
+    fn client_dialer(&self, role: Role, id: Option<String>) -> Dialer {
+        let identity = Identity {
+            role: Role::Client,
+            id: format!("probe-m{}", self.id),
+        };
+        Dialer {
+            cluster: self.keys.cluster,
+            key: self.keys.of(&identity),
+            identity,
+            boot: 0,
+            incarnation: self.incarnation,
+            ticket: None,
+            target: Target { role, id },
+        }
+    }
+
+    /// Probes the chunkservers that are due, if this master leads, and tells the fleet about the rows and the results.
+    async fn probe_servers(&self) -> Result<(), WireError> {
+        let (mut servers, _) = self.servers().await?;
+        let numbers: Vec<_> = servers.iter().map(|(id, _)| *id).collect();
+        self.fleet.set_registered(&numbers, monotonic());
+        let is_leading = self.recent_leader().is_some_and(|(id, _)| id == self.id.0);
+        let probes_them = is_leading && self.settings().health.probe_addresses;
+        servers.retain(|(_, row)| probes_them && !row.retired);
+        let due = self.servers_due(&servers);
+        if !due.is_empty() {
+            let now = self.read_stale(|view| read::now(view)).await?;
+            join_all(due.into_iter().map(|(id, row)| self.probe_server(*id, row, now))).await;
+        }
+        let probes = self.memory.probes.lock();
+        let failed = probes.servers.iter().filter(|(_, history)| history.failure.is_some());
+        self.fleet.set_unreachable(failed.map(|(id, _)| *id).collect());
+        Ok(())
+    }
+
+    /// Forgets the probes of all but `servers`, and returns those to probe now, the longest waiting first. A server is due only
+    /// if it has sent a heartbeat since its last probe.
+    fn servers_due<'a>(&self, servers: &'a [(ServerId, Server)]) -> Vec<&'a (ServerId, Server)> {
+        let (at, mut probes) = (self.fleet_now(), self.memory.probes.lock());
+        let mut before = std::mem::take(&mut probes.servers);
+        let mut due = Vec::new();
+        for server @ (id, row) in servers {
+            let mut history = before.remove(id).unwrap_or_default();
+            history.follow(&row.address);
+            let heard = at.fleet.seen(*id, row.incarnation).map(|seen| seen.last);
+            if heard > history.probed_at && history.is_due(PERIOD, at.now) {
+                due.push((history.probed_at, server));
+            }
+            probes.servers.insert(*id, history);
+        }
+        due.sort_by_key(|(probed_at, _)| *probed_at);
+        let due = due.into_iter().take(SERVERS_PER_ROUND);
+        due.map(|(_, server)| server).collect()
+    }
+
+    /// Probes one chunkserver, with a ticket that is valid from the state time `now` on.
+    async fn probe_server(&self, id: ServerId, row: &Server, now: StateTime) {
+        let mut dialer = self.client_dialer(Role::Chunkserver, Some(row.name.clone()));
+        let access = self.keys.access(id, row, &dialer.identity, now);
+        dialer.key = unwrap_connection_key(&dialer.key, &access.ticket, &access.wrapped_key);
+        dialer.ticket = Some(access.ticket);
+        let result = probe(&row.address, &dialer).await;
+        // The history is gone if the server has registered meanwhile.
+        if let Some(history) = self.memory.probes.lock().servers.get_mut(&id) {
+            history.record(result, self.settings().timing.suspect.0, monotonic());
+        }
+    }
+
+    /// Probes the client addresses of the masters that are due: all members on the leader, and its own on a follower.
+    async fn probe_members(&self) {
+        let is_leading = self.recent_leader().is_some_and(|(id, _)| id == self.id.0);
+        let mut due = self.members();
+        let is_on = self.settings().health.probe_addresses;
+        due.retain(|(id, _)| is_on && (is_leading || *id == self.id));
+        {
+            let histories = &mut self.memory.probes.lock().masters;
+            histories.retain(|id, _| due.iter().any(|(member, _)| member == id));
+            due.retain(|(id, address)| {
+                let history = histories.entry(*id).or_default();
+                history.follow(address);
+                history.is_due(PERIOD, monotonic())
+            });
+        }
+        let probe_one = |(id, address): (MasterId, String)| async move {
+            let dialer = self.client_dialer(Role::Master, Some(id.to_string()));
+            (id, probe(&address, &dialer).await)
+        };
+        let results = join_all(due.into_iter().map(probe_one)).await;
+        let mut stopped = BTreeSet::new();
+        if results.iter().any(|(id, result)| *id != self.id && result.is_err()) {
+            let peers = self.raft.peer_levels(TIMEOUT).await.into_iter();
+            stopped.extend(
+                peers
+                    .filter(|(_, peer)| peer.silent.is_some())
+                    .map(|(id, _)| MasterId(id)),
+            );
+        }
+        let histories = &mut self.memory.probes.lock().masters;
+        for (id, result) in results {
+            if stopped.contains(&id) {
+                histories.remove(&id);
+            } else if let Some(history) = histories.get_mut(&id) {
+                history.record(result, self.settings().timing.suspect.0, monotonic());
+            }
+        }
+    }
+
+    /// Asks the masters that this master's or a chunkserver's configuration names, and that are not members, which cluster they
+    /// belong to. They exist if the lists of `members` differed at the first start.
+    async fn probe_outsiders(&self) {
+        let (mut split, mut unused) = (Vec::new(), Vec::new());
+        let mut addresses = BTreeSet::from_iter(self.memory.probes.lock().listed(monotonic()));
+        addresses.extend(self.config.members.iter().map(|member| member.client.clone()));
+        let (members, is_leading) = (self.members(), self.epoch().is_some());
+        addresses.retain(|address| is_leading && members.iter().all(|(_, member)| member != address));
+        let statuses = join_all(addresses.iter().map(|address| self.status_at(address))).await;
+        for (address, status) in addresses.iter().zip(statuses) {
+            let Some(status) = status else { continue };
+            let (id, voters) = (status.answered_by, self.raft.metrics().voters);
+            // A member may be listed under another name, and a removed master still knows the others.
+            // Masters that a restore has replaced may know the restored one too.
+            let is_of_this_timeline = Timeline::of_number(status.term) == Timeline::of_number(self.raft.metrics().term);
+            let is_related = is_of_this_timeline
+                && status.masters.iter().any(|master| {
+                    let ours = voters.get(&master.id.0);
+                    ours.is_some_and(|ours| ours.raft_address == master.raft_address)
+                });
+            let subject = subject(&format!("m{id}"), address);
+            if status.leader.is_some() && !status.masters.is_empty() && !is_related {
+                let names: Vec<_> = status.masters.iter().map(|master| format!("m{}", master.id)).collect();
+                split.push((subject, format!("its cluster consists of {}", names.join(", "))));
+            } else if status.masters.is_empty() && members.iter().all(|(member, _)| *member != id) {
+                unused.push((subject, "it is waiting to be added to a cluster".to_owned()));
+            }
+        }
+        let mut probes = self.memory.probes.lock();
+        (probes.split_masters, probes.unused_masters) = (split, unused);
+    }
+
+    /// Returns the status of the master at `address`; `None` if none with this cluster's key answers there.
+    async fn status_at(&self, address: &str) -> Option<Status> {
+        let dialer = self.client_dialer(Role::Master, None);
+        let connection = dial(address, &dialer, TIMEOUT).await.ok()?;
+        let request = Request::Query {
+            query: Query::Status,
+            freshness: Freshness::Stale,
+        };
+        let answer = connection
+            .call(Kind::MasterRequest, &request, Bytes::new(), TIMEOUT)
+            .await;
+        connection.close();
+        match answer {
+            Ok((Response::Status(status), _)) => Some(*status),
+            _ => None,
+        }
+    }
+
+    /// Records the addresses that a chunkserver is configured with, and tells it whether it can be reached.
+    ///
+    /// # Errors
+    /// As [`Self::check_reporter`]; as [`Self::displace`] if another address is registered; or a redirect to the leader.
+    pub(in crate::server) async fn address_report(
+        &self,
+        peer: &PeerInfo,
+        mut report: AddressReport,
+    ) -> Result<Response, WireError> {
+        self.leading()?;
+        let server = report.server;
+        let row = self.read_stale(move |view| read::server(view, server)).await?;
+        let row = row.ok_or_else(|| unknown(server))?;
+        check(&peer.identity, &row, server, report.incarnation)?;
+        if row.address != report.address {
+            return Err(self.displace(peer));
+        }
+        report.masters.retain(|address| address.len() <= NAME_BYTES_MAX);
+        let mut probes = self.memory.probes.lock();
+        probes.record_listed(report.masters, monotonic());
+        let failure = probes.servers.get(&server).and_then(|history| history.failure.clone());
+        Ok(Response::Reachability { failure })
+    }
+
+    /// Returns why this master cannot connect to its own client address; `None` if it can.
+    pub(in crate::server) fn own_address_failure(&self) -> Option<String> {
+        let probes = self.memory.probes.lock();
+        let history = probes.masters.get(&self.id)?;
+        let (address, failure) = (&history.address, history.failure.as_ref()?);
+        Some(format!(
+            "this master cannot reach its own client address {address}: {failure}"
+        ))
+    }
+
+    /// Returns what the probes and the refused registrations add to `overview`.
+    pub(in crate::server) fn observations(&self, overview: &Overview) -> Observations {
+        let refused = self.memory.processes.lock().refusals(monotonic());
+        let probes = self.memory.probes.lock();
+        let alive = overview
+            .servers
+            .iter()
+            .filter(|server| server.info.health == Health::Alive);
+        let servers = alive.map(|server| (server.info.name.clone(), probes.servers.get(&server.info.server)));
+        let running = overview.masters.iter().filter(|master| master.silent.is_none());
+        let masters = running.map(|master| (format!("m{}", master.info.id), probes.masters.get(&master.info.id)));
+        let unreachable = masters.chain(servers).filter_map(|(name, history)| {
+            let history = history?;
+            Some((subject(&name, &history.address), history.failure.clone()?))
+        });
+        Observations {
+            unreachable: unreachable.collect(),
+            refused,
+            split_masters: probes.split_masters.clone(),
+            unused_masters: probes.unused_masters.clone(),
+            ..Observations::default()
+        }
+    }
+}

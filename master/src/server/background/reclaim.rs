@@ -1,0 +1,104 @@
+//! Frees space early: while chunkservers lack space, removed data that waits for its readers is deleted before its time.
+//!
+//! `plan::room` computes how much is lacking, [`crate::state::unlinked`] chooses what is deleted. Files that clients are known
+//! to read go last, and only while an upload waits for space and nothing else is left to delete.
+
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::process::monotonic;
+
+use crate::plan::room::{ServerSpace, shortage};
+use crate::server::shared::Master;
+use crate::state::reply::Outcome;
+use crate::state::unlinked::{self, Waiting};
+use crate::state::{Command, read};
+use crate::timer::every;
+
+/// Interval at which free space is checked: chunkservers report it as often.
+pub(in crate::server) const INTERVAL: Duration = Duration::from_millis(500);
+/// Most commands in one round: the next round knows what they have freed.
+const COMMANDS_MAX: usize = 20;
+
+impl Master {
+    /// Returns whether chunkservers may soon have more free space than they report: because space is being freed, because
+    /// removed data waits that no client reads, or, `with_readers`, also data that clients read.
+    ///
+    /// # Errors
+    /// If the rows cannot be read.
+    pub(in crate::server) async fn is_room_coming(&self, with_readers: bool) -> Result<bool, WireError> {
+        if self.memory.reclaims.state.lock().has_effect_to_come() {
+            return Ok(true);
+        }
+        let Waiting { unread, read } = self.read_stale(|view| unlinked::waiting(view)).await?;
+        Ok(unread || read && with_readers)
+    }
+
+    /// Deletes removed data before its time, if chunkservers lack space and there is any.
+    async fn reclaim_early(&self, term: u64) -> Result<(), WireError> {
+        let wanted = {
+            let state = self.memory.reclaims.state.lock();
+            if state.has_effect_to_come() {
+                return Ok(());
+            }
+            state.uploads.last_key_value().map(|(bytes, _)| *bytes)
+        };
+        let found = self.read_stale(|view| Ok((read::cluster(view)?, unlinked::waiting(view)?)));
+        let (Some(cluster), waiting) = found.await? else {
+            return Ok(());
+        };
+        let with_readers = !waiting.unread && waiting.read && wanted.is_some();
+        if !waiting.unread && !with_readers {
+            return Ok(());
+        }
+        let chunk_bytes = cluster.settings.chunk_bytes.max(wanted.unwrap_or(0));
+        let bytes = shortage(&self.server_spaces().await?, chunk_bytes, cluster.settings.replicas);
+        if bytes == 0 {
+            return Ok(());
+        }
+        tracing::info!(
+            bytes,
+            with_readers,
+            "chunkservers are low on space; reclaiming deleted data early"
+        );
+        for _ in 0..COMMANDS_MAX {
+            let command = Command::ReclaimEarly { bytes, with_readers };
+            let Outcome::Ticked { more: true, .. } = self.propose_in_term(term, &command).await? else {
+                break;
+            };
+        }
+        self.memory.reclaims.state.lock().ordered = Some(monotonic());
+        // This tick reclaims the files at once, so that the next one, which may be a second away, finds their chunks.
+        self.propose_in_term(term, &Command::Tick { advance_ms: 0 }).await?;
+        Ok(())
+    }
+
+    /// Returns the free space and the size of the disks of each chunkserver.
+    async fn server_spaces(&self) -> Result<Vec<ServerSpace>, WireError> {
+        let (servers, conditions) = self.servers().await?;
+        let candidates = self.candidates(&servers, &conditions, monotonic());
+        let fleet = self.fleet_now().fleet;
+        let spaces = candidates.into_iter().zip(&servers).map(|(candidate, (id, server))| {
+            let seen = fleet.seen(*id, server.incarnation);
+            ServerSpace {
+                candidate,
+                bytes_total: seen.map_or(0, |seen| seen.load.bytes_total),
+            }
+        });
+        Ok(spaces.collect())
+    }
+}
+
+/// Frees space early for as long as this master leads in `term`.
+pub(super) async fn lead(master: &Master, term: u64) {
+    let mut timer = every(INTERVAL);
+    loop {
+        tokio::select! {
+            _ = timer.tick() => {}
+            () = master.memory.reclaims.changed.notified() => {}
+        }
+        if let Err(error) = master.reclaim_early(term).await {
+            tracing::debug!(%error, "cannot reclaim space early");
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! The leader's part in repair: it searches for chunks that need repair, proposes what the planner decides, sends replicate
+//! orders with the answers to heartbeats, and handles their results.
+//!
+//! What counts is in the log: the orders are made from its rows, so a new leader goes on where the old one stopped. In memory
+//! there is only what may be lost: the position of the search, the source that each replica is read from, the time since when
+//! it has been in progress, and the servers that failed to make one. Proposals are bound to the term in which they were
+//! planned.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::ServerId;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, REPLICATE_ORDERS_MAX, REPLICATION_SOURCES_MAX};
+use gabion_protocol::messages::master::{Order, ReplicaSource, ReplicateOrder};
+use gabion_protocol::process::monotonic;
+use gabion_protocol::token::Token;
+
+use super::rounds::next_round;
+use crate::plan::cluster_view::{Budget, ClusterView, Policy, Server, ServerAvailability};
+use crate::plan::repair::{self as planner, Assigned, Plan};
+use crate::plan::search::{Hints, REPLICATIONS_MAX, Search, chunk_view};
+use crate::replica_digests::ServerSession;
+use crate::server::access::{OrderAccess, Signer};
+use crate::server::memory::repairs::RepairState;
+use crate::server::requests::placement::seed;
+use crate::server::shared::{Master, batches, read_with};
+use crate::state::key::ReplicationKey;
+use crate::state::repair::{REPAIR_BATCH_MAX, replications_on};
+use crate::state::reply::Outcome;
+use crate::state::rows::{Rows, RowsError};
+use crate::state::{Command, balance, conditions, read};
+use crate::store::state_db::View;
+
+/// Interval of the rounds: a chunk in need waits for seconds anyway, so half of one more does not matter.
+const LOOK: Duration = Duration::from_millis(500);
+/// Interval of the rounds while the replicas of a lost server are scanned.
+const WALKING: Duration = Duration::from_millis(100);
+/// Interval of the rounds after one in which nothing could be done, as long as no server changes its availability.
+const STUCK: Duration = Duration::from_secs(5);
+
+/// The result of one round.
+struct Look {
+    search: Search,
+    plan: Plan,
+    /// Whether replicas are in progress.
+    copying: bool,
+}
+
+/// Repairs chunks for as long as this master leads in `term`.
+pub(super) async fn lead(master: &Master, term: u64) {
+    *master.memory.repairs.state.lock() = RepairState::default();
+    master.memory.repairs.busy.store(true, Ordering::Relaxed);
+    let mut search = Search::default();
+    let mut standings: (Vec<(ServerId, ServerAvailability)>, bool) = Default::default();
+    let (mut pause, mut rested) = (LOOK, Duration::ZERO);
+    loop {
+        let Some(woken) = next_round(Duration::ZERO, pause, &master.memory.repairs.wake).await else {
+            continue;
+        };
+        let view = master.raft.stale_view().await;
+        let fleet = match master.repair_fleet().await {
+            Ok(fleet) => fleet,
+            Err(error) => {
+                tracing::debug!(%error, "cannot scan for chunks to repair");
+                continue;
+            }
+        };
+        // Also whether replicas may be moved: if not any more, those in progress are abandoned.
+        let now = (fleet.standings().collect(), fleet.moves());
+        if !woken && now == standings && monotonic() < rested {
+            continue;
+        }
+        standings = now;
+        let look = match master.plan_repairs(view, std::mem::take(&mut search), fleet).await {
+            Ok(look) => look,
+            Err(error) => {
+                tracing::warn!(%error, "cannot scan for chunks to repair");
+                continue;
+            }
+        };
+        search = look.search;
+        let busy = !look.plan.adds.is_empty() || look.copying || search.is_walking();
+        master.memory.repairs.busy.store(busy, Ordering::Relaxed);
+        let idle = look.plan.is_empty() && !look.copying;
+        pause = if search.is_walking() { WALKING } else { LOOK };
+        rested = if idle && pause == LOOK {
+            monotonic() + STUCK
+        } else {
+            Duration::ZERO
+        };
+        if let Err(error) = master.carry_out(term, look.plan).await {
+            tracing::debug!(%error, "cannot commit a repair");
+        }
+    }
+}
+
+impl Master {
+    /// Returns the chunkservers and the repair policy as the planner takes them. Take the view to plan with before
+    /// this: a later one may have replicas that wrongly count as verified here.
+    pub(in crate::server) async fn repair_fleet(&self) -> Result<ClusterView, WireError> {
+        let (servers, conditions, moves) = self
+            .read_stale(|view| Ok((read::servers(view)?, conditions::all(view)?, balance::runs(view)?)))
+            .await?;
+        let now = monotonic();
+        let candidates = self.candidates(&servers, &conditions, now);
+        let term = self.raft.established_term();
+        let vouched = |server: ServerId, since: Duration| {
+            let stay = term.map(|term| ServerSession { term, since });
+            stay.map(|stay| self.replica_digests.verified_replicas(server, stay))
+                .unwrap_or_default()
+        };
+        let servers = self.fleet.read(|fleet| {
+            let both = servers.iter().zip(candidates);
+            let server = |((id, row), candidate): (&(ServerId, _), _)| {
+                let row: &crate::state::key::Server = row;
+                let seen = fleet.seen(*id, row.incarnation);
+                Server {
+                    candidate,
+                    health: fleet.health(*id, row.incarnation, now),
+                    silent: fleet.silence(*id, row.incarnation, now).unwrap_or_default(),
+                    steady: seen.map_or(Duration::ZERO, |seen| now.saturating_sub(seen.steady_since)),
+                    flapping: seen.is_some_and(|seen| seen.is_flapping(now)),
+                    verified_replicas: seen.map(|seen| vouched(*id, seen.steady_since)).unwrap_or_default(),
+                }
+            };
+            both.map(server).collect()
+        });
+        let settings = self.settings();
+        let repair = &settings.repair;
+        let policy = Policy {
+            suspect: settings.timing.suspect.0,
+            urgent: repair.urgent.0,
+            budget: Budget {
+                source: repair.source.0,
+                target: repair.target.0,
+                cluster: repair.cluster.0,
+            },
+            moves,
+        };
+        Ok(ClusterView::new(servers, policy))
+    }
+
+    /// Searches for chunks and plans their repair, on a thread that may wait for the disk.
+    async fn plan_repairs(&self, view: View, mut search: Search, fleet: ClusterView) -> Result<Look, WireError> {
+        let (now, seed) = (monotonic(), seed());
+        let mut state = self.memory.repairs.state.lock().copy_for_round();
+        state.asked.retain(|_, until| *until > now);
+        let hints = Hints {
+            leaving: self.memory.disks.leaving(),
+            asked: state.asked.keys().copied().collect(),
+        };
+        let looked = hints.leaving.clone();
+        let looking = read_with(view, move |view| {
+            let look = search.round(view, &fleet, &hints, now).map(|chunks| {
+                let progress = state.count_in_progress(&fleet, &chunks, now);
+                let plan = planner::plan(&fleet, &chunks, &progress, seed);
+                let look = Look {
+                    search,
+                    plan,
+                    copying: progress.cluster > 0,
+                };
+                (look, chunks)
+            });
+            (state, look)
+        });
+        let (_, (state, look)) = looking.await?;
+        self.memory.repairs.state.lock().put_back(state, now);
+        let (look, chunks) = look?;
+        self.memory.disks.have_left(&looked, &chunks);
+        Ok(look)
+    }
+
+    /// Proposes `plan` in the term in which it was made.
+    async fn carry_out(&self, term: u64, plan: Plan) -> Result<(), WireError> {
+        let Plan {
+            adds,
+            sources,
+            give_ups,
+            drops,
+        } = plan;
+        self.memory.repairs.state.lock().assigned.extend(sources);
+        if adds.len() + give_ups.len() + drops.len() > 0 {
+            let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());
+            tracing::info!(added, given_up, dropped, "repairing chunks");
+        }
+        for add in &adds {
+            tracing::debug!(chunk = %add.chunk, targets = ?add.targets, "adding a replica");
+            self.fleet.placed(&add.targets);
+        }
+        for (chunk, server, _) in &give_ups {
+            tracing::debug!(%chunk, %server, "abandoning an unfinished replica");
+        }
+        for drop in &drops {
+            tracing::debug!(chunk = %drop.chunk, server = %drop.server, "dropping a replica");
+        }
+        if !adds.is_empty() {
+            self.ensure_ids_unused().await?;
+        }
+        let give_ups = batches(&give_ups, BATCH_ROWS_MAX, |replicas| Command::ReplicasAbandoned {
+            replicas,
+        });
+        let adds = batches(&adds, REPAIR_BATCH_MAX, |plans| Command::AddReplicas { plans });
+        let drops = batches(&drops, REPAIR_BATCH_MAX, |drops| Command::DropReplicas { drops });
+        for command in give_ups.chain(adds).chain(drops) {
+            log_refused(&self.propose_in_term(term, &command).await?);
+        }
+        Ok(())
+    }
+}
+
+/// Logs the repairs that the rows did not allow.
+pub(in crate::server) fn log_refused(outcome: &Outcome) {
+    if let Outcome::Repaired { refused } = outcome {
+        for (chunk, refusal) in refused {
+            tracing::info!(%chunk, %refusal, "a planned repair was rejected and will be planned again");
+        }
+    }
+}
+
+/// Returns the replicas to order next. While a server has something to repair, it gets no orders for replicas that are only
+/// moved to it: it forgets those it has not begun, and they are ordered again later.
+fn urgent_first(rows: &dyn Rows, keys: Vec<ReplicationKey>) -> Result<Vec<ReplicationKey>, RowsError> {
+    let (mut repairs, mut moves) = (Vec::new(), Vec::new());
+    for key in keys {
+        let is_move = balance::of(rows, key.chunk)?.is_some_and(|row| row.target_replica == key.number);
+        if is_move { &mut moves } else { &mut repairs }.push(key);
+    }
+    let mut first = if repairs.is_empty() { moves } else { repairs };
+    first.truncate(REPLICATE_ORDERS_MAX);
+    Ok(first)
+}
+
+/// Returns the orders to make replicas on a chunkserver, each with the chunkservers to read from and the tokens for that. Each
+/// replica is read from the server `assigned` to it first.
+///
+/// # Errors
+/// [`RowsError`] if the rows cannot be read.
+pub(in crate::server) fn replicate_orders(
+    rows: &dyn Rows,
+    access: &OrderAccess,
+    assigned: &Assigned,
+) -> Result<Vec<Order>, RowsError> {
+    let keys = urgent_first(rows, replications_on(rows, access.target, REPLICATIONS_MAX)?)?;
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut signer = access.signer(rows)?;
+    let mut found = Vec::with_capacity(keys.len());
+    for key in keys {
+        let first = assigned.get(&(key.chunk, access.target));
+        found.extend(replicate_order(rows, &key, access, &mut signer, first)?);
+    }
+    let accesses = signer.accesses();
+    let orders = found.into_iter().map(|(mut order, tokens)| {
+        let sources = tokens.into_iter().filter_map(|token| {
+            let access = accesses.iter().find(|of| of.server == token.grant.server)?.clone();
+            Some(ReplicaSource { access, token })
+        });
+        order.sources = sources.take(REPLICATION_SOURCES_MAX).collect();
+        Order::Replicate(order)
+    });
+    Ok(orders.collect())
+}
+
+/// Returns the order for the replica `key`, still without sources, and the tokens to read the chunk: healthy servers come first,
+/// and `first` before others like it.
+fn replicate_order(
+    rows: &dyn Rows,
+    key: &ReplicationKey,
+    access: &OrderAccess,
+    signer: &mut Signer<'_>,
+    first: Option<&ServerId>,
+) -> Result<Option<(ReplicateOrder, Vec<Token>)>, RowsError> {
+    let Some(view) = chunk_view(rows, key.chunk)? else {
+        return Ok(None);
+    };
+    let mut sources = access.sources(&view, signer)?;
+    sources.sort_by_key(|source| (!source.healthy, Some(&source.server) != first));
+    let order = ReplicateOrder {
+        chunk: key.chunk,
+        generation: view.chunk.generation,
+        replica: key.number,
+        length: view.chunk.length,
+        crc: view.chunk.crc,
+        sources: Vec::new(),
+    };
+    Ok(Some((order, sources.into_iter().map(|source| source.token).collect())))
+}

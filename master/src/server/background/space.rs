@@ -1,0 +1,166 @@
+//! Free space on the masters' disks: every master watches its own; the leader asks the voters, and refuses commands that need
+//! more space while fewer than a majority have enough. The decisions are those of [`crate::space::judge`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::ids::RequestId;
+use gabion_protocol::messages::master::Op;
+use gabion_protocol::process::monotonic;
+
+use crate::server::memory::space::LastAnswers;
+use crate::server::shared::Master;
+use crate::space::Level;
+use crate::space::judge::{Voter, WritePolicy, verdict};
+use crate::state::client_command::rules;
+use crate::state::read;
+use crate::timer::every;
+
+/// Interval at which a disk is checked: a burst of writes within that time does not use up what is left below the low
+/// watermark.
+const LOOK: Duration = Duration::from_millis(500);
+/// Longest wait for a voter's answer.
+const ASK: Duration = Duration::from_millis(400);
+/// Longest wait until the commands in the log are applied.
+const APPLY_MAX: Duration = Duration::from_secs(5);
+
+/// Checks this master's disk, and while it leads those of all voters. Runs for ever.
+pub(in crate::server) async fn watch(master: Arc<Master>) {
+    let mut timer = every(LOOK);
+    let mut last_answers: Option<LastAnswers> = None;
+    loop {
+        timer.tick().await;
+        master.raft.check_disk_space().await;
+        if !master.raft.is_established_leader() {
+            last_answers = None;
+            *master.memory.space.0.lock() = (WritePolicy::Open, BTreeMap::new());
+            continue;
+        }
+        let answers = master.raft.rooms(ASK).await;
+        let now = monotonic();
+        let last_answers = last_answers.get_or_insert_with(|| LastAnswers {
+            since: now,
+            voters: BTreeMap::new(),
+        });
+        let voters = last_answers.merge(answers, now);
+        let decided = verdict(master.id.0, &voters);
+        let before = std::mem::replace(&mut *master.memory.space.0.lock(), (decided, voters)).0;
+        match decided {
+            // Only if decided twice in a row: disks that fill up together do not reach the watermark in the same moment.
+            WritePolicy::HandOver(heir) | WritePolicy::HandOverFirst(heir) if before == decided => {
+                tracing::warn!(
+                    heir,
+                    "this master's disk is nearly full; transferring leadership to another master"
+                );
+                if let Err(error) = master.raft.transfer_leader(heir).await {
+                    tracing::warn!(heir, %error, "leadership transfer failed");
+                }
+            }
+            WritePolicy::Open | WritePolicy::Closed | WritePolicy::HandOver(_) | WritePolicy::HandOverFirst(_) => {}
+        }
+    }
+}
+
+impl Master {
+    /// Refuses `op` if it needs more space than the masters' disks have. A command that has run already gets its answer,
+    /// though: a refusal would be false.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NoSpace`] names the masters and their directories; [`ErrorCode::Busy`] while another master is about to
+    /// lead, or while this one's disk is too slow to tell whether the command has run.
+    pub(in crate::server) async fn check_space(&self, request: RequestId, op: &Op) -> Result<(), WireError> {
+        if !rules(op).needs_space {
+            return Ok(());
+        }
+        let cannot = || rules(op).cannot();
+        let error = match &*self.memory.space.0.lock() {
+            (WritePolicy::Open | WritePolicy::HandOver(_), _) => return Ok(()),
+            (WritePolicy::HandOverFirst(heir), _) => {
+                let message = format!(
+                    "{} now: m{heir} is about to take over as leader from m{}",
+                    cannot(),
+                    self.id
+                );
+                WireError::new(ErrorCode::Busy, message).why(format!("the disk of m{} is full", self.id))
+            }
+            (WritePolicy::Closed, voters) => refusal(&cannot(), voters),
+        };
+        // The command may be in the log and not applied yet, from an earlier attempt that the client gave up.
+        if !self.raft.applied_all(APPLY_MAX).await {
+            let message = format!("{}: the masters' disks are slow", cannot());
+            return Err(WireError::new(ErrorCode::Busy, message));
+        }
+        if self.read_stale(move |view| read::has_run(view, request)).await? {
+            return Ok(());
+        }
+        Err(error)
+    }
+}
+
+/// Returns the error that says whose disk is full, and what helps.
+fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
+    let mib = |bytes: u64| bytes >> 20;
+    let mut error = WireError::new(
+        ErrorCode::NoSpace,
+        format!("{cannot}: the masters' disks are nearly full"),
+    );
+    let mut low = Vec::new();
+    for (id, voter) in voters {
+        let said = match voter {
+            Voter::Unknown => "not contacted yet".to_owned(),
+            Voter::Silent => "not responding".to_owned(),
+            Voter::Said(space) => {
+                let (free, needed, dir) = (mib(space.free), mib(space.needed), &space.dir);
+                match space.level {
+                    Level::Enough => format!("{free} MiB free in {dir}, which is enough"),
+                    Level::Low | Level::Spent => {
+                        low.push(format!("m{id} ({dir})"));
+                        format!("{free} MiB free in {dir}, but needs {needed} MiB")
+                    }
+                }
+            }
+        };
+        error = error.tried(format!("m{id}"), said);
+    }
+    let low = low.join(", ");
+    error
+        .why("too few masters have free space for new metadata; you can still read files and delete them permanently")
+        .help(format!(
+            "free up disk space on {low}; the cluster then accepts writes again automatically"
+        ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::space::DiskSpace;
+
+    fn said(level: Level) -> Voter {
+        Voter::Said(DiskSpace {
+            level,
+            free: 3 << 20,
+            needed: 160 << 20,
+            dir: "/var/lib/m2".into(),
+        })
+    }
+
+    #[test]
+    fn the_refusal_names_master_and_directory() {
+        let voters = BTreeMap::from([(1, Voter::Silent), (2, said(Level::Low)), (3, said(Level::Enough))]);
+        let error = refusal("cannot upload to /f", &voters);
+        assert_eq!((error.code, error.code.exit_code()), (ErrorCode::NoSpace, 9));
+        let report = error.report();
+        for part in [
+            "cannot upload to /f",
+            "m2",
+            "/var/lib/m2",
+            "3 MiB free",
+            "needs 160 MiB",
+            "free up disk space",
+        ] {
+            assert!(report.contains(part), "{part}: {report}");
+        }
+    }
+}

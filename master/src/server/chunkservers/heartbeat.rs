@@ -1,0 +1,283 @@
+//! Chunkservers: their registration, their heartbeats, and the orders that they get with the answers.
+//!
+//! A chunkserver speaks for itself only: its name is the identity that it has proven. Every master records heartbeats. Only an
+//! established leader gives orders, and only such as the log holds, read after a read barrier. What a server reports as done
+//! is logged before the heartbeat is answered: once an answer names an epoch, the server may forget what it has reported.
+//! Orders to re-read a replica change nothing and need no barrier (`suspect_replicas`).
+//!
+//! A chunkserver whose program is too old for the cluster's feature level is refused. It could not decode an answer with an
+//! order of that level, and it would count as a healthy server that never follows its orders.
+
+use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
+use gabion_protocol::ids::{Epoch, Incarnation, ServerId, StateTime};
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
+use gabion_protocol::process::monotonic;
+
+use super::admission::subject;
+use crate::server::access::OrderAccess;
+use crate::server::background::compaction::compact_orders;
+use crate::server::background::repair::replicate_orders;
+use crate::server::memory::suspect_replicas::ORDERS_MAX;
+use crate::server::shared::{Master, read_view};
+use crate::state::key::Server;
+use crate::state::reply::{Outcome, Refusal};
+use crate::state::{Command, compaction, conditions, read, repair};
+
+/// Most replicas that one answer orders a chunkserver to remove.
+const DROPS_MAX: usize = BATCH_ROWS_MAX - ORDERS_MAX;
+
+impl Master {
+    /// Registers a chunkserver under the name it has proven, and returns its id.
+    ///
+    /// # Errors
+    /// As [`Self::admit_server`]; the refusal if its directory is an older copy, not the registered one, or that of a server that an
+    /// operator has removed; or as [`check_program`].
+    pub(in crate::server) async fn register(
+        &self,
+        peer: &PeerInfo,
+        mut registration: Registration,
+    ) -> Result<Response, WireError> {
+        let identity = &peer.identity;
+        let level_stays = self.memory.levels.rising.read().await;
+        check_program(peer, self.cluster_level().await?)?;
+        let admitted = self.admit_server(peer, &mut registration).await?;
+        let (address, incarnation) = (registration.address.clone(), registration.incarnation);
+        let (known, boot) = (registration.server, registration.boot);
+        let before = self.read_stale(move |view| known.map_or(Ok(None), |id| read::server(view, id)));
+        let boot_before = before.await?.map(|row| row.boot);
+        let command = Command::RegisterServer {
+            name: identity.id.clone(),
+            registration,
+        };
+        let outcome = self.propose(&command).await?;
+        let Outcome::Registered { server } = outcome else {
+            return Err(unexpected(&command, &outcome));
+        };
+        tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
+        self.memory.programs.lock().heard(server, peer);
+        drop((level_stays, admitted));
+        let subject = subject(&identity.id, &address);
+        self.memory.processes.lock().registered(peer.incarnation, &subject);
+        self.memory.probes.lock().servers.remove(&server);
+        if boot_before.is_none() {
+            self.fleet.joined(server, monotonic());
+        }
+        self.fleet.restarted(server, monotonic());
+        self.fleet.announce();
+        if boot_before != Some(boot) {
+            let verb = boot_before.map_or("joined", |_| "restarted");
+            let text = format!("{} {verb} at {address}", identity.id);
+            self.log_note("SERVER_STARTED", &text, None).await;
+        }
+        Ok(Response::Registered { server })
+    }
+
+    /// Records a heartbeat, logs the results that it reports, and returns orders if this master leads.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the server must register (again); [`ErrorCode::WrongRole`] if `peer` has another name than
+    /// the server; [`ErrorCode::StaleDirectory`] if its directory is not the one that is registered; the refusal if an operator
+    /// has removed the server; as [`check_program`] and [`Self::check_process`].
+    pub(in crate::server) async fn heartbeat(
+        &self,
+        peer: &PeerInfo,
+        heartbeat: Heartbeat,
+    ) -> Result<Response, WireError> {
+        let (identity, server) = (&peer.identity, heartbeat.server);
+        let known = self.read_stale(move |view| {
+            let was_removed = conditions::was_removed(view, server)?;
+            Ok((
+                was_removed,
+                read::server(view, server)?,
+                read::now(view)?,
+                read::level(view)?,
+            ))
+        });
+        let (was_removed, row, now, level) = known.await?;
+        if was_removed {
+            let cannot = format!("{} (number {server}) cannot join the cluster", identity.id);
+            return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
+        }
+        let epoch = self.epoch();
+        match row {
+            Some(row) => check(identity, &row, server, heartbeat.incarnation)?,
+            None if epoch.is_some() => return Err(unknown(server)),
+            // A follower may lag behind the registration: it neither records the heartbeat nor refuses it.
+            None => return Ok(self.heartbeat_reply(None, now, Vec::new())),
+        }
+        self.check_process(peer, server)?;
+        self.memory.programs.lock().heard(server, peer);
+        check_program(peer, level)?;
+        if let Some(own) = epoch {
+            let obeyed = &self.memory.obeyed_terms;
+            obeyed.record(server, heartbeat.epoch.term, own.term, monotonic());
+        }
+        self.memory
+            .processes
+            .lock()
+            .heard(peer.incarnation, server, monotonic());
+        self.fleet
+            .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
+        if epoch.is_none() {
+            return Ok(self.heartbeat_reply(None, now, Vec::new()));
+        }
+        self.log_order_results(server, heartbeat.done).await?;
+        self.log_damage(server, &heartbeat.damaged).await?;
+        let mut orders = self.verify_orders(server).await?;
+        orders.extend(self.orders(server, peer).await?);
+        Ok(self.heartbeat_reply(epoch, now, orders))
+    }
+
+    /// Checks that a report comes from the directory that is registered as `server`.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the server is not registered; or as [`check`].
+    pub(in crate::server) async fn check_reporter(
+        &self,
+        identity: &Identity,
+        server: ServerId,
+        incarnation: Incarnation,
+    ) -> Result<(), WireError> {
+        let row = self.read_stale(move |view| read::server(view, server)).await?;
+        check(identity, &row.ok_or_else(|| unknown(server))?, server, incarnation)
+    }
+
+    /// Returns the answer to a heartbeat. `epoch` is `None` if this master does not lead.
+    fn heartbeat_reply(&self, epoch: Option<Epoch>, now: StateTime, orders: Vec<Order>) -> Response {
+        Response::HeartbeatReply {
+            epoch,
+            now,
+            orders,
+            masters: self.members().into_iter().map(|(_, address)| address).collect(),
+        }
+    }
+
+    /// Logs the damage that a chunkserver has found in its own replicas.
+    async fn log_damage(&self, server: ServerId, damaged: &[Damage]) -> Result<(), WireError> {
+        for found in damaged.chunks(BATCH_ROWS_MAX) {
+            for Damage { chunk, what, .. } in found {
+                tracing::warn!(%server, %chunk, what, "a chunkserver found a damaged replica");
+            }
+            let found = found.to_vec();
+            self.propose(&Command::DamageFound { server, found }).await?;
+            // The chunk has one good replica less, and repair should see that at once.
+            self.memory.repairs.wake();
+        }
+        Ok(())
+    }
+
+    /// Returns the replicas that a chunkserver is to remove, to replicate and to build by compaction. Mostly there are none,
+    /// and that needs no read barrier to know.
+    async fn orders(&self, server: ServerId, peer: &PeerInfo) -> Result<Vec<Order>, WireError> {
+        let any = self.read_stale(move |view| {
+            Ok(!read::drop_orders(view, server, 1)?.is_empty()
+                || !repair::replications_on(view, server, 1)?.is_empty()
+                || !compaction::under_way(view)?.is_empty())
+        });
+        if !any.await? {
+            return Ok(Vec::new());
+        }
+        let view = self.proven_view().await?;
+        let access = OrderAccess {
+            target: server,
+            keys: self.keys.clone(),
+            identity: peer.identity.clone(),
+            fleet: self.fleet_now(),
+        };
+        let assigned = self.memory.repairs.state.lock().assigned.clone();
+        let built = self.memory.compactions.reported();
+        let after = self.memory.drops.lock().get(&server).copied();
+        let orders = read_view(view, move |view| {
+            let drops = read::drop_orders_in_turn(view, server, after, DROPS_MAX)?;
+            let last = drops.last().copied().filter(|_| drops.len() == DROPS_MAX);
+            let drop = |(chunk, replica)| Order::Drop { chunk, replica };
+            let mut orders: Vec<Order> = drops.into_iter().map(drop).collect();
+            orders.extend(replicate_orders(view, &access, &assigned)?);
+            orders.extend(compact_orders(view, &access, &built)?);
+            Ok((orders, last, read::level(view)?))
+        });
+        let (orders, last, level) = orders.await?;
+        // The level may have risen since the heartbeat arrived, and these orders may need it.
+        check_program(peer, level)?;
+        let mut drops = self.memory.drops.lock();
+        match last {
+            Some(last) => drops.insert(server, last),
+            None => drops.remove(&server),
+        };
+        Ok(orders)
+    }
+}
+
+/// Checks that the program of a chunkserver supports `level`, the cluster's feature level.
+///
+/// # Errors
+/// [`ErrorCode::WrongVersion`] if it does not.
+fn check_program(peer: &PeerInfo, level: u32) -> Result<(), WireError> {
+    if cluster_level_for_chunkserver(peer.level) >= level {
+        return Ok(());
+    }
+    let message = format!(
+        "{} cannot join the cluster: the cluster is at feature level {level}, but this chunkserver's release supports \
+         only level {}",
+        peer.identity, peer.level
+    );
+    Err(WireError::new(ErrorCode::WrongVersion, message)
+        .help("install the newer release on this chunkserver and restart it; its data is unchanged"))
+}
+
+/// Checks that a heartbeat or report comes from the directory that is registered as `server`.
+///
+/// # Errors
+/// [`ErrorCode::WrongRole`] if `identity` has another name than the server; [`ErrorCode::StaleDirectory`] if another directory
+/// is registered.
+pub(in crate::server) fn check(
+    identity: &Identity,
+    row: &Server,
+    server: ServerId,
+    incarnation: Incarnation,
+) -> Result<(), WireError> {
+    if row.name != identity.id {
+        let message = format!(
+            "{identity} is sending heartbeats as chunkserver number {server}, but that number belongs to {}",
+            row.name
+        );
+        return Err(WireError::new(ErrorCode::WrongRole, message).help("give each chunkserver its own directory"));
+    }
+    let stale = |why: &str| {
+        WireError::new(
+            ErrorCode::StaleDirectory,
+            format!("{} (number {server}) cannot join the cluster: {why}", row.name),
+        )
+        .help("start the chunkserver with its most recent directories, or with empty ones")
+    };
+    if row.retired {
+        return Err(stale(
+            "it was replaced by a chunkserver with the same name and empty directories",
+        ));
+    }
+    if row.incarnation != incarnation {
+        return Err(stale("its directories are not the ones that it registered with"));
+    }
+    Ok(())
+}
+
+/// Returns the error that makes an unregistered chunkserver register.
+pub(in crate::server) fn unknown(server: ServerId) -> WireError {
+    WireError::new(
+        ErrorCode::NotFound,
+        format!("chunkserver number {server} is not registered"),
+    )
+    .action(Action::Refresh)
+    .help(
+        "a running chunkserver registers again automatically; list the registered ones with `gabion admin server list`",
+    )
+}
+
+/// Returns the error for an outcome that `command` never has.
+pub(in crate::server) fn unexpected(command: &Command, outcome: &Outcome) -> WireError {
+    let message = format!("{}: unexpected outcome {outcome:?}", command.cannot());
+    WireError::new(ErrorCode::Internal, message)
+}

@@ -1,0 +1,339 @@
+//! Inventory: compares the replicas that chunkservers report with the rows, and logs differences that are proven.
+//!
+//! Digests only show where to compare. The leader decides from rows that it reads behind a barrier after the server's list
+//! arrived, twice (`plan::inventory`), and its proposals are bound to its term; `state::inventory` checks the rows again.
+//!
+//! | difference | consequence |
+//! |---|---|
+//! | a replica is missing | logged as suspected, and its server looks again; if that has a disk out of service, as damaged |
+//! | a damaged replica is listed as whole | it counts again, and its server reads it again |
+//! | an unknown replica: no row names it | it is set aside, and removed after `inventory.keep_unknown` |
+//! | a replica of a known chunk that was made before a restore | it is adopted |
+//! | a replica that was never given out | an alarm; it is never removed |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::config::Span;
+use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::ids::{ChunkId, Incarnation, ReplicaId, ServerId};
+use gabion_protocol::inventory::{BUCKETS, Bucket};
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, INVENTORY_PAGE};
+use gabion_protocol::messages::master::{BucketPage, Damage, InventoryReport, Response, ServerInventory};
+use gabion_protocol::process::monotonic;
+
+use super::heartbeat;
+use crate::plan::inventory::{Differences, compare};
+use crate::replica_digests::ServerSession;
+use crate::server::memory::inventories::tracker::Tracker;
+use crate::server::shared::{Master, read_many};
+use crate::state::{Command, inventory, read, restored};
+
+impl Master {
+    /// Records a chunkserver's report, compares it with the rows, and answers which part of its replicas the server has to
+    /// list.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the server is not registered; [`ErrorCode::WrongRole`] or [`ErrorCode::StaleDirectory`] if
+    /// the report does not come from the registered directory; [`ErrorCode::InvalidArgument`] if it breaks a limit.
+    pub(in crate::server) async fn inventory(
+        &self,
+        identity: &Identity,
+        report: InventoryReport,
+    ) -> Result<Response, WireError> {
+        let (server, received) = (report.server, monotonic());
+        let known = self.read_stale(move |view| Ok((read::server(view, server)?, inventory::next_number(view)?)));
+        let (row, next) = known.await?;
+        let row = row.ok_or_else(|| heartbeat::unknown(server))?;
+        heartbeat::check(identity, &row, server, report.incarnation)?;
+        check(&report)?;
+        self.memory.highest_ids.record_report(&report);
+        let Some(epoch) = self.epoch() else {
+            let (epoch, list) = (None, None);
+            return Ok(Response::InventoryAnswer { epoch, list });
+        };
+        self.ensure_ids_unused().await?;
+        let (inventories, digests) = (&self.memory.inventories, &self.replica_digests);
+        let ours = |bucket| digests.known(server, bucket);
+        if ours(Bucket::of(ChunkId::from_bytes([0; ChunkId::BYTES]))).is_none() {
+            self.walk(server).await;
+        }
+        if inventories.with(server, epoch.term, |tracker| tracker.loses_disk(report.complete)) {
+            self.fleet.restarted(server, monotonic());
+        }
+        let stay = self.server_session(server, report.incarnation, epoch.term);
+        let Some(stay) = stay.filter(|stay| received > stay.since) else {
+            // What a server held before its present session proves nothing.
+            let (epoch, list) = (Some(epoch), None);
+            return Ok(Response::InventoryAnswer { epoch, list });
+        };
+        let (quiet, now) = (self.settings().inventory.quiet.0, monotonic());
+        let (judged, more_proved) = inventories.with(server, epoch.term, |tracker| {
+            tracker.start_session(stay.since);
+            tracker.take(&report, ours, now);
+            let judged = report.listed.as_ref();
+            let judged = judged.is_some_and(|page| tracker.takes(page, quiet, now));
+            (judged, digests.compare(server, stay, next, tracker.theirs()))
+        });
+        if more_proved {
+            // Surplus replicas may be dropped because this server has proved that it holds its own.
+            self.memory.repairs.wake();
+        }
+        if let Some(page) = report.listed.filter(|_| judged) {
+            self.judge(server, page, stay).await?;
+        }
+        let verified = digests.verified_replicas(server, stay);
+        let ask = |tracker: &mut Tracker| {
+            let now = monotonic();
+            tracker
+                .ask(quiet, now)
+                .or_else(|| tracker.ask_busy(quiet, &verified, now))
+        };
+        let list = inventories.with(server, epoch.term, ask);
+        let epoch = Some(epoch);
+        Ok(Response::InventoryAnswer { epoch, list })
+    }
+
+    /// Returns the present session of `server`; `None` if this master has received no heartbeat of it.
+    fn server_session(&self, server: ServerId, incarnation: Incarnation, term: u64) -> Option<ServerSession> {
+        let since = self
+            .fleet
+            .read(|fleet| fleet.seen(server, incarnation).map(|seen| seen.steady_since));
+        since.map(|since| ServerSession { term, since })
+    }
+
+    /// Starts a scan that computes the replica digests of `server` from its rows, unless another scan is running.
+    async fn walk(&self, server: ServerId) {
+        let Ok(turn) = Arc::clone(&self.memory.inventories.walks).try_acquire_owned() else {
+            return;
+        };
+        let Some(walk) = self.replica_digests.begin(server) else {
+            return;
+        };
+        let (ledger, view) = (Arc::clone(&self.replica_digests), self.raft.stale_view().await);
+        tokio::task::spawn_blocking(move || {
+            let began = monotonic();
+            match ledger.walk(&walk, &view) {
+                Ok(()) => {
+                    tracing::debug!(%server, took = ?monotonic().saturating_sub(began), "replica digests are ready")
+                }
+                Err(error) => tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver"),
+            }
+            drop(turn);
+        });
+    }
+
+    /// Compares the listed replicas in `page` with rows read behind a barrier, and logs the proven differences.
+    async fn judge(&self, server: ServerId, page: BucketPage, stay: ServerSession) -> Result<(), WireError> {
+        let term = stay.term;
+        let view = self.proven_view().await?;
+        let (found, page) = read_many(view, move |view| Ok((compare(view, server, &page)?, page))).await?;
+        let (proven, replicas, complete, listed) = self.memory.inventories.with(server, term, |tracker| {
+            let proven = tracker.compared(&page, found, monotonic());
+            tracker.is_logging = !proven.is_empty();
+            (proven, tracker.replicas, tracker.complete, tracker.listed.take())
+        });
+        if !proven.is_empty() {
+            let logged = self.act_on(server, &proven, (replicas, complete), term).await;
+            self.memory.inventories.with(server, term, |tracker| {
+                tracker.is_logging = false;
+                if logged.is_err() {
+                    tracker.compare_again();
+                }
+            });
+            logged?;
+        }
+        // Not before the missing replicas are logged: the listing verifies the others.
+        if let Some((bucket, asked)) = listed {
+            self.replica_digests.listed(server, stay, bucket, asked);
+        }
+        self.memory.repairs.wake();
+        Ok(())
+    }
+
+    /// Logs the proven differences `proven`, and raises an alarm if too many replicas of the server are unknown.
+    async fn act_on(
+        &self,
+        server: ServerId,
+        proven: &Differences,
+        (replicas, complete): (u64, bool),
+        term: u64,
+    ) -> Result<(), WireError> {
+        // After a restore, differences are expected, and `gabion admin restore status` sums them up.
+        let is_restored = self.read_stale(|view| restored::is_open(view)).await?;
+        if !is_restored {
+            log_differences(server, proven, complete);
+        }
+        self.adopt_replicas(server, proven, term).await?;
+        let stopped = async || self.read_stale(move |view| inventory::doubt(view, server)).await;
+        for command in commands(
+            server,
+            proven,
+            replicas,
+            (complete, is_restored),
+            self.settings().inventory.keep_unknown.0,
+        ) {
+            self.propose_in_term(term, &command).await?;
+        }
+        if !proven.unknown.is_empty()
+            && let Some(doubt) = stopped().await?.filter(|doubt| doubt.stopped)
+        {
+            let believed = inventory::unknown_limit(replicas);
+            tracing::error!(
+                %server, unknown = doubt.unknown, replicas, believed,
+                "too many replicas on a chunkserver are unknown to the masters; none will be removed until you run \
+                 `gabion admin inventory accept`"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns how the replicas of each chunkserver compare with the rows.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(in crate::server) async fn inventories(&self) -> Result<Vec<ServerInventory>, WireError> {
+        let epoch = self.leading()?;
+        let rows = self.read_stale(|view| {
+            let servers = read::servers(view)?.into_iter().filter(|(_, row)| !row.retired);
+            servers
+                .map(|(server, row)| Ok((server, row.name, inventory::doubt(view, server)?)))
+                .collect::<Result<Vec<_>, _>>()
+        });
+        let (rows, now) = (rows.await?, monotonic());
+        let trackers = self.memory.inventories.servers.lock();
+        let shown = rows.into_iter().map(|(server, name, doubt)| {
+            let tracker = trackers.get(&server).filter(|tracker| tracker.term == epoch.term);
+            let count =
+                |of: fn(&Tracker) -> usize| tracker.map_or(0, |tracker| u16::try_from(of(tracker)).unwrap_or(u16::MAX));
+            ServerInventory {
+                server,
+                name,
+                age_ms: tracker.map(|tracker| Span(now.saturating_sub(tracker.heard)).millis()),
+                copies: tracker.map_or(0, |tracker| tracker.replicas),
+                complete: tracker.is_none_or(|tracker| tracker.complete),
+                refused: tracker.map_or(0, |tracker| tracker.refused),
+                heard: count(Tracker::reported_buckets),
+                differing: count(Tracker::differing),
+                compared: tracker.map_or(0, |tracker| tracker.compared),
+                missing: tracker.map_or(0, |tracker| tracker.missing),
+                unknown: doubt.map_or(0, |doubt| doubt.unknown),
+                stopped: doubt.is_some_and(|doubt| doubt.stopped),
+                forgotten: tracker.map_or(0, Tracker::forgotten),
+            }
+        });
+        Ok(shown.collect())
+    }
+
+    /// Accepts, for an operator, that so many replicas of `server` are unknown: they are then set aside and removed like few
+    /// ones.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`] if the server has not been stopped for that reason; or a redirect to the leader.
+    pub(in crate::server) async fn accept_unknown(&self, server: ServerId) -> Result<Response, WireError> {
+        let view = self.view().await?;
+        let doubt = read_many(view, move |view| Ok(inventory::doubt(view, server)?));
+        match doubt.await? {
+            Some(doubt) if doubt.stopped => {}
+            // The answer to an earlier request may have been lost.
+            Some(doubt) if doubt.accepted => return Ok(Response::Done),
+            _ => {
+                let message = format!(
+                    "there is nothing to accept for chunkserver number {server}: the removal of its unknown replicas \
+                     is not on hold"
+                );
+                let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
+                return Err(error
+                    .help("run `gabion admin inventory status` to see which chunkservers are waiting for approval"));
+            }
+        }
+        self.propose(&Command::UnknownAccepted { server }).await?;
+        if let Some(tracker) = self.memory.inventories.servers.lock().get_mut(&server) {
+            tracker.reset_backoff();
+        }
+        Ok(Response::Done)
+    }
+}
+
+/// Checks the limits of a report.
+fn check(report: &InventoryReport) -> Result<(), WireError> {
+    let digests = report.digests.len();
+    let fits = usize::from(report.first) + digests <= usize::from(BUCKETS);
+    let listed = report.listed.as_ref().map_or(0, |page| page.replicas.len());
+    if fits && listed <= INVENTORY_PAGE {
+        return Ok(());
+    }
+    let message = format!(
+        "the inventory report from chunkserver number {} exceeds the limits: it has {digests} digests starting at \
+         bucket {}, and {listed} replicas",
+        report.server, report.first
+    );
+    Err(WireError::new(ErrorCode::InvalidArgument, message)
+        .help("run the same release on the chunkserver as on the masters"))
+}
+
+/// Writes the proven differences to this master's own log, for operators.
+fn log_differences(server: ServerId, proven: &Differences, complete: bool) {
+    let (missing, unknown) = (proven.missing.len(), proven.unknown.len());
+    let (forgotten, doubted) = (proven.forgotten.len(), proven.doubted.len());
+    tracing::warn!(
+        %server, missing, unknown, forgotten, doubted, complete,
+        "a chunkserver's inventory differs from the masters' metadata"
+    );
+    if let Some((chunk, _)) = proven.forgotten.first() {
+        tracing::error!(
+            %server, forgotten, %chunk,
+            "a chunkserver holds chunks that these masters never allocated, so the masters were started from outdated \
+             copies of their directories; the chunks will not be removed"
+        );
+    }
+}
+
+/// Returns the commands that log the proven differences. A replica that was never given out gets none: it must not be touched.
+fn commands(
+    server: ServerId,
+    proven: &Differences,
+    held: u64,
+    (complete, is_restored): (bool, bool),
+    keep: Duration,
+) -> Vec<Command> {
+    let batches = |replicas: &std::collections::BTreeSet<ReplicaId>| -> Vec<Vec<ReplicaId>> {
+        let replicas: Vec<_> = replicas.iter().copied().collect();
+        replicas.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec).collect()
+    };
+    let mut commands = Vec::new();
+    for replicas in batches(&proven.doubted) {
+        commands.push(Command::DamageDoubted { server, replicas });
+    }
+    for replicas in batches(&proven.missing) {
+        let what = if complete {
+            "missing from its chunkserver's inventory"
+        } else {
+            "unavailable: a disk on its chunkserver is out of service"
+        };
+        let damage = |(chunk, replica)| Damage {
+            chunk,
+            replica,
+            what: what.to_owned(),
+        };
+        let found = replicas.into_iter().map(damage);
+        // After a restore there may be millions, and a server looks at only a few dozen a second.
+        commands.push(if complete && !is_restored {
+            let found = found.map(|damage| (server, damage)).collect();
+            Command::DamageSuspected { found }
+        } else {
+            let found = found.collect();
+            Command::DamageFound { server, found }
+        });
+    }
+    for replicas in batches(&proven.unknown) {
+        commands.push(Command::UnknownFound {
+            server,
+            held,
+            keep_ms: Span(keep).millis(),
+            replicas,
+        });
+    }
+    commands
+}

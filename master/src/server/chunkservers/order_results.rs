@@ -1,0 +1,95 @@
+//! Logs what chunkservers report of their orders: replicas that were removed, made, or found intact or damaged.
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::{ChunkId, ServerId};
+use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::{Damage, OrderResult};
+use gabion_protocol::process::monotonic;
+
+use crate::plan::compaction::ReplicaResult;
+use crate::server::background::repair::log_refused;
+use crate::server::shared::{Master, batches};
+use crate::state::repair::CreatedReplica;
+use crate::state::{Command, compaction};
+
+impl Master {
+    /// Logs the results that a heartbeat of `server` reports. Those of compactions are only kept in memory: they are logged when
+    /// the large chunk has all its replicas.
+    ///
+    /// # Errors
+    /// If a result is not logged: the server reports all of them again.
+    pub(super) async fn log_order_results(&self, server: ServerId, done: Vec<OrderResult>) -> Result<(), WireError> {
+        if done.is_empty() {
+            return Ok(());
+        }
+        let compactions = self.read_stale(|view| compaction::under_way(view)).await?;
+        let is_compaction = |chunk: ChunkId| compactions.iter().any(|(id, _)| *id == chunk);
+        let (mut removed, mut intact) = (Vec::new(), Vec::new());
+        let (mut made, mut failed, mut suspected) = (Vec::new(), Vec::new(), Vec::new());
+        for result in done {
+            match result {
+                OrderResult::Dropped { chunk, replica } => removed.push((chunk, replica)),
+                OrderResult::Intact { chunk, replica } => intact.push((chunk, replica)),
+                OrderResult::Replicated {
+                    chunk,
+                    replica: number,
+                    length,
+                    crc,
+                } => {
+                    if is_compaction(chunk) {
+                        let made = ReplicaResult::Made { length, crc };
+                        self.memory.compactions.record(chunk, number, made);
+                        continue;
+                    }
+                    made.push(CreatedReplica {
+                        chunk,
+                        number,
+                        length,
+                        crc,
+                    });
+                }
+                OrderResult::ReplicationFailed { chunk, replica, why } => {
+                    if is_compaction(chunk) {
+                        tracing::warn!(%chunk, why, "a chunkserver failed to write a compacted chunk");
+                        self.memory.compactions.record(chunk, replica, ReplicaResult::Failed);
+                        continue;
+                    }
+                    tracing::warn!(%server, %chunk, why, "a chunkserver failed to copy a replica");
+                    self.memory.repairs.state.lock().avoid(chunk, server, monotonic());
+                    failed.push((chunk, server, replica));
+                }
+                OrderResult::SourceDiffers {
+                    chunk,
+                    server,
+                    replica,
+                    what,
+                } => {
+                    tracing::warn!(%server, %chunk, what, "a source replica does not match the chunk's metadata");
+                    suspected.push((server, Damage { chunk, replica, what }));
+                }
+            }
+        }
+        for done in removed.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec) {
+            self.propose(&Command::ReplicasDropped { server, done }).await?;
+        }
+        for intact in intact.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec) {
+            self.propose(&Command::DamageCleared { server, intact }).await?;
+        }
+        if made.is_empty() && failed.is_empty() && suspected.is_empty() {
+            return Ok(());
+        }
+        self.memory.health.record_replicas(made.len(), monotonic());
+        let made = batches(&made, BATCH_ROWS_MAX, |made| Command::ReplicasCreated { server, made });
+        let failed = batches(&failed, BATCH_ROWS_MAX, |replicas| Command::ReplicasAbandoned {
+            replicas,
+        });
+        let suspected = batches(&suspected, BATCH_ROWS_MAX, |found| Command::DamageSuspected { found });
+        for command in made.chain(failed).chain(suspected) {
+            log_refused(&self.propose(&command).await?);
+        }
+        // What these results make possible need not wait for the next round.
+        self.memory.repairs.wake();
+        self.memory.balance.notify_one();
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! Replicas that readers reported as damaged and that their servers have not read again yet: the leader orders that.
+//!
+//! Reports are rows by chunk, and a heartbeat's answer needs them by server. So a scan over all reports, off the request path,
+//! groups them; its result is used for twenty times as long as it took. Before an order is given its row is read again, so
+//! that a report which was answered meanwhile causes no order.
+//!
+//! The order changes nothing on the server, so it needs no read barrier: a needless one costs one more reading.
+
+use std::sync::Arc;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::ServerId;
+use gabion_protocol::messages::master::Order;
+use gabion_protocol::process::monotonic;
+
+use crate::server::memory::suspect_replicas::ORDERS_MAX;
+use crate::server::shared::Master;
+use crate::state::read;
+
+impl Master {
+    /// Returns orders for `server` to re-read the replicas that readers reported as damaged.
+    ///
+    /// # Errors
+    /// If the rows cannot be read.
+    pub(super) async fn verify_orders(&self, server: ServerId) -> Result<Vec<Order>, WireError> {
+        let (replicas, walk) = self.memory.suspect_replicas.known(server, monotonic());
+        if walk {
+            let (suspects, view) = (Arc::clone(&self.memory.suspect_replicas), self.raft.stale_view().await);
+            tokio::task::spawn_blocking(move || suspects.walk(&view));
+        }
+        if replicas.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.read_stale(move |view| {
+            let mut orders = Vec::new();
+            for &(chunk, replica) in &replicas {
+                let open = read::damage(view, chunk, server)?
+                    .is_some_and(|damage| !damage.confirmed && damage.number == replica);
+                if open && orders.len() < ORDERS_MAX {
+                    orders.push(Order::Verify { chunk, replica });
+                }
+            }
+            Ok(orders)
+        })
+        .await
+    }
+}

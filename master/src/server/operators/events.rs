@@ -1,0 +1,78 @@
+//! Logs events, and reads them.
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::health::{Event, EventPage, EventsFrom};
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
+use gabion_protocol::messages::master::{Freshness, Response};
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::cut;
+
+use crate::plan::events::note;
+use crate::server::shared::{Master, read_many};
+use crate::state::events::{self, HealthChange};
+use crate::state::{Command, Refusal, read};
+
+/// Returns the command that logs a note about this moment, which `operator` has caused if there is one.
+pub(in crate::server) fn note_command(
+    code: &str,
+    text: &str,
+    operator: Option<&Identity>,
+    change: HealthChange,
+) -> Command {
+    let event = note_event(code, text, operator);
+    Command::RecordEvent { event, change }
+}
+
+/// Returns a note about this moment, which `operator` has caused if there is one.
+pub(super) fn note_event(code: &str, text: &str, operator: Option<&Identity>) -> Event {
+    Event {
+        operator: operator.map(|operator| cut(&operator.id, HEALTH_TEXT_BYTES_MAX).to_owned()),
+        ..note(code, text, wall_ms())
+    }
+}
+
+impl Master {
+    /// Logs a note about something that is done. If that fails, the event is lost and nothing else is: below the feature
+    /// level of events, or because this master has stopped leading.
+    pub(in crate::server) async fn log_note(&self, code: &str, text: &str, operator: Option<&Identity>) {
+        if let Err(error) = self
+            .propose(&note_command(code, text, operator, HealthChange::Nothing))
+            .await
+        {
+            tracing::debug!(%error, code, text, "cannot record an event");
+        }
+    }
+
+    /// Returns a page of the events that this master has, which may lack the newest.
+    ///
+    /// # Errors
+    /// If this master cannot read its rows.
+    pub(in crate::server) async fn events(&self, from: EventsFrom) -> Result<EventPage, WireError> {
+        let view = self.raft.stale_view().await;
+        read_many(view, move |view| Ok(events::page(view, from, wall_ms())?)).await
+    }
+
+    /// Answers an operator's request for events.
+    ///
+    /// # Errors
+    /// A refusal below the feature level of events, where an empty list would say that nothing has happened; or a redirect to
+    /// the leader.
+    pub(super) async fn list_events(&self, from: EventsFrom, freshness: Freshness) -> Result<Response, WireError> {
+        const CANNOT: &str = "cannot list events";
+        if freshness == Freshness::Linearizable {
+            self.require_level(events::LEVEL, CANNOT).await?;
+        }
+        let level = self.read_stale(|view| read::level(view)).await?;
+        match level {
+            // This master has no state yet.
+            0 => Err(self.no_leader()),
+            events::LEVEL.. => self.events(from).await.map(Response::Events),
+            _ => Err(Refusal::Level {
+                needs: events::LEVEL,
+                level,
+            }
+            .to_wire(CANNOT)),
+        }
+    }
+}

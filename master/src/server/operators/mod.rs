@@ -1,0 +1,22 @@
+//! Answers the requests of operators and of monitoring.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `admin` | dispatches the requests of operators |
+//! | `audit`, `events` | logs an event for each change that an operator makes; logs and reads events |
+//! | `conditions` | changes the admin state of a chunkserver, after checking the effect on its chunks |
+//! | `settings` | the settings in effect, warnings about the configuration, and changes by operators |
+//! | `overview`, `programs` | the overview of the cluster, on any master; the version of each server |
+//! | `chunk`, `unhealthy_chunks` | reports on one chunk; lists chunks with too few, damaged or unreachable replicas |
+//! | `http` | readiness, metrics and the overview for the HTTP port |
+
+pub(super) mod admin;
+pub(super) mod audit;
+pub(super) mod chunk;
+pub(super) mod conditions;
+pub(super) mod events;
+pub(super) mod http;
+pub(super) mod overview;
+pub(super) mod programs;
+pub(super) mod settings;
+pub(super) mod unhealthy_chunks;

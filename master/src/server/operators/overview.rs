@@ -1,0 +1,265 @@
+//! Makes the overview of the cluster. Any master gives it: a follower asks the leader, and without a leader's answer a
+//! master says what it knows itself.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::config::Span;
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::health::{
+    self, BackgroundWork, FleetSummary, MasterDisk, Observations, Overview, RecoveryFacts, checks,
+};
+use gabion_protocol::ids::{MasterId, ServerId};
+use gabion_protocol::messages::master::{AdminState, Defaults};
+use gabion_protocol::process::{monotonic, wall_ms};
+
+use crate::plan::events::{covers, days_left};
+use crate::plan::search::REPLICATIONS_MAX;
+use crate::raft::PeerLevel;
+use crate::server::memory::health::RepairPace;
+use crate::server::memory::replica_counts::ReplicaCounts;
+use crate::server::shared::{Master, read_many};
+use crate::space::Level;
+use crate::space::judge::{Voter, WritePolicy};
+use crate::state::key::{Condition, HealthLog, Server};
+use crate::state::rows::{Rows, RowsError};
+use crate::state::{LEVEL_KNOWN, balance, compaction, conditions, events, read, repair};
+
+/// How long an overview is used again, so that a hundred open pages cost what one does.
+const KEEP: Duration = Duration::from_secs(1);
+/// Longest wait for the other masters, and for a new count of the chunks, while an overview is made.
+const GATHER_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for the leader's overview.
+const LEADER_MAX: Duration = Duration::from_secs(2);
+
+/// What an overview takes from the rows besides the status.
+struct Stored {
+    servers: BTreeMap<ServerId, Server>,
+    conditions: BTreeMap<ServerId, Condition>,
+    defaults: Option<Defaults>,
+    work: BackgroundWork,
+    log: HealthLog,
+}
+
+impl Stored {
+    fn read(rows: &dyn Rows) -> Result<Self, RowsError> {
+        let mut work = BackgroundWork {
+            compactions: compaction::under_way(rows)?.len() as u64,
+            is_balance_stopped: !balance::runs(rows)?,
+            ..BackgroundWork::default()
+        };
+        for key in repair::replications(rows, REPLICATIONS_MAX)? {
+            match balance::of(rows, key.chunk)? {
+                Some(row) if row.target_replica == key.number => work.moves += 1,
+                _ => work.repairs += 1,
+            }
+        }
+        Ok(Self {
+            servers: read::servers(rows)?.into_iter().collect(),
+            conditions: conditions::all(rows)?,
+            defaults: read::cluster(rows)?.map(|cluster| Defaults {
+                replicas: cluster.settings.replicas,
+                chunk_bytes: cluster.settings.chunk_bytes,
+            }),
+            work,
+            log: events::health_log(rows)?,
+        })
+    }
+
+    /// Returns the names and numbers of the retired chunkservers that no operator has removed.
+    fn retired(&self) -> Vec<(String, ServerId)> {
+        let is_removed = |id| matches!(self.conditions.get(id), Some(Condition::Removing { .. }));
+        let retired = self.servers.iter().filter(|(id, row)| row.retired && !is_removed(*id));
+        retired.map(|(id, row)| (row.name.clone(), *id)).collect()
+    }
+}
+
+/// Answers the followers that ask this master for its overview. Runs for ever.
+pub(in crate::server) async fn serve_followers(master: Arc<Master>) {
+    let mut requests = master.raft.overview_requests();
+    while let Some(reply) = requests.recv().await {
+        let answer = match master.epoch() {
+            Some(_) => master.overview().await.map(|overview| overview.fitting_a_message()),
+            None => Err(master.not_leader()),
+        };
+        // The follower may have stopped waiting.
+        let _ = reply.send(answer);
+    }
+}
+
+impl Master {
+    /// Returns an overview that this master has had for at most a second. It may start a count of all chunks, and takes up to
+    /// three seconds while other masters hang.
+    ///
+    /// # Errors
+    /// [`ErrorCode::DiskFailed`] if this master cannot read its rows.
+    pub(in crate::server) async fn overview(&self) -> Result<Arc<Overview>, WireError> {
+        let mut kept = self.memory.health.kept.lock().await;
+        if let Some((_, overview)) = kept.as_ref().filter(|(at, _)| monotonic() < *at + KEEP) {
+            return Ok(Arc::clone(overview));
+        }
+        let overview = Arc::new(match self.leaders_overview().await {
+            Some(overview) => overview,
+            None => Box::pin(self.make_overview(true)).await?.0,
+        });
+        *kept = Some((monotonic(), Arc::clone(&overview)));
+        Ok(overview)
+    }
+
+    /// Returns the leader's overview, if another master leads and gives it.
+    async fn leaders_overview(&self) -> Option<Overview> {
+        let leader = self.recent_leader().filter(|(id, _)| *id != self.id.0)?;
+        let asked = self.raft.overview_of(leader, LEADER_MAX).await;
+        asked
+            .inspect_err(|error| tracing::debug!(%error, "cannot get the cluster overview from the leader"))
+            .ok()
+    }
+
+    /// Returns the leader that gets work done, as far as this master can tell: a leader without a majority is none.
+    pub(in crate::server) fn working_leader(&self) -> Option<MasterId> {
+        let leader = self.recent_leader().map(|(id, _)| MasterId(id));
+        leader.filter(|id| *id != self.id || self.epoch().is_some())
+    }
+
+    /// Makes an overview of what this master knows, and returns it with the log that its ages and mutes are from. Without
+    /// `recount`, the chunks are as they were last counted.
+    pub(in crate::server) async fn make_overview(&self, recount: bool) -> Result<(Overview, HealthLog), WireError> {
+        let counting = async {
+            let counter = &self.memory.replica_counts;
+            if !recount {
+                return counter.last();
+            }
+            let (at, view) = (self.fleet_now(), self.raft.stale_view().await);
+            counter.count(view, &at.fleet, at.now, GATHER_MAX).await
+        };
+        let (counts, peers) = tokio::join!(counting, self.raft.peer_levels(GATHER_MAX));
+        let status = self.status_with(Arc::clone(&counts), self.fleet_now()).await?;
+        let stored = read_many(self.raft.stale_view().await, |view| Ok(Stored::read(view)?)).await?;
+        let mut overview = Overview {
+            leader: self.working_leader(),
+            defaults: stored.defaults,
+            chunks: counts.summary(),
+            work: stored.work,
+            activity: self.memory.health.activity.lock().periods.clone().into(),
+            ..Overview::from_status(status, wall_ms())
+        };
+        self.add_masters(&mut overview, &peers);
+        self.add_servers(&mut overview, &stored, &counts).await;
+        self.add_repair_pace(&mut overview, &stored.log);
+        self.add_findings(&mut overview, &stored, self.recovery_facts().await?);
+        Ok((overview, stored.log))
+    }
+
+    /// Adds which masters answer, their releases, and the space on their disks.
+    fn add_masters(&self, overview: &mut Overview, peers: &BTreeMap<u64, PeerLevel>) {
+        let (policy, mut voters) = self.memory.space.0.lock().clone();
+        voters
+            .entry(self.id.0)
+            .or_insert_with(|| Voter::Said(self.raft.disk_space()));
+        overview.are_masters_full = policy == WritePolicy::Closed;
+        // A refused connection does not say which of its ends is the stale one. A leader has a majority that accepts it.
+        let own_refusal = self.raft.metrics().refused.filter(|_| !overview.is_from_leader());
+        for master in &mut overview.masters {
+            if let Some(peer) = peers.get(&master.info.id.0) {
+                let is_refusal = matches!(&peer.silent, Some(error) if error.code == ErrorCode::StaleDirectory);
+                master.level = peer.known;
+                master.silent = peer.silent.as_ref().map(|error| error.message.clone());
+                master.refused = master.silent.clone().filter(|_| is_refusal && own_refusal.is_none());
+            } else if master.info.id == self.id {
+                (master.level, master.refused) = (Some(LEVEL_KNOWN), own_refusal.clone());
+            }
+            if let Some(Voter::Said(space)) = voters.remove(&master.info.id.0) {
+                master.disk = Some(MasterDisk {
+                    directory: space.dir,
+                    bytes_free: space.free,
+                    bytes_needed: space.needed,
+                    is_low: space.level != Level::Enough,
+                });
+            }
+        }
+    }
+
+    /// Adds the chunkservers' admin states and reports, and leaves out those whose names other directories have taken over.
+    async fn add_servers(&self, overview: &mut Overview, stored: &Stored, counts: &ReplicaCounts) {
+        // Only the leader has inventories and current reports.
+        let inventories = self.inventories().await.unwrap_or_default();
+        let inventories: BTreeMap<_, _> = inventories.iter().map(|of| (of.server, of)).collect();
+        let now = monotonic();
+        overview.servers.retain_mut(|server| {
+            let id = server.info.server;
+            let Some(row) = stored.servers.get(&id).filter(|row| !row.retired) else {
+                return false;
+            };
+            server.admin_state = stored
+                .conditions
+                .get(&id)
+                .map_or(AdminState::InService, |of| (*of).into());
+            server.damaged = counts.confirmed_damage.get(&id).copied().unwrap_or(0);
+            if let Some(inventory) = inventories.get(&id) {
+                (server.is_inventory_stopped, server.forgotten) = (inventory.stopped, inventory.forgotten);
+                server.disks = self.memory.disks.shown(id, String::new(), row.incarnation, now).disks;
+                let scrub = self.memory.scrubs.shown(id, String::new(), overview.term, now);
+                let since = scrub.progress.last.map(|pass| pass.ended).or(scrub.progress.started);
+                // As of the report, which may be from an earlier term of this master.
+                let reported = overview.now.0.saturating_sub(scrub.age_ms.unwrap_or(0));
+                server.scrub_age_ms = since.map(|since| reported.saturating_sub(since.0));
+            }
+            true
+        });
+        overview.servers.sort_by_key(|server| !server.is_in_trouble());
+        overview.fleet = FleetSummary::of(&overview.servers);
+        overview.fleet.days_left = days_left(&stored.log, overview);
+    }
+
+    /// Adds how long repair has made no progress, and how long it will take.
+    fn add_repair_pace(&self, overview: &mut Overview, log: &HealthLog) {
+        let (mut pace, now) = (self.memory.health.repair.lock(), monotonic());
+        if !overview.is_from_leader() || !health::has_repair_work(overview) {
+            *pace = None;
+            return;
+        }
+        let pace = pace.get_or_insert_with(|| RepairPace::new(now, log.open.contains_key(checks::REPAIR_STUCK.code)));
+        let readable = overview.chunks.groups.iter().filter(|group| group.good > 0);
+        let replicas = readable.map(|group| u64::from(group.wanted.saturating_sub(group.good)) * group.chunks);
+        let left = pace.time_for(replicas.sum(), now).filter(|_| overview.work.repairs > 0);
+        overview.work.repair_left_ms = left.map(|left| Span(left).millis());
+        overview.work.repair_stalled_ms = Some(Span(pace.stalled(now)).millis());
+    }
+
+    /// Adds the findings, each as old as this master has seen it or as an earlier leader has logged it.
+    fn add_findings(&self, overview: &mut Overview, stored: &Stored, recovery: RecoveryFacts) {
+        let observations = Observations {
+            retired: stored.retired(),
+            ..self.observations(overview)
+        };
+        let (log, thresholds) = (&stored.log, self.settings().health.thresholds());
+        let (mut since, now) = (self.memory.health.since.lock(), monotonic());
+        let before = std::mem::take(&mut *since);
+        let mut age = |code: &str| {
+            let began = before.get(code).copied().unwrap_or(now);
+            since.insert(code.to_owned(), began);
+            let logged = log
+                .open
+                .get(code)
+                .map_or(0, |open| overview.now.0.saturating_sub(open.since.0));
+            now.saturating_sub(began).max(Duration::from_millis(logged))
+        };
+        let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
+        // Chunks that the masters do not know are expected after a restore.
+        findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
+        for finding in recovery.findings() {
+            let age_ms = Span(age(&finding.code)).millis();
+            findings.push(health::Finding { age_ms, ..finding });
+        }
+        for finding in &mut findings {
+            let mute = log
+                .mutes
+                .get(&finding.code)
+                .filter(|mute| mute.until > overview.now && covers(mute, finding));
+            finding.muted_for_ms = mute.map(|mute| mute.until.0 - overview.now.0);
+        }
+        health::sort(&mut findings);
+        overview.findings = findings;
+    }
+}

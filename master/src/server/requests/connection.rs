@@ -1,0 +1,187 @@
+//! One connection: requests are read in order, carried out concurrently, and answered as they are done.
+//!
+//! The reader answers what needs no waiting itself, and leaves all else to tasks. A request beyond the limits is refused with
+//! `Busy` at once.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::frame::{Frame, Kind};
+use gabion_protocol::hello::PeerInfo;
+use gabion_protocol::keys::Role;
+use gabion_protocol::messages::master::{Request, Response};
+use gabion_protocol::messages::{Answer, decode};
+use gabion_protocol::net::{Connection, Incoming};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::roles;
+use crate::server::shared::Master;
+
+/// Most requests of one connection under way at one time: twice the window of a session, and its reads.
+const REQUESTS_PER_CONNECTION_MAX: usize = 256;
+/// Longest time a request may take, including the wait for chunkservers: no client waits for an answer longer.
+const REQUEST_MAX: Duration = Duration::from_secs(25);
+
+/// Serves the requests of `connection` until it ends or the master stops.
+pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incoming: Incoming) {
+    let own = Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX));
+    let role = connection.peer().introduction.identity.role;
+    let chunkserver = (role == Role::Chunkserver).then_some(connection.peer().introduction.incarnation);
+    if let Some(run) = chunkserver {
+        master.memory.processes.lock().connected(run);
+    }
+    loop {
+        let frame = tokio::select! {
+            frame = incoming.recv() => frame,
+            () = master.stopping.cancelled() => None,
+        };
+        let Some(frame) = frame else { break };
+        if frame.kind != Kind::MasterRequest {
+            tracing::warn!(peer = %connection.peer(), kind = ?frame.kind, "unexpected frame, connection closed");
+            connection.close();
+            break;
+        }
+        let all = master.memory.requests.of(role);
+        let permits = Arc::clone(&own)
+            .try_acquire_owned()
+            .and_then(|own| Ok((own, Arc::clone(all).try_acquire_owned()?)));
+        let Ok(permits) = permits else {
+            turn_away(&master, &connection, &frame).await;
+            continue;
+        };
+        let request = carry_out(Arc::clone(&master), connection.clone(), frame, permits);
+        let mut request = Box::pin(master.requests.track_future(request));
+        // Most reads wait for nothing, and cost less than a task that wakes another thread. What chunkservers send may take
+        // long, and must not delay their heartbeats.
+        if role == Role::Chunkserver || (&mut request).now_or_never().is_none() {
+            tokio::spawn(request);
+        }
+    }
+    if let Some(run) = chunkserver {
+        master.memory.processes.lock().disconnected(run);
+    }
+}
+
+/// Refuses the request in `frame` with `Busy`. This waits while the peer does not read its answers.
+async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
+    let busy = WireError::new(
+        ErrorCode::Busy,
+        format!("master {} has too many requests in progress", master.id),
+    );
+    master.memory.counters.failures.record(busy.code);
+    let answer: Answer<Response> = Err(busy);
+    if let Err(error) = connection
+        .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
+        .await
+    {
+        tracing::debug!(peer = %connection.peer(), %error, "cannot send a busy response");
+    }
+}
+
+/// Handles the request in `frame`, and sends the answer. The permits are held until then.
+async fn carry_out(
+    master: Arc<Master>,
+    connection: Connection,
+    frame: Frame,
+    _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
+) {
+    let peer = &connection.peer().introduction;
+    let handled = async {
+        let answer = Box::pin(handle(&master, peer, &frame)).await;
+        if let Err(error) = &answer {
+            master.memory.counters.failures.record(error.code);
+            tracing::debug!(peer = %connection.peer(), %error, "request failed");
+        }
+        connection
+            .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
+            .await
+    };
+    // Once the connection has ended there is no peer for the answer. A command that was logged still counts.
+    let sent = tokio::select! {
+        biased;
+        sent = handled => sent,
+        () = connection.closed() => return,
+    };
+    if let Err(error) = sent {
+        tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
+    }
+}
+
+/// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`].
+async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<Response> {
+    let request: Request = decode(&frame.message).map_err(|error| {
+        WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
+            .help("the client may be newer than this master; upgrade the masters first")
+    })?;
+    roles::check(&peer.identity, &request)?;
+    master.check_not_behind(&request)?;
+    let timeout = || {
+        WireError::new(
+            ErrorCode::Timeout,
+            format!(
+                "master {} did not finish the request within {} s",
+                master.id,
+                REQUEST_MAX.as_secs()
+            ),
+        )
+    };
+    let (durations, began) = (master.memory.counters.count(&request), Instant::now());
+    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, request)).await;
+    durations.record(began.elapsed());
+    done.unwrap_or_else(|_| Err(timeout()))
+}
+
+/// Passes a request to the function that answers it.
+async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> Answer<Response> {
+    let identity = &peer.identity;
+    let audit = match identity.role {
+        Role::Operator => Box::pin(master.begin_audit(identity, &request)).await,
+        _ => None,
+    };
+    // Each in a box of its own: as one future, every task that holds it would be as large as all of them together,
+    // also for the compiler.
+    let answering: BoxFuture<'_, Answer<Response>> = match request {
+        Request::OpenSession => Box::pin(master.open_session(false)),
+        Request::OpenTimedSession => Box::pin(master.open_session(true)),
+        Request::Command {
+            request,
+            answered_below,
+            op,
+        } => Box::pin(master.command(identity, request, answered_below, op)),
+        Request::Commands(commands) => Box::pin(master.commands(identity, commands)),
+        Request::Query { query, freshness } => Box::pin(master.query(identity, query, freshness)),
+        Request::QueryWithOptions {
+            query,
+            freshness,
+            options,
+        } => Box::pin(master.query_with_options(identity, query, freshness, options)),
+        Request::Access { server } => Box::pin(master.access(identity, server)),
+        Request::Register(registration) => Box::pin(master.register(peer, registration)),
+        Request::Beat(heartbeat) => Box::pin(master.heartbeat(peer, heartbeat)),
+        Request::ScrubReport(report) => Box::pin(master.scrub_report(identity, report)),
+        Request::Inventory(report) => Box::pin(master.inventory(identity, *report)),
+        Request::Disks(report) => Box::pin(master.disk_report(identity, *report)),
+        Request::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
+        Request::Program(report) => Box::pin(master.program_report(peer, report)),
+        Request::Addresses(report) => Box::pin(master.address_report(peer, *report)),
+        Request::Append(records) => Box::pin(master.append(identity, *records)),
+        Request::Admin(admin) => {
+            // Requests that only read are repeated often, and change nothing that an operator would search the log for.
+            if admin.is_read_only() {
+                tracing::debug!(by = %identity, ?admin, "admin request");
+            } else {
+                tracing::info!(by = %identity, ?admin, "admin request");
+            }
+            Box::pin(master.admin(identity, admin))
+        }
+    };
+    let response = answering.await?;
+    if let Some(audit) = audit {
+        Box::pin(master.finish_audit(identity, audit)).await;
+    }
+    Ok(response)
+}

@@ -1,0 +1,44 @@
+//! Accepts connections at the client address, within limits, from peers that prove a key issued for this cluster.
+
+use std::sync::Arc;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::hello::Hello;
+use gabion_protocol::keys::Key;
+use gabion_protocol::net::{self, Acceptor, ConnectionLimiter, Handshakes};
+use tokio::net::TcpListener;
+
+use super::{connection, roles};
+use crate::server::shared::Master;
+
+/// Accepts connections from `listener` until the master stops.
+pub(in crate::server) async fn accept_all(master: Arc<Master>, listener: TcpListener, seats: ConnectionLimiter) {
+    let acceptor = acceptor(&master);
+    let mut handshakes = Handshakes::default();
+    while let Some((socket, address)) = master.stopping.run_until_cancelled(net::next_socket(&listener)).await {
+        let accepting = handshakes.accept(socket, &acceptor, &seats);
+        let serving = Arc::clone(&master);
+        master.connections.spawn(async move {
+            match accepting.await {
+                Ok((connection, incoming, _permit)) => connection::serve(serving, connection, incoming).await,
+                Err(error) => tracing::info!(address = address.to_string(), %error, "rejected a connection"),
+            }
+        });
+    }
+}
+
+/// Returns what a handshake checks: the peer's role, and the key issued for its identity.
+fn acceptor(master: &Master) -> Acceptor {
+    let keys = master.keys.clone();
+    let admit = move |hello: &Hello| -> Result<Key, WireError> {
+        roles::admit(&hello.from.identity)?;
+        Ok(keys.of(&hello.from.identity))
+    };
+    Acceptor {
+        cluster: master.keys.cluster,
+        identity: master.identity(),
+        boot: master.boot,
+        incarnation: master.incarnation,
+        admit: Arc::new(admit),
+    }
+}

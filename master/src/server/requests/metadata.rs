@@ -1,0 +1,100 @@
+//! Queries that are answered with entries together with their versions and attributes.
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::{ATTRIBUTE_NAMES_MAX, LIST_PAGE_MAX};
+use gabion_protocol::messages::master::{AttributeFilter, KeyQuery, MetadataQuery, MetadataRead, Response};
+use gabion_protocol::path::FsPath;
+
+use super::query::{PAGE_BYTES_MAX, Read, at_path};
+use crate::server::access::Signer;
+use crate::server::shared::{Master, read_many, read_view};
+use crate::state::Refusal;
+use crate::state::read::{self, key_listing, metadata};
+use crate::store::state_db::View;
+
+impl Master {
+    /// Answers `query` from `view`.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub(in crate::server) async fn metadata(
+        &self,
+        asker: &Identity,
+        view: View,
+        query: MetadataQuery,
+    ) -> Result<Response, WireError> {
+        check_filter(&query.filter)?;
+        match query.read.clone() {
+            MetadataRead::Stat => {
+                let stat = reading("find", query, |view, query| {
+                    let found = metadata::stat(view, query.base, &query.path, &query.filter)?;
+                    Ok(Response::Metadata(Box::new(found)))
+                });
+                read_view(view, stat).await
+            }
+            MetadataRead::List { after, limit } => {
+                let list = reading("list", query, move |view, query| {
+                    let path = read::absolute(view, query.base, &query.path)?;
+                    metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)
+                        .map(Response::MetadataPage)
+                });
+                read_many(view, list).await
+            }
+            MetadataRead::Open { session } => {
+                let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+                let open = reading("read", query, move |view, query| {
+                    let read::Opened { place, name, handle } = read::open(view, Some(query.base), &query.path)?;
+                    let metadata = Box::new(metadata::of_place(view, &name, &place, &query.filter)?);
+                    if !metadata.entry.is_file() {
+                        let path = query.path.clone();
+                        return Err(Refusal::IsDirectory { path }.into());
+                    }
+                    let mut signer = Signer::new(&keys, view, &asker, session)?;
+                    let located = signer.locate(metadata.entry.clone(), place.at, (0, u32::MAX), &fleet)?;
+                    Ok(Response::Opened {
+                        metadata,
+                        located,
+                        handle,
+                    })
+                });
+                read_view(view, open).await
+            }
+        }
+    }
+}
+
+/// Returns a page of the keys below `path`, or the refusal.
+pub(super) async fn list_keys(view: View, path: FsPath, query: KeyQuery) -> Result<Response, WireError> {
+    check_filter(&query.attributes)?;
+    let budget = key_listing::Budget {
+        // Enough for a full page of files that each have a directory or two to themselves.
+        names: 4 * LIST_PAGE_MAX,
+        bytes: PAGE_BYTES_MAX,
+    };
+    let list = move |view: &View, path: &FsPath| key_listing::list(view, path, &query, budget).map(Response::Keys);
+    read_many(view, at_path("list", path, list)).await
+}
+
+/// Returns a function that checks `query` and has `read` answer it. A refusal says that the masters cannot `verb` its path.
+fn reading(
+    verb: &'static str,
+    query: MetadataQuery,
+    read: impl Fn(&View, &MetadataQuery) -> Result<Response, read::ReadError> + Send + 'static,
+) -> Read {
+    at_path(verb, query.path.clone(), move |view, _| {
+        metadata::check_symlinks(view, &query)?;
+        read(view, &query)
+    })
+}
+
+/// Refuses a filter with too many names: each is compared with each attribute of each entry.
+pub(super) fn check_filter(filter: &AttributeFilter) -> Result<(), WireError> {
+    match filter {
+        AttributeFilter::Named(names) if names.len() > ATTRIBUTE_NAMES_MAX => {
+            let (asked, limit) = (names.len() as u64, ATTRIBUTE_NAMES_MAX as u64);
+            Err(Refusal::TooMany { asked, limit }.to_wire("cannot read attributes by name"))
+        }
+        _ => Ok(()),
+    }
+}

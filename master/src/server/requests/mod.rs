@@ -1,0 +1,22 @@
+//! Accepts connections, and answers the requests of clients.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `listen` | accepts connections, within limits |
+//! | `connection` | reads the requests of one connection and answers them concurrently |
+//! | `roles` | which role may send which request |
+//! | `command` | runs a client's command: placement, one log entry, signed tokens in the answer |
+//! | `records` | appends that chunkservers forward in batches |
+//! | `placement` | chooses chunkservers for new chunks, and waits while there are too few |
+//! | `query`, `metadata` | reads; entries with their versions and attributes |
+//! | `open_files` | locates the bytes of files, including open files that were renamed |
+
+pub(super) mod command;
+pub(super) mod connection;
+pub(super) mod listen;
+pub(super) mod metadata;
+pub(super) mod open_files;
+pub(super) mod placement;
+pub(super) mod query;
+pub(super) mod records;
+pub(super) mod roles;

@@ -1,0 +1,223 @@
+//! Finds chunkservers for new chunks, and waits a while if there are too few: a server may be starting, may have missed
+//! heartbeats for a moment only, or may soon have more free space.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::ServerId;
+use gabion_protocol::messages::master::Health;
+use gabion_protocol::process::monotonic;
+use tokio::time::Instant;
+
+use crate::plan::placement::{Candidate, Placement, PlacementFailure, place};
+use crate::plan::replacements::Replacements;
+use crate::server::background::reclaim;
+use crate::server::shared::Master;
+use crate::state::key::{Condition, Server};
+use crate::state::{conditions, read};
+
+/// Longest wait for space for all replicas where there is space for enough of them.
+const ROOM_FOR_ALL: Duration = Duration::from_secs(4);
+/// The environment variable with which tests make the random choices of placement repeatable. It is not a setting.
+const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
+
+impl Master {
+    /// Returns a chain of chunkservers for each chunk of `wanted`, or why there is none at present and whether it is hopeless to
+    /// wait.
+    async fn place(&self, wanted: &Placement) -> Result<Result<PlacedChains, (PlacementFailure, bool)>, WireError> {
+        let (servers, conditions) = self.servers().await?;
+        let now = monotonic();
+        let candidates = self.candidates(&servers, &conditions, now);
+        Ok(match place(wanted, &candidates) {
+            Ok(chains) => {
+                let short = chains.iter().any(|chain| chain.len() < usize::from(wanted.wanted));
+                let first_heartbeats_due = short.then(|| self.first_beats_due(&servers, now)).flatten();
+                let is_full = |of: &Candidate| of.is_serving() && of.bytes_free < wanted.chunk_bytes;
+                Ok(PlacedChains {
+                    lacks_room: short && candidates.iter().any(is_full),
+                    chains,
+                    first_heartbeats_due,
+                })
+            }
+            Err(failure) => {
+                // Waiting does not help if every server is alive, and too many are full.
+                let all_alive = candidates.iter().all(|c| c.retired || c.health == Health::Alive);
+                let is_hopeless = all_alive && failure.lacks_space;
+                Err((failure, is_hopeless))
+            }
+        })
+    }
+
+    /// Returns a chain of chunkservers for each chunk, or `None` if there is a reason to wait: too few servers, servers whose
+    /// first heartbeat is still due, or full ones.
+    pub(super) async fn place_now(&self, wanted: &Placement) -> Result<Option<Vec<Vec<ServerId>>>, WireError> {
+        let placed = self
+            .place(wanted)
+            .await?
+            .ok()
+            .filter(|placed| placed.first_heartbeats_due.is_none() && !placed.lacks_room);
+        Ok(placed.map(|placed| self.record_placed_load(placed.chains)))
+    }
+
+    /// Returns a chain of chunkservers for each chunk. While servers or space are missing it waits, at most for `deadline`;
+    /// then fewer replicas than wanted will do, if they are enough.
+    ///
+    /// # Errors
+    /// The [`PlacementFailure`], whose message begins with `cannot`; or a redirect once this master does not lead any more.
+    pub(super) async fn place_or_wait(
+        &self,
+        wanted: Placement,
+        cannot: &str,
+        deadline: Duration,
+    ) -> Result<Vec<Vec<ServerId>>, WireError> {
+        let began = Instant::now();
+        let deadline = began + deadline;
+        let mut better = self.fleet.capacity_changes();
+        let mut waiting = None;
+        loop {
+            better.mark_unchanged();
+            let placed = self.place(&wanted).await?;
+            let (lacks_room, room_deadline) = match &placed {
+                Ok(placed) => (placed.lacks_room, deadline.min(began + ROOM_FOR_ALL)),
+                Err((failure, _)) => (failure.lacks_space, deadline),
+            };
+            if lacks_room && Instant::now() < room_deadline {
+                // Data that clients still read is not reclaimed for the sake of one more replica.
+                let is_urgent = placed.is_err();
+                if is_urgent {
+                    waiting.get_or_insert_with(|| self.memory.reclaims.wait(wanted.chunk_bytes));
+                }
+                if self.is_room_coming(is_urgent).await? {
+                    tokio::select! {
+                        _ = better.changed() => {}
+                        () = tokio::time::sleep(reclaim::INTERVAL) => {}
+                        () = self.wait_until_not_leader() => return Err(self.not_leader()),
+                    }
+                    continue;
+                }
+            }
+            let (until, failure) = match placed {
+                Ok(PlacedChains {
+                    chains,
+                    first_heartbeats_due: Some(left),
+                    ..
+                }) if Instant::now() < deadline => {
+                    tracing::debug!(
+                        ?left,
+                        replicas = chains.len(),
+                        "waiting for the first heartbeats from chunkservers"
+                    );
+                    (deadline.min(Instant::now() + left), None)
+                }
+                Ok(PlacedChains { chains, .. }) => return Ok(self.record_placed_load(chains)),
+                Err((failure, true)) => return Err(failure.to_wire(cannot)),
+                Err((failure, false)) => (deadline, Some(failure)),
+            };
+            tokio::select! {
+                // The sender lives as long as this master.
+                _ = better.changed() => {}
+                () = tokio::time::sleep_until(until) => if let Some(failure) = failure {
+                    return Err(failure.to_wire(cannot));
+                },
+                () = self.wait_until_not_leader() => return Err(self.not_leader()),
+            }
+        }
+    }
+
+    /// Counts `chains` as load of their chunkservers until the next heartbeats, and returns them.
+    fn record_placed_load(&self, chains: Vec<Vec<ServerId>>) -> Vec<Vec<ServerId>> {
+        chains.iter().for_each(|chain| self.fleet.placed(chain));
+        chains
+    }
+
+    /// Returns how long to wait for the first heartbeats of chunkservers that this new leader has never heard from; `None` if
+    /// there are no such servers, or the time for them is over.
+    fn first_beats_due(&self, servers: &[(ServerId, Server)], now: Duration) -> Option<Duration> {
+        let serving = servers.iter().filter(|(_, server)| !server.retired);
+        self.fleet.read(|fleet| {
+            serving
+                .filter_map(|(id, server)| fleet.time_to_first_heartbeat(*id, server.incarnation, now))
+                .max()
+        })
+    }
+
+    /// Returns the registered chunkservers, and the admin state of each that is not simply in service.
+    pub(in crate::server) async fn servers(&self) -> Result<(Vec<(ServerId, Server)>, Conditions), WireError> {
+        let rows = self.grant_rows().await?;
+        Ok((read::servers(&*rows)?, conditions::all(&*rows)?))
+    }
+
+    /// Returns the chunkservers as the planner sees them. One counts as alive only if a recent heartbeat proves it.
+    pub(in crate::server) fn candidates(
+        &self,
+        servers: &[(ServerId, Server)],
+        conditions: &Conditions,
+        now: Duration,
+    ) -> Vec<Candidate> {
+        let unconfirmed = Replacements::new(servers, conditions).unconfirmed();
+        self.fleet.read(|fleet| {
+            let candidate = |(id, server): &(ServerId, Server)| {
+                let seen = fleet.seen(*id, server.incarnation);
+                let load = seen.map(|seen| seen.load).unwrap_or_default();
+                let health = match fleet.health(*id, server.incarnation, now) {
+                    _ if seen.is_some_and(|seen| fleet.is_usable(seen, now)) => Health::Alive,
+                    Health::Lost => Health::Lost,
+                    Health::Alive | Health::Suspect => Health::Suspect,
+                };
+                Candidate {
+                    server: *id,
+                    name: server.name.clone(),
+                    rack: server.rack.clone(),
+                    bytes_free: load.bytes_free,
+                    streams: load.streams.saturating_add(seen.map_or(0, |seen| seen.placed)),
+                    health,
+                    disks_ok: load.disks_ok,
+                    retired: server.retired,
+                    is_unconfirmed: unconfirmed.contains(id),
+                    is_unreachable: fleet.is_address_unreachable(*id),
+                    condition: conditions.get(id).copied().map(Into::into).unwrap_or_default(),
+                }
+            };
+            servers.iter().map(candidate).collect()
+        })
+    }
+}
+
+/// The admin states of chunkservers that are not simply in service.
+pub(in crate::server) type Conditions = BTreeMap<ServerId, Condition>;
+
+/// A chain of chunkservers for each new chunk, and what might make them longer.
+struct PlacedChains {
+    chains: Vec<Vec<ServerId>>,
+    /// Set if some chain is shorter than wanted and the first heartbeats of some servers are still due: how long they may
+    /// take.
+    first_heartbeats_due: Option<Duration>,
+    /// Whether some chain is shorter than wanted, and a server was passed over because it is full.
+    lacks_room: bool,
+}
+
+/// Returns a seed for placing the chunks of a client's write.
+pub(super) fn write_seed() -> u64 {
+    static DRAWN: AtomicU64 = AtomicU64::new(0);
+    next_seed(&DRAWN)
+}
+
+/// Returns a seed for a round of repair or compaction. These rounds run on timers, so they have a sequence of their own and do
+/// not shift the seeds of writes.
+pub(in crate::server) fn seed() -> u64 {
+    static DRAWN: AtomicU64 = AtomicU64::new(0);
+    next_seed(&DRAWN)
+}
+
+/// Returns a random seed or, if a test has injected one, the next seed of a fixed sequence. `drawn` is the position in it.
+fn next_seed(drawn: &AtomicU64) -> u64 {
+    static INJECTED: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var(SEED_VARIABLE).ok()?.parse().ok());
+    match *INJECTED {
+        // The rotation keeps the sequences of neighbouring seeds apart.
+        Some(seed) => seed.rotate_left(32).wrapping_add(drawn.fetch_add(1, Ordering::Relaxed)),
+        None => getrandom::u64().expect("the operating system provides randomness"),
+    }
+}

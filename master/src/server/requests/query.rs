@@ -1,0 +1,404 @@
+//! Reads: from the leader's current state, or, if the client accepts stale data, from the state that this master has.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::ids::{Ino, MasterId, ServerId};
+use gabion_protocol::keys::{Identity, unhex};
+use gabion_protocol::limits::MESSAGE_BYTES_MAX;
+use gabion_protocol::messages::encode_onto;
+use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryOptions, Response, Status};
+use gabion_protocol::path::FsPath;
+
+use super::open_files::FilePart;
+use crate::plan::search::REPLICATIONS_MAX;
+use crate::raft::{MasterNode, Metrics};
+use crate::server::access::FleetAtTime;
+use crate::server::memory::replica_counts::ReplicaCounts;
+use crate::server::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
+use crate::state::read::{self, ReadError};
+use crate::state::repair;
+use crate::store::state_db::View;
+
+/// How long a request waits for a new count of replicas before it takes the previous one.
+const COUNT_WAIT: Duration = Duration::from_secs(2);
+
+/// Most bytes of entries in one page: a thousand long names would not fit one message.
+pub(super) const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 4 * 3;
+
+/// Begins the error message of a query that names a file by its inode: the client knows the file by a path, and adds that.
+pub(super) const CANNOT_ASK: &str = "cannot find the file";
+
+/// Answers a query from rows alone. It is boxed, so that what runs it is compiled once and not for each query.
+pub(in crate::server) type Read = Box<dyn Fn(&View) -> Result<Response, WireError> + Send>;
+
+impl Master {
+    /// Answers `query`. An open file is found also after its name is gone.
+    ///
+    /// # Errors
+    /// The refusal, or a redirect to the leader.
+    pub(in crate::server) async fn query(
+        &self,
+        asker: &Identity,
+        query: Query,
+        freshness: Freshness,
+    ) -> Result<Response, WireError> {
+        let answer = self.query_with_options(asker, query, freshness, QueryOptions { base: None });
+        Ok(match answer.await? {
+            Response::LocatedFile { located, .. } => Response::Located(located),
+            answer => answer,
+        })
+    }
+
+    /// Answers a query that has options. With a `base`, its path begins at that inode instead of the root. An open
+    /// file is found also after its name is gone.
+    ///
+    /// # Errors
+    /// As [`Self::query`]; [`ErrorCode::InvalidArgument`] for a base inode with a query that has no path.
+    pub(super) async fn query_with_options(
+        &self,
+        asker: &Identity,
+        query: Query,
+        freshness: Freshness,
+        QueryOptions { base }: QueryOptions,
+    ) -> Result<Response, WireError> {
+        if let (Query::StateHash { index }, None) = (&query, base) {
+            // The hash is that of this master's own state, whichever master leads.
+            return self.state_hash(*index).await;
+        }
+        self.raft.expect_reads();
+        let view = match freshness {
+            Freshness::Linearizable => self.view().await?,
+            Freshness::Stale => self.raft.stale_view().await,
+        };
+        let (view, query) = match (query, base) {
+            (Query::Stat { path }, Some(ino)) if path.is_root() => {
+                let stat = move |view: &View| read::stat_inode(view, ino).map_err(|error| refused(CANNOT_ASK, error));
+                return read_view(view, stat).await.map(Response::Entry);
+            }
+            (query @ Query::Locate { .. }, _) | (query, None) => (view, query),
+            (query, Some(ino)) => from_root(view, ino, query).await?,
+        };
+        self.answer(asker, view, query, freshness, base).await
+    }
+
+    /// Answers `query` from `view`, which has this `freshness`. `base` is the inode at which the path of [`Query::Locate`]
+    /// begins, if not at the root.
+    async fn answer(
+        &self,
+        asker: &Identity,
+        view: View,
+        query: Query,
+        freshness: Freshness,
+        base: Option<Ino>,
+    ) -> Result<Response, WireError> {
+        let reads_many = matches!(
+            query,
+            Query::List { .. } | Query::Trash { .. } | Query::Snapshots { .. } | Query::Repairs
+        );
+        let read: Read = match query {
+            Query::Stat { path } => at_path("find", path, |view, path| read::stat(view, path).map(Response::Entry)),
+            Query::List { path, after, limit } => at_path("list", path, move |view, path| {
+                read::list(view, path, after.as_deref(), limit).map(|page| Response::Page(fitting(page)))
+            }),
+            Query::Attributes { path } => at_path("find", path, |view, path| {
+                read::attributes(view, path).map(Response::Attributes)
+            }),
+            Query::Resolve { path } => at_path("find", path, |view, path| {
+                read::follow(view, path).map(|(path, entry)| Response::Resolved { path, entry })
+            }),
+            Query::Place { path } => at_path("find", path, |view, path| {
+                read::place(view, path).map(|(path, taken)| Response::Place { path, taken })
+            }),
+            Query::Quota { path } => at_path("get the quota of", path, |view, path| {
+                read::quota(view, path).map(Response::Quota)
+            }),
+            Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
+                Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
+                None => Err(WireError::new(
+                    ErrorCode::NotFound,
+                    format!("chunk {chunk} does not exist"),
+                )),
+            }),
+            Query::Trash { after, limit } => Box::new(move |view| {
+                let mut page = read::trash(view, after, limit)?;
+                page.more |= cut(&mut page.entries);
+                Ok(Response::Trash(page))
+            }),
+            Query::Trashed { what } => Box::new(move |view| {
+                let found = read::trashed(view, &what).map(Response::TrashEntry);
+                found.map_err(|error| refused(&format!("cannot find {what} in the trash"), error))
+            }),
+            Query::Snapshots { path, after, limit } => Box::new(move |view| {
+                let page = read::snapshots(view, path.as_ref(), after.as_ref(), limit);
+                let mut page = page.map_err(|error| refused("cannot list snapshots", error))?;
+                page.more |= cut(&mut page.snapshots);
+                Ok(Response::Snapshots(page))
+            }),
+            Query::Repairs => Box::new(|view| {
+                let copying = repair::replications(view, REPLICATIONS_MAX)?.len() as u64;
+                Ok(Response::Repairs { copying })
+            }),
+            Query::Locate {
+                path,
+                ino,
+                offset,
+                limit,
+                session,
+            } => {
+                let part = FilePart {
+                    base,
+                    ino,
+                    range: (offset, limit),
+                    session,
+                    freshness,
+                };
+                return self.locate(asker, view, path, part).await;
+            }
+            Query::Status => {
+                let fleet = self.fleet_now();
+                let counts = self.replica_counts(view, &fleet).await;
+                return Ok(Response::Status(Box::new(self.status_with(counts, fleet).await?)));
+            }
+            Query::Reclaimable => {
+                let bytes = self.replica_counts(view, &self.fleet_now()).await.reclaimable;
+                return Ok(Response::Reclaimable { bytes });
+            }
+            Query::Metadata(query) => return self.metadata(asker, view, query).await,
+            Query::Keys { path, keys } => return super::metadata::list_keys(view, path, keys).await,
+            Query::StateHash { index } => return self.state_hash(index).await,
+            Query::Servers => return self.server_states(view).await,
+            Query::ServerPlan { server } => return self.server_plan(view, server).await,
+            Query::Troubled { trouble, after } => return self.troubled(view, trouble, after).await,
+            Query::Merges => return self.merges(view).await,
+            Query::BalancePlan => return self.balance_plan(view).await,
+        };
+        match reads_many {
+            true => read_many(view, read).await,
+            false => read_view(view, read).await,
+        }
+    }
+
+    /// Returns state time for a new session, the cluster's defaults, and the masters' addresses. Only the leader
+    /// answers: a master that lags could name a time so old that the session is refused. With `is_timed`, the answer
+    /// includes the lifetime of sessions and the feature level.
+    pub(in crate::server) async fn open_session(&self, is_timed: bool) -> Result<Response, WireError> {
+        let read = |view: &View| {
+            // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
+            read::trash_terms(view)?.ok_or_else(just_beginning)?;
+            let settings = read::cluster(view)?.ok_or_else(just_beginning)?.settings;
+            Ok((
+                read::now(view)?,
+                defaults(view)?,
+                settings.session_ms,
+                read::level(view)?,
+            ))
+        };
+        let (now, defaults, lifetime_ms, level) = read_view(self.view().await?, read).await?;
+        let masters = self.members();
+        Ok(match is_timed {
+            true => Response::TimedSession {
+                now,
+                defaults,
+                masters,
+                lifetime_ms,
+                level,
+            },
+            false => Response::Session { now, defaults, masters },
+        })
+    }
+
+    /// Returns the address of the chunkserver `id` and a ticket to connect to it.
+    pub(in crate::server) async fn access(&self, asker: &Identity, id: ServerId) -> Result<Response, WireError> {
+        let (keys, asker) = (self.keys.clone(), asker.clone());
+        let found = self.read_stale(move |view| {
+            let now = read::now(view)?;
+            let row = read::server(view, id)?;
+            Ok(row.map(|server| keys.access(id, &server, &asker, now)))
+        });
+        match found.await? {
+            Some(access) => Ok(Response::Access(access)),
+            // This master may lag behind the registration.
+            None if self.epoch().is_none() => Err(self.not_leader()),
+            None => Err(WireError::new(
+                ErrorCode::NotFound,
+                format!("there is no chunkserver number {id}"),
+            )),
+        }
+    }
+
+    /// Returns the hash of this master's state at the log index `index`, if it is known, and how far the log is applied.
+    async fn state_hash(&self, index: u64) -> Result<Response, WireError> {
+        Ok(Response::StateHash {
+            hash: self.raft.state_hashes().get(&index).and_then(|hash| unhex(hash)),
+            // The metrics may lag behind what is applied.
+            applied: self.raft.stale_view().await.applied_index()?,
+        })
+    }
+
+    /// Returns the numbers of chunks by their replicas, which may be a little older than `view`.
+    async fn replica_counts(&self, view: View, fleet: &FleetAtTime) -> Arc<ReplicaCounts> {
+        let counter = &self.memory.replica_counts;
+        counter.count(view, &fleet.fleet, fleet.now, COUNT_WAIT).await
+    }
+
+    /// Returns the status of the cluster with these counts of its chunks and these heartbeats.
+    pub(in crate::server) async fn status_with(
+        &self,
+        counts: Arc<ReplicaCounts>,
+        fleet: FleetAtTime,
+    ) -> Result<Status, WireError> {
+        let metrics = self.raft.metrics();
+        let leader = self.recent_leader().map(|(id, _)| MasterId(id));
+        let (id, cluster) = (self.id, self.keys.cluster);
+        self.read_stale(move |view| {
+            let totals = read::totals(view)?;
+            let servers = read::servers(view)?.into_iter();
+            let servers = servers.map(|(server, row)| fleet.server_info(server, row));
+            Ok(Status {
+                cluster,
+                answered_by: id,
+                leader,
+                term: metrics.term,
+                last_log: metrics.last_log,
+                applied: metrics.applied,
+                snapshot: (metrics.snapshot > 0).then_some(metrics.snapshot),
+                now: read::now(view)?,
+                level: read::level(view)?,
+                masters: masters(&metrics),
+                servers: servers.collect(),
+                files: totals.files,
+                directories: totals.directories,
+                bytes: totals.bytes,
+                copies: counts.replicas.clone(),
+                under_replicated: counts.under_replicated,
+                damaged: counts.damaged,
+            })
+        })
+        .await
+    }
+}
+
+/// Replaces the path of `query`, which begins at the inode `base`, by one from the root. Returns the same view with
+/// it, so that the query is answered from the rows that the path was resolved in.
+async fn from_root(mut view: View, base: Ino, mut query: Query) -> Result<(View, Query), WireError> {
+    let Some(path) = path_of(&mut query) else {
+        let message = format!("{CANNOT_ASK}: this query takes no path, so it cannot be relative to inode {base}");
+        return Err(WireError::new(ErrorCode::InvalidArgument, message));
+    };
+    let below = path.clone();
+    let absolute = move |view: &View| read::absolute(view, base, &below).map_err(|error| refused(CANNOT_ASK, error));
+    let (view, found) = match view.in_memory(&absolute) {
+        Some(found) => (view, found),
+        None => read_with(view, absolute).await?,
+    };
+    *path = found?;
+    Ok((view, query))
+}
+
+/// Returns the path that `query` is about, if it has one.
+fn path_of(query: &mut Query) -> Option<&mut FsPath> {
+    match query {
+        Query::Stat { path }
+        | Query::List { path, .. }
+        | Query::Keys { path, .. }
+        | Query::Locate { path, .. }
+        | Query::Attributes { path }
+        | Query::Snapshots { path: Some(path), .. }
+        | Query::Quota { path }
+        | Query::Resolve { path }
+        | Query::Place { path } => Some(path),
+        _ => None,
+    }
+}
+
+/// Returns as many entries of `page` as fit one message; the client asks for the rest.
+fn fitting(mut page: Page) -> Page {
+    page.more |= cut(&mut page.entries);
+    page
+}
+
+/// Removes the entries at the end that would not fit one message, and returns whether there were any.
+fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool {
+    let mut encoded = Vec::new();
+    let fit = entries.iter().take_while(|entry| {
+        encoded = encode_onto(std::mem::take(&mut encoded), *entry);
+        encoded.len() <= PAGE_BYTES_MAX
+    });
+    let fit = fit.count();
+    let is_cut = fit < entries.len();
+    entries.truncate(fit);
+    is_cut
+}
+
+/// Returns all masters, voters first, with the index up to which their logs match the leader's.
+fn masters(metrics: &Metrics) -> Vec<MasterInfo> {
+    let info = |voter| {
+        move |(id, node): (&u64, &MasterNode)| MasterInfo {
+            id: MasterId(*id),
+            raft_address: node.raft_address.clone(),
+            client_address: node.client_address.clone(),
+            voter,
+            matched: if *id == metrics.id {
+                Some(metrics.last_log)
+            } else {
+                metrics.matched.get(id).copied()
+            },
+        }
+    };
+    let voters = metrics.voters.iter().map(info(true));
+    voters.chain(metrics.learners.iter().map(info(false))).collect()
+}
+
+/// Returns the read of `path` by `read`. The message of a refusal says that the masters cannot `verb` it.
+pub(super) fn at_path(
+    verb: &'static str,
+    path: FsPath,
+    read: impl Fn(&View, &FsPath) -> Result<Response, ReadError> + Send + 'static,
+) -> Read {
+    Box::new(move |view| read(view, &path).map_err(|error| refused(&format!("cannot {verb} {path}"), error)))
+}
+
+/// Turns an error of a read into one for the client. The message of a refusal begins with `cannot`.
+pub(in crate::server) fn refused(cannot: &str, error: ReadError) -> WireError {
+    match error {
+        ReadError::Refused(refusal) => refusal.to_wire(cannot),
+        ReadError::Rows(error) => error.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
+    use gabion_protocol::messages::encode;
+    use gabion_protocol::messages::master::{Entry, EntryKind};
+
+    #[test]
+    fn a_page_of_the_longest_names_fits_a_message() {
+        let entry = Entry {
+            name: "x".repeat(NAME_BYTES_MAX),
+            ino: Ino(u64::MAX),
+            kind: EntryKind::File,
+            length: u64::MAX,
+            crc: u32::MAX,
+            replicas: 3,
+            chunk_bytes: u64::MAX,
+            children: u64::MAX,
+            mode: u32::MAX,
+            modified_ms: i64::MIN,
+            degraded: true,
+        };
+        let page = |entries| Page {
+            entries: vec![entry.clone(); entries],
+            more: false,
+        };
+        let whole = page(LIST_PAGE_MAX);
+        assert!(encode(&Ok::<_, WireError>(Response::Page(whole.clone()))).len() > MESSAGE_BYTES_MAX);
+        let cut = fitting(whole);
+        assert!(cut.more && cut.entries.len() > 100);
+        assert!(encode(&Ok::<_, WireError>(Response::Page(cut))).len() <= MESSAGE_BYTES_MAX);
+        assert_eq!(fitting(page(3)), page(3));
+    }
+}

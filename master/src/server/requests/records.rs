@@ -1,0 +1,96 @@
+//! Appends that a chunkserver forwards in batches: each record is the command of the client that wrote it, and all of
+//! a batch are logged together.
+//!
+//! Invariant: no record is logged for a writer that did not sign it.
+
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::limits::BATCH_RECORDS_MAX;
+use gabion_protocol::messages::master::{
+    AppendBatch, AppendCommand, Change, FileChange, Op, RecordPosition, Response, SharedChunk, SignedAppend,
+};
+use gabion_protocol::process::wall_ms;
+
+use crate::server::chunkservers::heartbeat::unexpected;
+use crate::server::shared::Master;
+use crate::state::Command;
+use crate::state::command::ClientRequest;
+use crate::state::reply::Outcome;
+
+impl Master {
+    /// Logs the records of `carried`, which the chunkserver `carrier` has collected in one chunk, and returns the
+    /// position or the error of each.
+    ///
+    /// # Errors
+    /// If no record was logged: [`ErrorCode::LimitExceeded`] for too many records, [`ErrorCode::WrongRole`] for one that its
+    /// writer has not signed, [`ErrorCode::NoSpace`] if the masters' disks are full; or a redirect to the leader.
+    pub(in crate::server) async fn append(
+        &self,
+        carrier: &Identity,
+        carried: AppendBatch,
+    ) -> Result<Response, WireError> {
+        let AppendBatch { chunk, records } = carried;
+        if records.len() > BATCH_RECORDS_MAX {
+            let message = format!(
+                "too many records in one request: {}, but the limit is {BATCH_RECORDS_MAX}",
+                records.len()
+            );
+            return Err(WireError::new(ErrorCode::LimitExceeded, message));
+        }
+        let mut from = 0u64;
+        let mut commands = Vec::with_capacity(records.len());
+        for signed in records {
+            let order = self.signed_order(carrier, signed)?;
+            let length = order.length;
+            commands.push(self.record(order, &chunk, from).await?);
+            from = from.saturating_add(length);
+        }
+        let outcomes = self.propose_each(&commands).await?;
+        let place = |(command, outcome): (&Command, Result<Outcome, WireError>)| match outcome? {
+            Outcome::Spliced { offset, length } => Ok(RecordPosition { offset, length }),
+            other => Err(unexpected(command, &other)),
+        };
+        Ok(Response::Records(commands.iter().zip(outcomes).map(place).collect()))
+    }
+
+    /// Checks that `signed` has the signature of the client it names, and returns its command.
+    fn signed_order(&self, carrier: &Identity, signed: SignedAppend) -> Result<AppendCommand, WireError> {
+        let writer = signed.unverified().writer.clone();
+        let may_write = matches!(writer.role, Role::Client | Role::Operator);
+        let order = signed.check(&self.keys.of(&writer)).filter(|_| may_write);
+        order.ok_or_else(|| {
+            tracing::warn!(%carrier, %writer, "rejected a record without a valid signature from its writer");
+            WireError::new(
+                ErrorCode::WrongRole,
+                format!("the record does not have a valid signature from {writer}"),
+            )
+        })
+    }
+
+    /// Returns the command that appends a record whose bytes begin at `from` in `chunk`.
+    async fn record(&self, order: AppendCommand, chunk: &SharedChunk, from: u64) -> Result<Command, WireError> {
+        let AppendCommand {
+            writer,
+            request,
+            answered_below,
+            file,
+            lease,
+            length,
+            crc,
+        } = order;
+        let what = Change::AppendShared {
+            chunk: chunk.clone(),
+            from,
+            length,
+            crc,
+        };
+        let op = Op::ChangeFile(FileChange { file, lease, what });
+        self.check_space(request, &op).await?;
+        Ok(Command::Client(ClientRequest {
+            request,
+            answered_below,
+            wall_ms: wall_ms(),
+            op: op.into_logged(&writer, Vec::new()),
+        }))
+    }
+}

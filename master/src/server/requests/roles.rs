@@ -1,0 +1,223 @@
+//! Which role may send which request, as one table.
+
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::messages::master::{Query, Request};
+
+use crate::state::client_command::rules;
+
+/// Refuses a request that the peer's role does not allow.
+///
+/// # Errors
+/// [`ErrorCode::WrongRole`] names the identity and what it may not do.
+pub(in crate::server) fn check(identity: &Identity, request: &Request) -> Result<(), WireError> {
+    let operators_only = request.ops().find_map(|op| rules(op).operators_only);
+    let is_chunk_query = matches!(request.query(), Some((Query::Chunk { .. }, _)));
+    let kind = kind(request);
+    let (allowed, what) = match (identity.role, kind, operators_only) {
+        (Role::Client, _, Some(what)) => (false, what),
+        (Role::Operator, Kind::Files | Kind::Access | Kind::Admin, _)
+        | (Role::Client, Kind::Files | Kind::Access, None)
+        | (Role::Chunkserver, Kind::Server | Kind::Access, _) => (true, ""),
+        // A chunkserver compares what its scrub finds with the masters' row of the chunk.
+        (Role::Chunkserver, Kind::Files, _) if is_chunk_query => (true, ""),
+        (_, Kind::Files, _) => (false, "access files"),
+        (_, Kind::Access, _) => (false, "access chunkservers"),
+        (_, Kind::Server, _) => (false, "act as a chunkserver"),
+        (_, Kind::Admin, _) => (false, "administer the cluster"),
+    };
+    if allowed {
+        return Ok(());
+    }
+    let error = WireError::new(ErrorCode::WrongRole, format!("{identity} is not allowed to {what}"));
+    Err(match (kind, operators_only) {
+        (Kind::Admin, _) | (_, Some(_)) => {
+            error.help("use an operator key; you can issue one with `gabion-master keys issue --role operator`")
+        }
+        _ => error.help(
+            "use a key with the right role: a client or operator key for files, and a chunkserver key for a \
+             chunkserver",
+        ),
+    })
+}
+
+/// The purpose of a request, by which it is allowed.
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Files,
+    Access,
+    Server,
+    Admin,
+}
+
+/// Returns the purpose of a request.
+fn kind(request: &Request) -> Kind {
+    match request {
+        Request::OpenSession
+        | Request::OpenTimedSession
+        | Request::Command { .. }
+        | Request::Commands(_)
+        | Request::Query { .. }
+        | Request::QueryWithOptions { .. } => Kind::Files,
+        Request::Access { .. } => Kind::Access,
+        Request::Register(_)
+        | Request::Beat(_)
+        | Request::ScrubReport(_)
+        | Request::Inventory(_)
+        | Request::Disks(_)
+        | Request::Traffic(_)
+        | Request::Program(_)
+        | Request::Addresses(_)
+        | Request::Append(_) => Kind::Server,
+        Request::Admin(_) => Kind::Admin,
+    }
+}
+
+/// Refuses a peer whose role has no business at the client address, before the handshake.
+///
+/// # Errors
+/// [`ErrorCode::WrongRole`] for another master.
+pub(in crate::server) fn admit(identity: &Identity) -> Result<(), WireError> {
+    match identity.role {
+        Role::Client | Role::Operator | Role::Chunkserver => Ok(()),
+        Role::Master => Err(WireError::new(
+            ErrorCode::WrongRole,
+            format!("{identity} connected to the client address, which is for clients and chunkservers"),
+        )
+        .help("masters must connect to each other's raft addresses; check the members list")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gabion_protocol::ids::*;
+    use gabion_protocol::messages::master::{
+        Admin, DiskReport, Freshness, Heartbeat, InventoryReport, Load, Op, QueryOptions, Registration, ScrubProgress,
+        ScrubReport, SessionCommand,
+    };
+
+    fn requests() -> Vec<(&'static str, Request)> {
+        let session = SessionId {
+            opened: StateTime(0),
+            random: 1,
+        };
+        let incarnation = Incarnation([0; 16]);
+        let query = |query| Request::Query {
+            query,
+            freshness: Freshness::Stale,
+        };
+        let with_options = |query| Request::QueryWithOptions {
+            query,
+            freshness: Freshness::Stale,
+            options: QueryOptions { base: None },
+        };
+        let chunk = ChunkId::from_bytes([0; 14]);
+        vec![
+            ("session", Request::OpenSession),
+            ("session", Request::OpenTimedSession),
+            (
+                "command",
+                Request::Command {
+                    request: RequestId { session, sequence: 1 },
+                    answered_below: 1,
+                    op: Op::Renew { uploads: vec![] },
+                },
+            ),
+            (
+                "command",
+                Request::Commands(vec![SessionCommand {
+                    request: RequestId { session, sequence: 1 },
+                    answered_below: 1,
+                    op: Op::Renew { uploads: vec![] },
+                }]),
+            ),
+            ("status", query(Query::Status)),
+            ("chunk", query(Query::Chunk { chunk })),
+            ("status", with_options(Query::Status)),
+            ("chunk", with_options(Query::Chunk { chunk })),
+            ("access", Request::Access { server: ServerId(1) }),
+            (
+                "register",
+                Request::Register(Registration {
+                    server: None,
+                    incarnation,
+                    boot: 1,
+                    address: "h:1".into(),
+                    rack: String::new(),
+                }),
+            ),
+            (
+                "beat",
+                Request::Beat(Heartbeat {
+                    server: ServerId(1),
+                    incarnation,
+                    epoch: Epoch::default(),
+                    load: Load::default(),
+                    done: vec![],
+                    damaged: vec![],
+                }),
+            ),
+            (
+                "scrub",
+                Request::ScrubReport(ScrubReport {
+                    server: ServerId(1),
+                    incarnation,
+                    last_request_done: 0,
+                    progress: ScrubProgress::default(),
+                }),
+            ),
+            (
+                "inventory",
+                Request::Inventory(Box::new(InventoryReport {
+                    server: ServerId(1),
+                    incarnation,
+                    replicas: 0,
+                    highest: None,
+                    highest_number: ReplicaNumber(0),
+                    refused: 0,
+                    complete: true,
+                    first: 0,
+                    digests: vec![],
+                    listed: None,
+                })),
+            ),
+            (
+                "disks",
+                Request::Disks(Box::new(DiskReport {
+                    server: ServerId(1),
+                    incarnation,
+                    disks: vec![],
+                    leaving: vec![],
+                })),
+            ),
+            ("admin", Request::Admin(Admin::MarkHash)),
+        ]
+    }
+
+    #[test]
+    fn each_role_does_its_own_and_nothing_else() {
+        for (role, may) in [
+            (Role::Client, &["session", "command", "status", "chunk", "access"][..]),
+            (
+                Role::Operator,
+                &["session", "command", "status", "chunk", "access", "admin"],
+            ),
+            (
+                Role::Chunkserver,
+                &["chunk", "access", "register", "beat", "scrub", "inventory", "disks"],
+            ),
+            (Role::Master, &[]),
+        ] {
+            let identity = Identity { role, id: "x".into() };
+            for (name, request) in requests() {
+                let checked = check(&identity, &request);
+                assert_eq!(checked.is_ok(), may.contains(&name), "{role} asks for {name}");
+                if let Err(error) = checked {
+                    assert_eq!(error.code, ErrorCode::WrongRole);
+                }
+            }
+            assert_eq!(admit(&identity).is_ok(), role != Role::Master);
+        }
+    }
+}
