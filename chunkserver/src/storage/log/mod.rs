@@ -5,7 +5,7 @@
 //! the index: writing such tables would delay commits.
 //!
 //! The log is a sequence of files, `log/NNNNNNNN`: its segments, numbered in hexadecimal. A segment is removed when it holds no
-//! chunk's bytes and RocksDB has flushed all rows of its entries ([`super::reclaim`]).
+//! chunk's bytes and RocksDB has flushed all rows of its entries ([`super::index::reclaim`]).
 //!
 //! Invariants: one [`Tail`] writes, at the end only, and never to a block that holds an acknowledged byte; after a failed sync
 //! nothing is written until the log was read from the disk again; a segment that the index refers to and that is missing is
@@ -24,8 +24,8 @@ pub(crate) use entry::{BlobLocation, Entry, Position};
 pub(crate) use segments::DIR_NAME;
 pub(crate) use segments::{Log, SegmentUsage};
 
+use super::chunks::file::write_all;
 use super::error::DiskError;
-use super::file::write_all;
 
 /// The end of a log, where its one writer appends.
 #[derive(Debug)]

@@ -16,8 +16,8 @@ use rustix::io::Errno;
 
 use super::entry::{BLOCK_BYTES, Header, Position};
 use super::segments::Log;
+use crate::storage::chunks::page_cache::drop_cache;
 use crate::storage::error::DiskError;
-use crate::storage::page_cache::drop_cache;
 
 /// Bytes read at a time in a search for entries.
 const SEARCH_BYTES: usize = 1 << 20;

@@ -13,11 +13,11 @@ use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::entry::{BLOCK_BYTES, BlobLocation, Position};
-use crate::storage::durable::{new_file, sync_dir, sync_parent};
+use crate::storage::chunks::open_files::OpenFiles;
+use crate::storage::chunks::page_cache::drop_cache;
+use crate::storage::disks::durable::{new_file, sync_dir, sync_parent};
+use crate::storage::disks::space::Space;
 use crate::storage::error::DiskError;
-use crate::storage::open_files::OpenFiles;
-use crate::storage::page_cache::drop_cache;
-use crate::storage::space::Space;
 
 /// The log's directory in its disk's directory.
 pub(crate) const DIR_NAME: &str = "log";

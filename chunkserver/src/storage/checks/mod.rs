@@ -1,0 +1,15 @@
+//! Verifies and lists the stored replicas.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `reread`, `verify` | reads a chunk from its disk and checks every block; does so in pieces, behind foreground work |
+//! | `scrub` | the progress of the scrub on one disk |
+//! | `inventory`, `disk_inventory` | digests of the replicas of a server and of one disk |
+//! | `listing` | lists all replicas page by page, for salvage |
+
+pub(super) mod disk_inventory;
+pub(super) mod inventory;
+pub(super) mod listing;
+pub(super) mod reread;
+pub(super) mod scrub;
+pub(super) mod verify;

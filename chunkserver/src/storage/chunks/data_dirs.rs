@@ -1,0 +1,45 @@
+//! The directories of large chunks' files on a disk: `data/xx/ID`, where `xx` is the last byte of the id.
+
+use std::path::{Path, PathBuf};
+
+use gabion_protocol::ChunkId;
+
+use crate::storage::disks::durable::sync_dir;
+use crate::storage::error::DiskError;
+
+/// Directory of the chunks' files in a disk's directory.
+pub(in crate::storage) const DATA: &str = "data";
+
+/// Returns the path of the file of `chunk` on the disk in `dir`.
+pub(crate) fn chunk_path(dir: &Path, chunk: ChunkId) -> PathBuf {
+    dir.join(DATA)
+        .join(format!("{:02x}", chunk.counter as u8))
+        .join(chunk.to_string())
+}
+
+/// Creates the 256 directories for the chunks' files, durably.
+pub(in crate::storage) fn make_data_dirs(dir: &Path) -> Result<(), DiskError> {
+    let data = dir.join(DATA);
+    for low in 0..=u8::MAX {
+        let sub = data.join(format!("{low:02x}"));
+        std::fs::create_dir_all(&sub).map_err(|e| DiskError::io("create", &sub, e))?;
+    }
+    sync_dir(&data)
+}
+
+/// Calls `see` with the path of each file in the data directories, and its chunk id if its name is one and it is in the directory
+/// for that id.
+pub(crate) fn for_each_file(
+    dir: &Path,
+    mut see: impl FnMut(Option<ChunkId>, &Path) -> Result<(), DiskError>,
+) -> Result<(), DiskError> {
+    for low in 0..=u8::MAX {
+        let sub = dir.join(DATA).join(format!("{low:02x}"));
+        for entry in std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))? {
+            let path = entry.map_err(|e| DiskError::io("list", &sub, e))?.path();
+            let chunk = path.file_name().and_then(|name| name.to_str()?.parse::<ChunkId>().ok());
+            see(chunk.filter(|chunk| chunk.counter as u8 == low), &path)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! Writes, reads and removes chunks.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `placement` | chooses the disk for a new chunk |
+//! | `write`, `write_small` | writes a large chunk into its own file; writes small chunks into the log |
+//! | `file`, `data_dirs` | the file of a large chunk; the directories of these files |
+//! | `lookup` | finds a chunk on the disks of a server |
+//! | `read` | reads sealed chunks with their stored CRCs |
+//! | `handle_cache`, `page_cache`, `open_files` | cached records and handles; the kernel's cache; files that async code uses |
+//! | `removal`, `dropped` | drops replicas on the masters' order; remembers recent drops |
+
+pub(super) mod data_dirs;
+pub(super) mod dropped;
+pub(super) mod file;
+pub(super) mod handle_cache;
+pub(super) mod lookup;
+pub(super) mod open_files;
+pub(super) mod page_cache;
+pub(super) mod placement;
+pub(super) mod read;
+pub(super) mod removal;
+pub(super) mod write;
+pub(super) mod write_small;

@@ -1,0 +1,282 @@
+//! Reading sealed chunks: stored bytes with their stored CRCs.
+//!
+//! Bytes of large chunks are not read here: the connection sends them from the page cache with `sendfile`. That call
+//! waits for the disk when the cache is cold, and it is made on the async runtime; so cold ranges are brought into the
+//! cache on a disk thread first. Whether a range is warm is asked with `RWF_NOWAIT`, one byte per block: 16 calls of
+//! well under a microsecond each for a packet, against a thread switch and back of some 20 µs.
+//!
+//! What a sequential reader asks for next is read ahead by the kernel where it is set to read far ahead: it takes memory in large
+//! pieces then, which costs half the CPU time of pages that are requested explicitly ([`Advice::WillNeed`]). Where it reads a few
+//! KiB ahead, as most systems are set up, a disk that serves several readers would do little but seek: there this module requests
+//! the pages.
+
+use std::fs::File;
+use std::num::NonZeroU64;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use gabion_protocol::limits::{BLOCK_BYTES, READ_BYTES_MAX};
+use gabion_protocol::messages::data::ReplicaRecord;
+use gabion_protocol::{ChunkId, ReplicaNumber};
+use rustix::fs::Advice;
+
+use super::data_dirs::chunk_path;
+use super::handle_cache::Entry;
+use super::lookup::Found;
+use super::page_cache::{READ_AHEAD_BYTES, copied, is_warm, load_into_page_cache};
+use crate::storage::disks::disk::Disk;
+use crate::storage::error::{DiskError, is_lack};
+use crate::storage::index::record::{Place, Record, State};
+use crate::storage::store::Store;
+
+/// Whole blocks of a chunk, with their checksums.
+#[derive(Debug, Clone)]
+pub struct Blocks {
+    /// Offset of the first block in the chunk.
+    pub offset: u64,
+    /// CRC of each block.
+    pub crcs: Vec<u32>,
+    /// Length of the whole chunk.
+    pub chunk_length: u64,
+    /// CRC of the whole chunk.
+    pub chunk_crc: u32,
+    /// The bytes.
+    pub data: Data,
+}
+
+/// The bytes of [`Blocks`], in memory or in a file.
+#[derive(Debug, Clone)]
+pub enum Data {
+    /// In memory.
+    Bytes(Bytes),
+    /// In a file, from the blocks' offset on, and in the page cache as far as possible.
+    File {
+        /// The file.
+        file: Arc<File>,
+        /// Length in bytes.
+        len: usize,
+    },
+}
+
+impl Store {
+    /// Returns the whole blocks of the sealed replica `replica` of `chunk` that cover `length` bytes from `offset` on, as far as
+    /// the chunk goes and up to [`READ_BYTES_MAX`]. Damage that is found sets the replica aside.
+    ///
+    /// # Errors
+    /// [`DiskError::Missing`] if it is not here; [`DiskError::Unsealed`] if it is still open; [`DiskError::SetAside`] or
+    /// [`DiskError::Damaged`] if it cannot be trusted; [`DiskError::Range`] if `offset` is behind its end; any error of its disk.
+    pub async fn read(
+        &self,
+        chunk: ChunkId,
+        replica: ReplicaNumber,
+        offset: u64,
+        length: u32,
+    ) -> Result<Blocks, DiskError> {
+        let entry = self.entry(chunk, replica).await?;
+        let record = &entry.found.record;
+        let block = BLOCK_BYTES as u64;
+        if offset >= record.length {
+            return Err(DiskError::Range {
+                chunk,
+                length: record.length,
+                offset,
+            });
+        }
+        let first = offset / block;
+        let most = READ_BYTES_MAX as u64 / block;
+        let end = (offset + u64::from(length.max(1))).div_ceil(block).min(first + most);
+        let end = end.min(record.crcs.len() as u64);
+        let (from, to) = (first * block, (end * block).min(record.length));
+        let len = (to - from) as usize;
+        let data = match &entry.file {
+            None => Data::Bytes(self.blob(chunk, &entry).await?.slice(from as usize..to as usize)),
+            Some(file) => match copied(file, from, len, &entry.found.disk.pool) {
+                Some(bytes) => Data::Bytes(bytes),
+                None => {
+                    self.warm_up(chunk, &entry, file, from, to).await?;
+                    Data::File {
+                        file: Arc::clone(file),
+                        len,
+                    }
+                }
+            },
+        };
+        Ok(Blocks {
+            offset: from,
+            crcs: record.crcs[first as usize..end as usize].to_vec(),
+            chunk_length: record.length,
+            chunk_crc: record.crc,
+            data,
+        })
+    }
+
+    /// Returns the record and file handle of a sealed replica, from the cache or the disk.
+    async fn entry(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Entry, DiskError> {
+        let warm = self.0.warm.find(chunk);
+        if let Some(entry) = warm.filter(|entry| entry.found.record.replica == replica) {
+            return Ok(entry);
+        }
+        let forgotten = self.0.warm.forgotten();
+        let entry = self.cold_entry(chunk, replica).await?;
+        self.0.warm.keep(chunk, entry.clone(), forgotten);
+        Ok(entry)
+    }
+
+    /// Looks a sealed replica up on the disks and opens its file.
+    async fn cold_entry(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Entry, DiskError> {
+        let found = self.find_to_read(chunk, replica).await?;
+        let file = match found.record.place {
+            Place::Blob => None,
+            Place::File => {
+                let Found { disk, record } = found.clone();
+                let open = move || open_sealed(&disk, chunk, &record);
+                let opened = found.disk.reads.run(open).await;
+                let file = self.set_aside_on_damage(chunk, &found.record, opened).await?;
+                if found.disk.kernel_reads_ahead {
+                    // Advice only: without it the kernel reads half as far ahead.
+                    let _ = rustix::fs::fadvise(&file, 0, None, Advice::Sequential);
+                }
+                Some(file)
+            }
+        };
+        Ok(Entry { found, file, used: 0 })
+    }
+
+    /// Returns the bytes of a small chunk, from memory or the disk.
+    async fn blob(&self, chunk: ChunkId, entry: &Entry) -> Result<Bytes, DiskError> {
+        let Found { disk, record } = &entry.found;
+        let length = record.length;
+        if let Some(bytes) = disk.index()?.blob_in_memory(chunk)
+            && bytes.len() as u64 == length
+        {
+            return Ok(bytes);
+        }
+        let read = disk.read_index(&disk.reads, move |index| {
+            let bytes = index.blob(chunk)?;
+            if bytes.len() as u64 == length {
+                return Ok(bytes);
+            }
+            let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
+            Err(DiskError::Damaged { chunk, what })
+        });
+        self.set_aside_on_damage(chunk, record, read.await).await
+    }
+
+    /// Passes `result` on. If it shows damage, the replica is set aside first; if the replica was dropped meanwhile, the error is
+    /// [`DiskError::Missing`].
+    async fn set_aside_on_damage<T>(
+        &self,
+        chunk: ChunkId,
+        record: &Record,
+        result: Result<T, DiskError>,
+    ) -> Result<T, DiskError> {
+        if result.is_err() && self.was_dropped(chunk, record.replica) {
+            return Err(DiskError::Missing { chunk });
+        }
+        if let Err(DiskError::Damaged { what, .. } | DiskError::SetAside { what, .. }) = &result {
+            self.set_aside(chunk, record.replica, what).await;
+        }
+        result
+    }
+
+    /// Loads a range of a chunk's file into the page cache, unless it is there.
+    async fn warm_up(
+        &self,
+        chunk: ChunkId,
+        entry: &Entry,
+        file: &Arc<File>,
+        from: u64,
+        to: u64,
+    ) -> Result<(), DiskError> {
+        if is_warm(file, from, to) {
+            return Ok(());
+        }
+        // If the disk is out of service, this fails at once instead of waiting for it.
+        entry.found.disk.index()?;
+        let (file, path) = (Arc::clone(file), chunk_path(&entry.found.disk.dir, chunk));
+        let asks_ahead = !entry.found.disk.kernel_reads_ahead;
+        let warmed = entry.found.disk.reads.run(move || {
+            let null = Path::new("/dev/null");
+            let nowhere = File::options().write(true).open(null);
+            let nowhere = nowhere.map_err(|e| DiskError::io("open", null, e))?;
+            if asks_ahead {
+                let wanted = NonZeroU64::new(to - from + READ_AHEAD_BYTES);
+                // Advice only: where it is not taken, the calls below read.
+                let _ = rustix::fs::fadvise(&file, from, wanted, Advice::WillNeed);
+            }
+            load_into_page_cache(&file, &nowhere, from, to).map_err(|(at, error)| cannot_read(chunk, &path, at, error))
+        });
+        let warmed = warmed.await;
+        self.set_aside_on_damage(chunk, &entry.found.record, warmed).await
+    }
+}
+
+/// Lookups of stored replicas for repair.
+impl Store {
+    /// Returns length and CRC of replica `replica` of `chunk`; `None` if it is not here or not sealed.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a disk cannot tell.
+    pub async fn sealed(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Option<(u64, u32)>, DiskError> {
+        let found = self.find(chunk, replica).await?;
+        let sealed = found.filter(|found| found.record.state == State::Sealed);
+        Ok(sealed.map(|found| (found.record.length, found.record.crc)))
+    }
+
+    /// Returns the record of a sealed replica.
+    ///
+    /// # Errors
+    /// [`DiskError::Missing`] if it is not here; [`DiskError::Unsealed`] if it is still open; [`DiskError::SetAside`] if it is
+    /// set aside; any error of its disk.
+    pub async fn describe(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<ReplicaRecord, DiskError> {
+        let record = self.find_to_read(chunk, replica).await?.record;
+        Ok(crate::storage::checks::listing::described(
+            chunk,
+            Record::clone(&record),
+        ))
+    }
+
+    /// Finds a replica that can be read.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    async fn find_to_read(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Found, DiskError> {
+        let found = self.find(chunk, replica).await?.ok_or(DiskError::Missing { chunk })?;
+        match found.record.state {
+            State::Sealed => Ok(found),
+            State::Open => Err(DiskError::Unsealed { chunk }),
+            State::SetAside => {
+                let what = "an earlier check found it damaged".to_owned();
+                Err(DiskError::SetAside { chunk, what })
+            }
+        }
+    }
+}
+
+/// Opens the file of a sealed chunk and checks its length.
+fn open_sealed(disk: &Disk, chunk: ChunkId, record: &Record) -> Result<Arc<File>, DiskError> {
+    let damaged = |what: String| DiskError::Damaged { chunk, what };
+    let path = chunk_path(&disk.dir, chunk);
+    let file = File::open(&path).map_err(|e| match e.kind() {
+        std::io::ErrorKind::NotFound => damaged("the chunk file is missing".to_owned()),
+        _ => DiskError::io("open", &path, e),
+    })?;
+    let len = file.metadata().map_err(|e| DiskError::io("stat", &path, e))?.len();
+    if len != record.length {
+        return Err(damaged(format!(
+            "the chunk file has {len} bytes instead of {}",
+            record.length
+        )));
+    }
+    Ok(disk.open_files.add(file))
+}
+
+/// Returns the error for a read that failed at `at`: the replica is to be set aside, unless this process lacked resources.
+fn cannot_read(chunk: ChunkId, path: &Path, at: u64, error: std::io::Error) -> DiskError {
+    if is_lack(&error) {
+        return DiskError::io("read", path, error);
+    }
+    let what = format!("cannot read the chunk file at offset {at}: {error}");
+    DiskError::SetAside { chunk, what }
+}

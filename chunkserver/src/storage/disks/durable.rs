@@ -1,0 +1,62 @@
+//! The one way a small file is replaced: temporary file → fsync → rename → fsync of the directory.
+//!
+//! After a crash at any point the final name holds either the old or the new content, whole. A rename before the
+//! first fsync could leave an empty file under the final name; one without the second could come undone.
+
+use std::fs::{File, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::storage::error::DiskError;
+
+/// Replaces `path` atomically and durably by a file with exactly `content`.
+pub(crate) fn publish(path: &Path, content: &[u8]) -> Result<(), DiskError> {
+    let temporary = temporary_name(path);
+    let file = new_file().open(&temporary);
+    let mut file = file.map_err(|e| DiskError::io("create", &temporary, e))?;
+    file.write_all(content)
+        .and_then(|()| file.sync_all())
+        .map_err(|e| DiskError::io("write", &temporary, e))?;
+    rustix::fs::rename(&temporary, path).map_err(|e| DiskError::io("rename", &temporary, e))?;
+    sync_parent(path)
+}
+
+/// Syncs the directory that holds `path`.
+pub(in crate::storage) fn sync_parent(path: &Path) -> Result<(), DiskError> {
+    path.parent().map_or(Ok(()), sync_dir)
+}
+
+/// Returns the options to create a file, or to empty it, that only this user may read.
+pub(in crate::storage) fn new_file() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options
+}
+
+/// Syncs `dir`, so that files created, renamed or removed in it stay so after a power cut.
+pub(crate) fn sync_dir(dir: &Path) -> Result<(), DiskError> {
+    File::open(dir)
+        .and_then(|file| file.sync_all())
+        .map_err(|e| DiskError::io("sync directory", dir, e))
+}
+
+/// Removes the temporary file that [`publish`] has left if it was interrupted at `path`.
+pub(super) fn remove_leftover(path: &Path) -> Result<(), DiskError> {
+    remove_if_there(&temporary_name(path)).map(drop)
+}
+
+/// Removes the file at `path`, if there is one, and returns whether there was. It is durable after a [`sync_parent`].
+pub(in crate::storage) fn remove_if_there(path: &Path) -> Result<bool, DiskError> {
+    match std::fs::remove_file(path) {
+        Ok(()) => Ok(true),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
+        Err(e) => Err(DiskError::io("remove", path, e)),
+    }
+}
+
+fn temporary_name(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".tmp");
+    PathBuf::from(name)
+}

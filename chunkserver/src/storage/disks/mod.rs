@@ -1,0 +1,22 @@
+//! One disk: its identity, its space, its threads and its state.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `disk` | a directory with its lock, identity, index and threads |
+//! | `identity`, `lock` | the file `disk.id`; the exclusive lock on the directory |
+//! | `threads` | threads for blocking work, so that a hanging disk stops nothing else |
+//! | `space`, `reserve_file` | free space; the space that is allocated for the recovery from a full disk |
+//! | `drain`, `drained_disks` | marks a disk as draining; takes an empty disk out of the server |
+//! | `report` | the state of the disks as the masters receive it |
+//! | `durable` | replaces a small file atomically |
+
+pub(super) mod disk;
+pub(super) mod drain;
+pub(super) mod drained_disks;
+pub(super) mod durable;
+pub(super) mod identity;
+pub(super) mod lock;
+pub(super) mod report;
+pub(super) mod reserve_file;
+pub(super) mod space;
+pub(super) mod threads;

@@ -1,0 +1,160 @@
+//! The space of a disk's file system, also for callers that must not wait for the disk.
+//!
+//! Measuring it takes a moment, or for ever if the disk hangs, as network storage does whose server is out of reach. So a thread
+//! of its own measures it, and callers that must not wait get the last result.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::threads::ThreadPool;
+use crate::storage::error::DiskError;
+
+/// How long a result counts as current: what is written in that time is far less than any reserve.
+const GOOD_FOR: Duration = Duration::from_millis(100);
+
+/// The space of a file system in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Space {
+    /// Size of the file system.
+    pub total: u64,
+    /// Bytes that this process can still use.
+    pub free: u64,
+}
+
+impl Space {
+    /// Returns the space of the file system that holds `dir`. It blocks until the disk answers.
+    pub(crate) fn of(dir: &Path) -> Result<Self, DiskError> {
+        let stat = rustix::fs::statvfs(dir).map_err(|e| DiskError::io("determine the free space of", dir, e))?;
+        Ok(Self {
+            total: stat.f_blocks * stat.f_frsize,
+            free: stat.f_bavail * stat.f_frsize,
+        })
+    }
+}
+
+type Ask = fn(&Path) -> Result<Space, DiskError>;
+
+/// The space of one disk's file system, as measured last.
+#[derive(Debug)]
+pub(in crate::storage) struct Gauge {
+    shared: Arc<GaugeState>,
+    thread: ThreadPool,
+}
+
+/// The state that the gauge shares with its thread.
+#[derive(Debug)]
+struct GaugeState {
+    dir: PathBuf,
+    ask: Ask,
+    /// The last result, and when it came.
+    last: Mutex<(Space, Instant)>,
+    /// Whether a measurement for the callers of `last` is in progress.
+    asking: AtomicBool,
+}
+
+impl GaugeState {
+    fn ask(&self) -> Result<Space, DiskError> {
+        let answer = (self.ask)(&self.dir);
+        // A disk that does not answer counts as full.
+        let space = answer.as_ref().copied().unwrap_or_default();
+        *self.last.lock() = (space, Instant::now());
+        answer
+    }
+}
+
+impl Gauge {
+    /// Measures the space of the disk in `dir` once, and starts the thread for later measurements. The disk counts as hanging
+    /// when one takes longer than `patience`.
+    pub(in crate::storage) fn start(dir: &Path, patience: Duration) -> Result<Self, DiskError> {
+        Self::asking(dir, patience, Space::of)
+    }
+
+    fn asking(dir: &Path, patience: Duration, ask: Ask) -> Result<Self, DiskError> {
+        let thread = ThreadPool::start("disk-space", 1, patience);
+        let state = GaugeState {
+            dir: dir.to_owned(),
+            ask,
+            last: Mutex::new((ask(dir)?, Instant::now())),
+            asking: AtomicBool::new(false),
+        };
+        Ok(Self {
+            shared: Arc::new(state),
+            thread: thread.map_err(|e| DiskError::io("start a thread for", dir, e))?,
+        })
+    }
+
+    /// Returns the last result at once. If it is not current, a new measurement begins in the background.
+    pub(in crate::storage) fn last(&self) -> Space {
+        let (space, at) = *self.shared.last.lock();
+        if at.elapsed() > GOOD_FOR && !self.shared.asking.swap(true, Ordering::Relaxed) {
+            let state = Arc::clone(&self.shared);
+            self.thread.begin(move || {
+                // The next caller gets the result.
+                let _ = state.ask();
+                state.asking.store(false, Ordering::Relaxed);
+            });
+        }
+        space
+    }
+
+    /// Measures the space on the gauge's thread and returns it.
+    pub(in crate::storage) async fn now(&self) -> Result<Space, DiskError> {
+        let state = Arc::clone(&self.shared);
+        self.thread.run(move || state.ask()).await
+    }
+
+    /// Measures the space and returns it. It blocks until the disk answers: do not call it on a runtime thread.
+    pub(in crate::storage) fn ask(&self) -> Result<Space, DiskError> {
+        self.shared.ask()
+    }
+
+    /// Returns whether a measurement has taken longer than the timeout.
+    pub(in crate::storage) fn hangs(&self) -> bool {
+        self.thread.is_hung()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use super::*;
+    use crate::storage::testing::{HANG_TIMEOUT, until};
+
+    /// What the disk of this test says; it hangs while somebody holds it.
+    static FREE: Mutex<u64> = Mutex::new(7);
+    static ASKED: AtomicU64 = AtomicU64::new(0);
+
+    fn free(_: &Path) -> Result<Space, DiskError> {
+        ASKED.fetch_add(1, Ordering::Relaxed);
+        let free = *FREE.lock();
+        Ok(Space { total: 9, free })
+    }
+
+    #[test]
+    fn a_disk_that_does_not_tell_its_room_hangs_and_keeps_nobody_waiting() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.unwrap();
+        let gauge = Gauge::asking(Path::new("/"), Duration::from_millis(500), free).unwrap();
+        assert_eq!(gauge.last().free, 7);
+        let mut held = FREE.lock();
+        *held = 3;
+        // Were it this thread that asks, it would wait for itself.
+        until("it hangs", || {
+            assert_eq!(gauge.last().free, 7, "the last answer");
+            gauge.hangs()
+        });
+        assert_eq!(ASKED.load(Ordering::Relaxed), 2, "it is asked again and again");
+        assert!(matches!(runtime.block_on(gauge.now()), Err(DiskError::Timeout)));
+        drop(held);
+        until("it answers again", || gauge.last().free == 3 && !gauge.hangs());
+        // The next measurement must succeed, so it gets a gauge with a long timeout.
+        let gauge = Gauge::asking(Path::new("/"), HANG_TIMEOUT, free).unwrap();
+        *FREE.lock() = 4;
+        assert_eq!(runtime.block_on(gauge.now()).unwrap().free, 4, "who waits gets what is");
+    }
+}

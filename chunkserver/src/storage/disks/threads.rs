@@ -1,0 +1,244 @@
+//! Threads for blocking work on one disk, so that a slow or hanging disk stops neither the async runtime nor other disks.
+//!
+//! Nothing can end a system call that a disk does not answer. So callers stop waiting after a timeout, and each thread records
+//! since when it has been busy: from that [`super::disk::Disk::detect_hang`] concludes whether the disk hangs.
+//!
+//! Invariant: at most [`JOBS_MAX`] jobs are queued or running; more make their callers wait.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use gabion_protocol::process::monotonic;
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::foreground::Foreground;
+use crate::storage::error::DiskError;
+
+/// Most jobs of one pool that are queued or running.
+const JOBS_MAX: usize = 512;
+
+/// Timeout for one job on a disk, after which the disk counts as hanging. Jobs are short (a few MiB, or the sync of one chunk),
+/// and the kernel waits 30 s for a disk before it resets it.
+pub const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Since when a thread has been busy, in nanoseconds of the monotonic clock; zero while it is idle.
+#[derive(Debug, Default)]
+pub(in crate::storage) struct BusySince(AtomicU64);
+
+impl BusySince {
+    /// Runs `work` and counts as busy meanwhile.
+    pub(in crate::storage) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.0.store(monotonic().as_nanos() as u64, Ordering::Relaxed);
+        let result = work();
+        self.0.store(0, Ordering::Relaxed);
+        result
+    }
+
+    /// Returns whether it has been busy for longer than `patience`.
+    pub(in crate::storage) fn exceeds(&self, patience: Duration) -> bool {
+        let since = self.0.load(Ordering::Relaxed);
+        since != 0 && monotonic().saturating_sub(Duration::from_nanos(since)) > patience
+    }
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// A small pool of threads. When it is dropped, they finish the queued jobs and end.
+#[derive(Debug)]
+pub(crate) struct ThreadPool {
+    queue: Arc<Queue>,
+    room: Arc<Semaphore>,
+    /// Since when each thread has been busy.
+    working: Vec<Arc<BusySince>>,
+    /// The timeout of callers.
+    patience: Duration,
+    /// Where the jobs count as foreground work, if they do.
+    foreground: Option<Arc<Foreground>>,
+}
+
+/// Jobs for any idle thread: one is woken for each job, and none while all are busy.
+#[derive(Default)]
+struct Queue {
+    state: Mutex<Jobs>,
+    more: Condvar,
+}
+
+#[derive(Default)]
+struct Jobs {
+    waiting: VecDeque<Job>,
+    closed: bool,
+}
+
+impl std::fmt::Debug for Queue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Queue").finish_non_exhaustive()
+    }
+}
+
+impl Queue {
+    fn push(&self, job: Job) {
+        self.state.lock().waiting.push_back(job);
+        // It makes no system call while no thread waits.
+        self.more.notify_one();
+    }
+
+    /// Waits for the next job; returns `None` once the queue is closed and empty.
+    fn pop(&self) -> Option<Job> {
+        let mut jobs = self.state.lock();
+        loop {
+            if let Some(job) = jobs.waiting.pop_front() {
+                return Some(job);
+            }
+            if jobs.closed {
+                return None;
+            }
+            self.more.wait(&mut jobs);
+        }
+    }
+}
+
+impl Drop for ThreadPool {
+    fn drop(&mut self) {
+        self.queue.state.lock().closed = true;
+        self.queue.more.notify_all();
+    }
+}
+
+impl ThreadPool {
+    /// Starts `count` threads with this name. Callers wait for `patience` at most.
+    pub(crate) fn start(name: &str, count: usize, patience: Duration) -> std::io::Result<Self> {
+        let threads = Self {
+            queue: Arc::default(),
+            room: Arc::new(Semaphore::new(JOBS_MAX)),
+            working: (0..count).map(|_| Arc::default()).collect(),
+            patience,
+            foreground: None,
+        };
+        for (number, working) in threads.working.iter().enumerate() {
+            let (queue, working) = (Arc::clone(&threads.queue), Arc::clone(working));
+            std::thread::Builder::new()
+                .name(format!("{name}-{number}"))
+                .spawn(move || {
+                    while let Some(job) = queue.pop() {
+                        working.during(job);
+                    }
+                })?;
+        }
+        Ok(threads)
+    }
+
+    /// Makes the jobs of these threads count as foreground work, for which background work waits.
+    pub(crate) fn before_background(mut self, foreground: &Arc<Foreground>) -> Self {
+        self.foreground = Some(Arc::clone(foreground));
+        self
+    }
+
+    /// Returns whether a thread has been busy with one job for longer than callers wait.
+    pub(super) fn is_hung(&self) -> bool {
+        self.working.iter().any(|working| working.exceeds(self.patience))
+    }
+
+    /// Queues `job` and returns at once, without a limit. Apart from [`Self::run`], a caller has at most one such job
+    /// at a time.
+    pub(in crate::storage) fn begin(&self, job: impl FnOnce() + Send + 'static) {
+        self.queue.push(Box::new(job));
+    }
+
+    /// Runs `job` on a thread and returns its result. Once begun it runs to its end, also if the caller stops waiting.
+    ///
+    /// # Errors
+    /// [`DiskError::Timeout`] after the timeout; any error of the job.
+    pub(crate) async fn run<T, F>(&self, job: F) -> Result<T, DiskError>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> Result<T, DiskError> + Send + 'static,
+    {
+        self.run_boxed(Box::new(job)).await
+    }
+
+    /// Does the work of [`Self::run`]. It is compiled once for each type of result instead of once for each caller.
+    async fn run_boxed<T: Send + 'static>(
+        &self,
+        job: Box<dyn FnOnce() -> Result<T, DiskError> + Send>,
+    ) -> Result<T, DiskError> {
+        let run_to_end = async {
+            let working = self.foreground.as_ref().map(Foreground::begin);
+            let permit = Arc::clone(&self.room).acquire_owned().await;
+            let permit = permit.map_err(|_| DiskError::Stopping)?;
+            let (done, answer) = oneshot::channel();
+            self.begin(move || {
+                let result = job();
+                drop(permit);
+                drop(working);
+                drop(done.send(result));
+            });
+            answer.await.map_err(|_| DiskError::Stopping)?
+        };
+        let done = tokio::time::timeout(self.patience, run_to_end).await;
+        done.unwrap_or(Err(DiskError::Timeout))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::testing::{HANG_TIMEOUT, until};
+
+    #[tokio::test]
+    async fn all_threads_work_at_once_and_what_is_queued_is_done_before_the_end() {
+        let threads = ThreadPool::start("test", 3, DISK_TIMEOUT).unwrap();
+        // Each waits for the others: fewer than three at once would never end.
+        let meeting = Arc::new(std::sync::Barrier::new(3));
+        let meet = || {
+            let meeting = Arc::clone(&meeting);
+            threads.run(move || {
+                meeting.wait();
+                Ok(())
+            })
+        };
+        for _ in 0..200 {
+            let (a, b, c) = tokio::join!(meet(), meet(), meet());
+            assert!(a.is_ok() && b.is_ok() && c.is_ok());
+        }
+        let (begin, began) = std::sync::mpsc::channel::<()>();
+        let began = Mutex::new(began);
+        let held = tokio::spawn(async move {
+            let slow = threads.run(move || {
+                let _ = began.lock().recv();
+                Ok(())
+            });
+            let queued = threads.run(|| Ok(7));
+            let (slow, queued) = tokio::join!(slow, queued);
+            drop(threads);
+            slow.and(queued)
+        });
+        begin.send(()).unwrap();
+        assert!(matches!(held.await.unwrap(), Ok(7)));
+    }
+
+    #[tokio::test]
+    async fn a_job_that_hangs_is_noticed_and_keeps_nobody_waiting() {
+        let threads = ThreadPool::start("test", 1, Duration::from_millis(200)).unwrap();
+        assert!(!threads.is_hung(), "it is at no job");
+        let (end, ended) = std::sync::mpsc::channel::<()>();
+        let ended = Mutex::new(ended);
+        let hanging = threads.run(move || {
+            let _ = ended.lock().recv();
+            Ok(())
+        });
+        let (hanging, behind) = tokio::join!(hanging, threads.run(|| Ok(())));
+        for answer in [hanging, behind] {
+            assert!(matches!(answer, Err(DiskError::Timeout)));
+        }
+        until("the thread counts as hung", || threads.is_hung());
+        end.send(()).unwrap();
+        // Not with `run`, which would time out if the thread had to wait for a core.
+        let (finish, finished) = std::sync::mpsc::channel();
+        threads.begin(move || finish.send(()).unwrap());
+        finished.recv_timeout(HANG_TIMEOUT).unwrap();
+        until("the thread no longer counts as hung", || !threads.is_hung());
+    }
+}

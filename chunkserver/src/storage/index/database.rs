@@ -1,0 +1,202 @@
+//! RocksDB as the index of a disk uses it: its directory and its settings.
+//!
+//! It writes no log of its own: rows that are not in tables yet are in the log of the disk ([`crate::storage::log`]).
+//!
+//! All databases of a process write and compact their tables on the same threads. A thread waits for as long as its disk hangs.
+//! So there are as many as all databases can use at one time, and one disk that hangs delays no other.
+
+use std::ffi::c_int;
+use std::ops::Deref;
+use std::path::Path;
+
+use parking_lot::Mutex;
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DB, Env, Options};
+
+use crate::storage::error::DiskError;
+
+/// The index's directory in its disk's directory.
+pub(crate) const DIR_NAME: &str = "index";
+
+// One memory cap for the index of a disk: cache, two write buffers, and the tables' own indexes inside the cache.
+const CACHE_BYTES: usize = 16 << 20;
+const WRITE_BUFFER_BYTES: usize = 16 << 20;
+const BYTES_PER_SYNC: u64 = 1 << 20;
+/// Free space that RocksDB needs for its small files, besides the rows that it has in memory.
+const ROOM_BYTES: u64 = 1 << 20;
+
+/// RocksDB inserts a row into a write buffer near the last one of its kind, and does not search from the top: new chunks come
+/// nearly in the order of their keys.
+const INSERT_NEAR_THE_LAST: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.1";
+
+/// Background jobs of one database: RocksDB uses one of the two for writing tables and one for compactions.
+const JOBS: c_int = 2;
+
+/// The number of databases that are open in this process.
+static OPEN: Mutex<c_int> = Mutex::new(0);
+
+/// An open RocksDB, with its part of the background threads.
+pub(in crate::storage) struct Database {
+    db: DB,
+    // Last, because closing the database waits for its jobs.
+    _threads: Share,
+}
+
+impl Deref for Database {
+    type Target = DB;
+
+    fn deref(&self) -> &DB {
+        &self.db
+    }
+}
+
+/// The background threads that one open database adds to those of the process: one that writes tables and one that compacts them.
+struct Share;
+
+impl Share {
+    fn take() -> Self {
+        Self::change(1);
+        Self
+    }
+
+    fn change(by: c_int) {
+        let mut open = OPEN.lock();
+        *open += by;
+        if let Ok(mut env) = Env::new() {
+            env.set_background_threads(*open);
+            env.set_high_priority_background_threads(*open);
+        }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        Self::change(-1);
+    }
+}
+
+/// Returns how many bytes must be free for RocksDB to flush the rows that it has in memory.
+pub(super) fn room_to_flush(db: &DB) -> u64 {
+    let held = db.property_int_value("rocksdb.cur-size-all-mem-tables");
+    held.ok().flatten().unwrap_or(2 * WRITE_BUFFER_BYTES as u64) + ROOM_BYTES
+}
+
+fn failed(disk_dir: &Path, why: String) -> DiskError {
+    DiskError::Index {
+        dir: disk_dir.to_owned(),
+        why,
+    }
+}
+
+/// Opens the RocksDB of the disk in `disk_dir` for reading: no log is replayed into tables and nothing changes.
+pub(super) fn open_db_to_read(disk_dir: &Path) -> Result<Database, DiskError> {
+    let threads = Share::take();
+    let opened = DB::open_for_read_only(&options(), disk_dir.join(DIR_NAME), false);
+    let db = opened.map_err(|e| failed(disk_dir, e.into_string()))?;
+    Ok(Database { db, _threads: threads })
+}
+
+/// Opens the RocksDB of the disk in `disk_dir` for writing; it is created only if `make` is set.
+pub(super) fn open_db(disk_dir: &Path, make: bool) -> Result<Database, DiskError> {
+    let threads = Share::take();
+    let mut options = options();
+    options.create_if_missing(make);
+    let opened = DB::open(&options, disk_dir.join(DIR_NAME));
+    let db = opened.map_err(|e| failed(disk_dir, e.into_string()))?;
+    Ok(Database { db, _threads: threads })
+}
+
+/// Returns all settings except whether a missing database is created.
+fn options() -> Options {
+    let mut tables = BlockBasedOptions::default();
+    tables.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES));
+    tables.set_cache_index_and_filter_blocks(true);
+    tables.set_bloom_filter(10.0, false);
+    // In parts: with a small chunk in nearly every block, the index of one table outgrows the cache's shards, and was read and
+    // unpacked again for each read that followed: five times the CPU.
+    tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    tables.set_partition_filters(true);
+    tables.set_pin_top_level_index_and_filter(true);
+    // Set by a string because there is no function for it, and first because the other settings would not be kept.
+    let mut options = Options::default()
+        .get_options_from_string(INSERT_NEAR_THE_LAST)
+        .unwrap_or_default();
+    // One thread writes the index, and hints need that.
+    options.set_allow_concurrent_memtable_write(false);
+    if let Ok(mut env) = Env::new() {
+        // Compactions give way to requests: servers that were filled alike compact at the same moment.
+        env.lower_thread_pool_cpu_priority();
+        options.set_env(&env);
+    }
+    options.set_block_based_table_factory(&tables);
+    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_max_write_buffer_number(2);
+    options.set_max_background_jobs(JOBS);
+    // Tables go to the disk as they are written and not all at their end, when every sync of the log would wait for them.
+    options.set_bytes_per_sync(BYTES_PER_SYNC);
+    options.set_max_open_files(256);
+    options.set_keep_log_file_num(4);
+    options.set_max_log_file_size(1 << 20);
+    options.set_paranoid_checks(true);
+    options
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+    use std::sync::mpsc::channel;
+    use std::time::{Duration, Instant};
+
+    use super::*;
+    use crate::storage::index::rows::without_log;
+
+    /// Has every write of a table there hang until [`relieve`]: whoever opens such a file waits for a reader.
+    fn hang_at_tables(disk_dir: &Path) -> Vec<std::path::PathBuf> {
+        let tables = (1..40).map(|number| disk_dir.join(DIR_NAME).join(format!("{number:06}.sst")));
+        let tables: Vec<_> = tables.filter(|path| !path.exists()).collect();
+        assert!(Command::new("mkfifo").args(&tables).status().unwrap().success());
+        tables
+    }
+
+    fn relieve(tables: &[std::path::PathBuf]) {
+        for path in tables {
+            // Both ends, so that this waits for nobody.
+            let both = std::fs::File::options().read(true).write(true).open(path);
+            // It stays open: the writer must find a reader whenever it comes.
+            std::mem::forget(both.unwrap());
+        }
+    }
+
+    /// A RocksDB release that does not know the option would only be slower.
+    #[test]
+    fn the_option_without_a_function_is_known() {
+        assert!(Options::default().get_options_from_string(INSERT_NEAR_THE_LAST).is_ok());
+    }
+
+    #[test]
+    fn a_disk_that_hangs_does_not_keep_another_from_being_written() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let [hanging, healthy] = dirs.each_ref().map(|dir| open_db(dir.path(), true).unwrap());
+        let tables = hang_at_tables(dirs[0].path());
+        hanging.put_opt("a", "b", &without_log()).unwrap();
+        let flushing = std::thread::spawn(move || hanging.flush());
+        let (done, written) = channel();
+        let writing = std::thread::spawn(move || {
+            let begun = Instant::now();
+            // Far more than fits into memory: whoever writes on waits for tables.
+            for row in 0..8 * WRITE_BUFFER_BYTES as u64 / (64 << 10) {
+                let value = vec![row as u8; 64 << 10];
+                healthy.put_opt(row.to_be_bytes(), value, &without_log()).unwrap();
+            }
+            healthy.flush().unwrap();
+            done.send(begun.elapsed()).unwrap();
+        });
+        let in_time = written.recv_timeout(Duration::from_secs(60));
+        let hung = !flushing.is_finished();
+        relieve(&tables);
+        writing.join().unwrap();
+        // A pipe is no place for a table, so this may have failed.
+        let _ = flushing.join().unwrap();
+        assert!(hung, "void: no disk hung");
+        in_time.expect("the healthy disk waits for the one that hangs");
+    }
+}

@@ -1,0 +1,416 @@
+//! The index of one disk: a record for each chunk, and the one thread that changes it.
+//!
+//! **Group commit.** Callers queue their changes; the thread takes all that wait, writes them to the disk's log as one entry,
+//! syncs it once, and then answers all callers ([`writer`]). Hundreds of small chunks share one sync, and a seal waits for
+//! one sync at most twice. RocksDB holds the rows for lookups; a start brings it up to date from the log.
+//!
+//! Invariants: a change is acknowledged only after the synced write that holds it; after a failed sync everything queued and
+//! every later write fails, until the log has been read from the disk again, by a restart or when a full disk has space again.
+//!
+//! **Full disk.** Without space reads go on, and so do writes once some is free. If it was the log that found none, the next
+//! change tries again. If it was RocksDB, which stays read-only after such an error, it is closed and opened again, as a restart
+//! would; what it missed is in the log, also a change whose sender was told that it failed. A start on a full disk is the same:
+//! RocksDB is opened for reading first. Space comes from files that are removed, or at once if the reserve file holds some
+//! ([`ReserveFile`]).
+
+pub(super) mod change;
+pub(super) mod database;
+pub(super) mod index_state;
+pub(super) mod newest_chunks;
+pub(super) mod reclaim;
+pub(super) mod record;
+pub(super) mod rows;
+pub(super) mod writer;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gabion_protocol::process::is_disk_full_message;
+use gabion_protocol::{ChunkId, Epoch, MasterId};
+use parking_lot::MappedRwLockReadGuard;
+use rocksdb::{ReadOptions, ReadTier};
+use tokio::sync::{mpsc, oneshot};
+
+use super::chunks::page_cache::drop_cache;
+use super::disks::reserve_file::ReserveFile;
+use super::error::{DiskError, index_error};
+use super::log::{BlobLocation, Log, Tail};
+use super::start::parallel::ProgressCounter;
+use change::{Change, CommitRequest};
+use database::DIR_NAME;
+use index_state::{Opened, Shared, open_to_read, open_to_write};
+use reclaim::{Cleaner, CleanerHandle, waker};
+use record::{KeyKind, Record, chunk_key, chunk_of, setting_key};
+use rows::Rows;
+use writer::{QUEUE_MAX, Writer};
+
+/// The index of one disk.
+pub(crate) struct Index {
+    shared: Arc<Shared>,
+    queue: Option<mpsc::Sender<CommitRequest>>,
+    writer: Option<std::thread::JoinHandle<()>>,
+    cleaner: Option<std::thread::JoinHandle<()>>,
+    waker: Option<CleanerHandle>,
+}
+
+impl std::fmt::Debug for Index {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let dir = &self.shared.dir;
+        f.debug_struct("Index").field("dir", dir).finish_non_exhaustive()
+    }
+}
+
+impl Index {
+    /// Opens the index of the disk in `disk_dir` and starts its threads; it is created only if `make` is set. On a full disk the
+    /// space of the reserve file `kept` is used, and if that is too little, the index serves reads until there is space.
+    pub(super) fn open(
+        disk_dir: &Path,
+        make: bool,
+        kept: &Arc<ReserveFile>,
+        pulse: &ProgressCounter,
+    ) -> Result<Self, DiskError> {
+        let is_full = |opened: &Result<Opened, DiskError>| {
+            let error = opened.as_ref().err();
+            error.is_some_and(|error| {
+                matches!(error, DiskError::Full { .. }) || is_disk_full_message(&error.to_string())
+            })
+        };
+        let mut log = Log::open(disk_dir)?;
+        let mut opened = open_to_write(disk_dir, make, &log, pulse);
+        if is_full(&opened) && kept.release() {
+            log = Log::open(disk_dir)?;
+            opened = open_to_write(disk_dir, make, &log, pulse);
+        }
+        let (Opened { rows, flushed, end }, full) = if !make && is_full(&opened) {
+            log = Log::open(disk_dir)?;
+            (open_to_read(disk_dir, &log)?, opened.err())
+        } else {
+            (opened?, None)
+        };
+        pulse.tick();
+        let shared = Arc::new(Shared::new(disk_dir, log, rows)?);
+        shared.weigh(pulse)?;
+        let (queue, waiting) = mpsc::channel(QUEUE_MAX);
+        let (waker, woken) = waker();
+        let cleaner = Cleaner::new(
+            Arc::clone(&shared),
+            Arc::clone(kept),
+            queue.downgrade(),
+            flushed.segment,
+        );
+        let mut index = Self {
+            shared: Arc::clone(&shared),
+            queue: Some(queue),
+            writer: None,
+            cleaner: None,
+            waker: Some(waker.clone()),
+        };
+        // Without space, the writer searches for the end of the log once there is some.
+        let tail = match full {
+            None => Some(Tail::new(Arc::clone(&shared.log), end)?),
+            Some(_) => None,
+        };
+        let mut writer = Writer::new(shared, tail, Arc::clone(kept), waker);
+        if let Some(error) = full {
+            writer.fail(error.to_string());
+        }
+        index.writer = Some(index.thread("index-writer", move || writer.run(waiting))?);
+        index.cleaner = Some(index.thread("index-cleaner", move || cleaner.run(&woken))?);
+        Ok(index)
+    }
+
+    fn thread(
+        &self,
+        name: &str,
+        run: impl FnOnce() + Send + 'static,
+    ) -> Result<std::thread::JoinHandle<()>, DiskError> {
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+        thread.map_err(|e| self.failed(e))
+    }
+
+    /// Opens the index of a stopped server's disk for inspection: nothing is written and no thread starts.
+    pub(crate) fn open_read_only(disk_dir: &Path) -> Result<Self, DiskError> {
+        let log = Log::open(disk_dir)?;
+        let rows = open_to_read(disk_dir, &log)?.rows;
+        Ok(Self {
+            shared: Arc::new(Shared::new(disk_dir, log, rows)?),
+            queue: None,
+            writer: None,
+            cleaner: None,
+            waker: None,
+        })
+    }
+
+    /// Returns the bytes of the log that garbage collection can free.
+    pub(crate) fn garbage(&self) -> u64 {
+        self.shared.log.garbage()
+    }
+
+    /// Tells the cleaner that a write found no space on the disk.
+    pub(crate) fn want_room(&self) {
+        self.waker.iter().for_each(CleanerHandle::want_room);
+    }
+
+    /// Returns whether the index accepts writes while `free` bytes are free: false after the disk was full, until there is enough
+    /// space.
+    pub(crate) fn takes_writes(&self, free: u64) -> bool {
+        free >= self.shared.room_wanted.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a write has taken longer than `patience`.
+    pub(super) fn hangs(&self, patience: Duration) -> bool {
+        self.shared.writing.exceeds(patience)
+    }
+
+    /// Locks the rows for reading. Release them at once: the writer may have to open them again.
+    fn rows(&self) -> Result<MappedRwLockReadGuard<'_, Rows>, DiskError> {
+        self.shared.rows()
+    }
+
+    /// Applies `changes` and returns when they are durable. They share a sync with other changes that wait.
+    ///
+    /// # Errors
+    /// [`DiskError::Full`] on a full disk; [`DiskError::Index`] if the index failed; [`DiskError::Stopping`] if it is closed.
+    pub(crate) async fn commit(&self, changes: Vec<Change>) -> Result<(), DiskError> {
+        for change in &changes {
+            if let Change::Put { chunk, .. } = change {
+                self.shared.newest.lock().insert(*chunk);
+            }
+        }
+        let (done, answer) = oneshot::channel();
+        let queue = self.queue.as_ref().ok_or(DiskError::Stopping)?;
+        queue
+            .send(CommitRequest { changes, done })
+            .await
+            .map_err(|_| DiskError::Stopping)?;
+        answer.await.map_err(|_| DiskError::Stopping)?
+    }
+
+    fn failed(&self, why: impl ToString) -> DiskError {
+        index_error(&self.shared.dir, why.to_string())
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DiskError> {
+        let row = self.rows()?.get(key, &ReadOptions::default());
+        row.map_err(|e| self.failed(e))
+    }
+
+    /// Returns the record of `chunk`, if there is one. It may read the disk.
+    pub(crate) fn record(&self, chunk: ChunkId) -> Result<Option<Record>, DiskError> {
+        let decode =
+            |value: Vec<u8>| Record::decode(&value).map_err(|why| self.failed(format!("chunk {chunk}: {why}")));
+        self.get(&chunk_key(KeyKind::Record, chunk))?.map(decode).transpose()
+    }
+
+    /// Looks the record of `chunk` up in memory: `Some(None)` if there is certainly none, `None` if the disk must be read to
+    /// tell. It never blocks, which saves a thread switch.
+    pub(crate) fn record_in_memory(&self, chunk: ChunkId) -> Option<Option<Record>> {
+        if self.shared.newest.lock().excludes(chunk) {
+            return Some(None);
+        }
+        match self.in_memory(&chunk_key(KeyKind::Record, chunk))? {
+            Some(value) => Record::decode(&value).ok().map(Some),
+            None => Some(None),
+        }
+    }
+
+    /// Returns the bytes of the small chunk `chunk` if they are in memory. It never blocks.
+    pub(crate) fn blob_in_memory(&self, chunk: ChunkId) -> Option<Bytes> {
+        let spot = self.in_memory(&chunk_key(KeyKind::Spot, chunk))??;
+        self.shared.log.read_cached(BlobLocation::decode(&spot)?)
+    }
+
+    /// Looks a row up in memory: `Some(None)` if there is certainly none, `None` if that would take a read of the disk, a wait or
+    /// an error.
+    fn in_memory(&self, key: &[u8]) -> Option<Option<Vec<u8>>> {
+        let mut options = ReadOptions::default();
+        options.set_read_tier(ReadTier::BlockCache);
+        // The writer holds this lock for long while it opens the index again.
+        let rows = self.shared.rows.try_read()?;
+        rows.as_ref()?.get(key, &options).ok()
+    }
+
+    /// Returns the bytes of the small chunk `chunk` as they are stored, without a check: the caller has their CRCs. It may read
+    /// the disk.
+    ///
+    /// # Errors
+    /// [`DiskError::Damaged`] or [`DiskError::SetAside`] if they are gone or cannot be read: this is damage of the chunk and not
+    /// of the disk, because nothing else depends on these bytes. Other errors are those of the index.
+    pub(crate) fn blob(&self, chunk: ChunkId) -> Result<Bytes, DiskError> {
+        let mut last = None;
+        loop {
+            let spot = self.rows()?.spot(chunk)?;
+            let bytes = spot.map_or(Ok(None), |spot| self.logged_blob(chunk, spot))?;
+            match bytes {
+                Some(bytes) => return Ok(bytes),
+                // They may have been moved since the lookup.
+                None if last != Some(spot) => last = Some(spot),
+                None => {
+                    let what = "its data is missing from the disk's log".to_owned();
+                    return Err(DiskError::Damaged { chunk, what });
+                }
+            }
+        }
+    }
+
+    /// Returns the bytes at `spot`; `None` if that segment of the log was removed.
+    fn logged_blob(&self, chunk: ChunkId, spot: BlobLocation) -> Result<Option<Bytes>, DiskError> {
+        self.shared.log.read(spot).map_err(|error| match error {
+            DiskError::Io { path, why, .. } => {
+                let (at, path) = (spot.offset, path.display());
+                let what = format!("cannot read its data at offset {at} of {path}: {why}");
+                DiskError::SetAside { chunk, what }
+            }
+            error => error,
+        })
+    }
+
+    /// Returns whether a removal of the small chunk `chunk` finds the row that it needs in memory.
+    pub(crate) fn is_removed_from_memory(&self, chunk: ChunkId) -> bool {
+        self.in_memory(&chunk_key(KeyKind::Spot, chunk)).is_some()
+    }
+
+    /// Reads the row that a removal of the small chunk `chunk` needs into the cache.
+    pub(crate) fn prepare_removal(&self, chunk: ChunkId) -> Result<(), DiskError> {
+        self.rows()?.spot(chunk).map(drop)
+    }
+
+    /// Returns where the log has the bytes of `chunk`.
+    #[cfg(test)]
+    pub(super) fn spot(&self, chunk: ChunkId) -> Option<BlobLocation> {
+        self.rows().unwrap().spot(chunk).unwrap()
+    }
+
+    /// Returns the highest epoch whose orders were followed, as this disk has stored it.
+    pub(crate) fn epoch(&self) -> Result<Epoch, DiskError> {
+        let Some(value) = self.get(&setting_key("epoch"))? else {
+            return Ok(Epoch::default());
+        };
+        let (Some(term), Some(leader), 16) = (u64_at(&value, 0), u64_at(&value, 8), value.len()) else {
+            return Err(self.failed("cannot decode the stored leader epoch"));
+        };
+        Ok(Epoch {
+            term,
+            leader: MasterId(leader),
+        })
+    }
+
+    /// Calls `see` with every record, in key order; a record that does not decode is an `Err`.
+    pub(crate) fn for_each_record(
+        &self,
+        mut see: impl FnMut(ChunkId, Result<Record, String>),
+    ) -> Result<(), DiskError> {
+        self.scan_records(None, |chunk, record| {
+            see(chunk, record);
+            true
+        })
+    }
+
+    /// Returns the encoded scrub cursor that [`Change::Scrub`] stored last.
+    pub(crate) fn scrub(&self) -> Result<Option<Vec<u8>>, DiskError> {
+        self.get(&setting_key("scrub"))
+    }
+
+    /// Calls `take` with each record from chunk `from` on, or from the first, in key order, until it returns false.
+    ///
+    /// # Errors
+    /// [`DiskError::Index`] if a record does not decode.
+    pub(crate) fn records_from(
+        &self,
+        from: Option<ChunkId>,
+        mut take: impl FnMut(ChunkId, Record) -> bool,
+    ) -> Result<(), DiskError> {
+        let mut bad = None;
+        self.scan_records(from, |chunk, record| match record {
+            Ok(record) => take(chunk, record),
+            Err(why) => {
+                bad = Some(format!("chunk {chunk}: {why}"));
+                false
+            }
+        })?;
+        bad.map_or(Ok(()), |why| Err(self.failed(why)))
+    }
+
+    /// Calls `see` with each record from chunk `from` on, or from the first, in key order, until it returns false.
+    fn scan_records(
+        &self,
+        from: Option<ChunkId>,
+        mut see: impl FnMut(ChunkId, Result<Record, String>) -> bool,
+    ) -> Result<(), DiskError> {
+        let (first, end) = KeyKind::Record.range();
+        let from = from.map_or_else(|| first.to_vec(), |chunk| chunk_key(KeyKind::Record, chunk).to_vec());
+        let mut stranger = false;
+        self.rows()?.scan(&from, &end, |key, value| match chunk_of(key) {
+            Some(chunk) => see(chunk, Record::decode(value)),
+            None => {
+                stranger = true;
+                false
+            }
+        })?;
+        if stranger {
+            return Err(self.failed("the index contains a key that is not a valid chunk ID"));
+        }
+        Ok(())
+    }
+
+    /// Returns the highest chunk id that has a record. After a start on a full disk it may be one that was removed.
+    pub(crate) fn last_chunk(&self) -> Result<Option<ChunkId>, DiskError> {
+        self.rows()?.last_chunk()
+    }
+
+    /// Asks the kernel to drop the pages of log and tables from its cache, so that they are read from the disk again.
+    pub(crate) fn forget_cached(&self) {
+        self.shared.log.forget_cached();
+        let entries = std::fs::read_dir(self.shared.dir.join(DIR_NAME))
+            .into_iter()
+            .flatten()
+            .flatten();
+        for path in entries.map(|entry| entry.path()) {
+            if path.extension().is_some_and(|ext| ext == "sst")
+                && let Ok(file) = std::fs::File::open(&path)
+            {
+                drop_cache(&file);
+            }
+        }
+    }
+
+    /// Stops the writer after the changes that are queued, and flushes all rows to tables, so that the next start replays
+    /// nothing.
+    pub(crate) fn close(&mut self) -> Result<(), DiskError> {
+        self.queue = None;
+        self.join_writer();
+        let flushed = self.rows()?.db().flush().map_err(|e| self.failed(e));
+        self.stop();
+        flushed
+    }
+
+    /// Stops both threads. A RocksDB compaction in progress is cancelled.
+    fn stop(&mut self) {
+        self.queue = None;
+        self.join_writer();
+        self.waker = None;
+        self.shared.give_up_compactions();
+        if self.cleaner.take().is_some_and(|cleaner| cleaner.join().is_err()) {
+            tracing::error!(dir = %self.shared.dir.display(), "the index cleaner panicked");
+        }
+    }
+
+    fn join_writer(&mut self) {
+        if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
+            tracing::error!(dir = %self.shared.dir.display(), "the index writer panicked");
+        }
+    }
+}
+
+impl Drop for Index {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
+    Some(u64::from_be_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
+}
