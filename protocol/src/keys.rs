@@ -16,9 +16,9 @@ use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::host::text_file;
 use crate::ids::{ClusterId, ServerId, StateTime};
 use crate::messages::encode;
-use crate::text_file;
 
 /// Bytes of a truncated MAC: 128 bits, as RFC 2104 §5 allows.
 pub const MAC_BYTES: usize = 16;

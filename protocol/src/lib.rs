@@ -15,20 +15,12 @@
 //! | [`net`] | connections that carry many streams |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
 //! | [`batcher`] | sends small items for one destination in batches |
-//! | [`wal_tail`] | what a power cut leaves of a write-ahead log |
-//! | [`reserve`] | space that is reserved for the recovery from a full disk |
 //! | [`inventory`] | digests of a chunkserver's replicas |
 //! | [`hint`] | what is stored beside a chunk for salvage |
 //! | [`backup`], `timeline` | backups of the masters' state in a directory; the numbers with which a restore begins |
 //! | [`health`] | the checks that find what is wrong with a cluster, and what each finding means |
 //! | [`text`] | sizes, spans and names as people read them |
-//! | [`config`], [`text_file`] | config file, then environment, then flag; files as editors save them |
-//! | [`mounts`] | detects a data directory whose disk is not mounted |
-//! | [`http_port`] | where servers answer HTTP by default |
-//! | [`process`] | what every server process does at start: logging, limits, panic, signals |
-//! | [`service`] | readiness and watchdog, for a service manager |
-//! | [`output`] | writes data to standard output, and notes to standard error |
-//! | `setup` | the settings files of a new cluster |
+//! | `host` | everything besides the wire, such as [`config`], [`process`] and [`wal_tail`], which are exported from here |
 //!
 //! Invariants: bytes on the wire and on disk are pinned by golden tests; no decoder panics or allocates above its
 //! limit on any input; numbers that travel have explicit widths.
@@ -37,34 +29,24 @@ pub mod backup;
 pub mod batcher;
 pub mod buffer;
 pub mod checksum;
-pub mod config;
 pub mod error;
 pub mod frame;
 pub mod health;
 pub mod hello;
 pub mod hint;
-pub mod http_port;
+mod host;
 pub mod ids;
 pub mod inventory;
 pub mod keys;
 pub mod limits;
 pub mod messages;
-pub mod mounts;
 pub mod net;
-pub mod output;
 pub mod path;
-pub mod process;
-pub mod reserve;
-pub mod service;
-// For Gabion's own programs: no part of the stable API.
-#[doc(hidden)]
-pub mod setup;
 pub mod text;
-pub mod text_file;
 mod timeline;
 pub mod token;
-pub mod wal_tail;
 
 pub use error::{Action, ErrorCode, WireError};
+pub use host::{config, http_port, mounts, output, process, reserve, service, setup, text_file, wal_tail};
 pub use ids::*;
 pub use path::FsPath;

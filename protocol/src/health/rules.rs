@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::checks::*;
 use super::observations::{Observations, Subjects};
-use crate::config::Span;
+use crate::host::config::Span;
 use crate::limits::{FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use crate::messages::master::{
     AdminState, DiskInfo, DiskState, Finding, Health, MasterOverview, Overview, ServerOverview, Severity, Status,

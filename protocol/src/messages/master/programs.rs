@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::Span;
 use crate::hello::{LEVEL_MAX, LEVEL_PROGRAMS, cluster_level_for_chunkserver};
+use crate::host::config::Span;
 use crate::ids::{Incarnation, MasterId, ServerId};
 
 /// The version of both releases that are too old to report theirs.

@@ -11,8 +11,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::host::text_file;
 use crate::ids::ClusterId;
-use crate::text_file;
 
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]

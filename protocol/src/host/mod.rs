@@ -1,0 +1,26 @@
+//! What a process needs on its own machine. Nothing here travels between processes.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`config`], [`text_file`] | settings from a file, the environment and flags; files as editors save them |
+//! | `setup` | the settings files of a new cluster |
+//! | [`http_port`] | the default HTTP port of a server |
+//! | [`process`] | the start of every server: logging, limits, panics, signals |
+//! | [`service`] | readiness and watchdog messages for a service manager |
+//! | [`output`] | writes data to standard output, and notes to standard error |
+//! | [`mounts`] | detects a data directory whose disk is not mounted |
+//! | [`reserve`] | space that is allocated for the recovery from a full disk |
+//! | [`wal_tail`] | repairs RocksDB's write-ahead log after a power failure |
+
+pub mod config;
+pub mod http_port;
+pub mod mounts;
+pub mod output;
+pub mod process;
+pub mod reserve;
+pub mod service;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod setup;
+pub mod text_file;
+pub mod wal_tail;
