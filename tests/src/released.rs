@@ -57,7 +57,7 @@ impl Release {
     /// Returns the directory of the data that the release wrote, relative to the package, where Cargo runs tests.
     #[must_use]
     pub fn data(self) -> PathBuf {
-        Path::new("tests/released").join(self.name)
+        Path::new("tests/releases/stored_data").join(self.name)
     }
 }
 

@@ -1,95 +1,51 @@
 //! All suites as one program, because a program is linked once: nearly all of one is the client library and what it rests
 //! on, the same in each.
 //!
-//! A suite is a module, and is run by its name: `cargo test --release -p gabion-tests repair::`, one test by its own name.
+//! The suites are modules, grouped by topic. `ops/test replication` runs a group, and `ops/test repair` one suite.
 //! Each test brings the clusters it needs, and no test changes anything of the process that runs them all (its environment,
 //! limits, working directory): the next one would inherit it.
 
-mod access;
-mod addresses;
-mod append;
-mod bad_input;
-mod balance;
-mod batches;
-mod chunkservers;
-mod clocks;
 mod common;
-mod configuration;
-mod copies;
-mod damage;
 mod disasters;
-mod disks;
-mod downloads;
-mod drain;
-mod edits;
-mod examples;
-mod filters;
-mod followers;
-mod full_disk;
-mod garbage;
-mod health;
-mod holes;
-mod imports;
-mod interrupt;
-mod inventory;
-mod large_directory;
-mod late_orders;
-mod leader;
-mod leases;
-mod levels;
-mod links;
-mod local;
-mod manual;
-mod merge;
-mod mistakes;
-mod monitoring;
+mod faults;
+mod files;
 mod mount;
-mod names;
+mod namespace;
 mod object_store;
-mod once;
-mod quiet;
-mod quotas;
-mod reclaim;
-mod records;
-mod released;
-mod released_programs;
-mod renamed;
-mod repair;
-mod report;
-mod restart;
-mod resume;
+mod operations;
+mod project;
+mod releases;
+mod replication;
 mod s3;
 mod s3_clients;
-mod scrub;
-mod serial;
-mod settings;
-mod setup;
-mod sizes;
-mod snapshot;
-mod snapshots;
-mod swapped_disks;
-mod sync;
 mod transfers;
-mod trash;
-mod trees;
-mod unknown_checksums;
-mod upgrade;
-mod verify;
 
-/// A suite whose file lies here and that nobody named above would never run, and never be missed.
+use std::path::PathBuf;
+
+/// A suite that no `mod` line names would never run, and nobody would notice.
 #[test]
 fn every_suite_is_named() {
-    // Cargo runs tests where their package is now, which need not be where they were built.
-    let here = "tests";
-    let named = include_str!("main.rs");
-    let suite = |entry: std::io::Result<std::fs::DirEntry>| {
-        let path = entry.expect("the directory of the suites can be read").path();
-        path.file_stem().expect("it has a name").to_string_lossy().into_owned()
-    };
-    let suites = std::fs::read_dir(here).expect("the suites lie in the package");
-    let missing: Vec<_> = suites
-        .map(suite)
-        .filter(|suite| suite != "main" && !named.contains(&format!("\nmod {suite};\n")))
-        .collect();
-    assert_eq!(missing, [""; 0], "suites that are not named in tests/tests/main.rs");
+    // Cargo runs tests in the current directory of their package, which need not be where they were built.
+    let mut folders = vec![PathBuf::from("tests")];
+    let mut missing = Vec::new();
+    while let Some(folder) = folders.pop() {
+        let read = |name| std::fs::read_to_string(folder.join(name)).ok();
+        let Some(named) = read("main.rs").or_else(|| read("mod.rs")) else {
+            continue;
+        };
+        for entry in std::fs::read_dir(&folder).expect("a folder of suites can be listed") {
+            let path = entry.expect("a folder of suites can be listed").path();
+            let is_module = path.join("mod.rs").is_file() || path.extension().is_some_and(|end| end == "rs");
+            let name = path.file_stem().expect("it has a name").to_string_lossy();
+            // `write.rs` is an example, which `Cargo.toml` names.
+            let is_exempt = ["main", "mod"].contains(&&*name) || path.ends_with("stored_data/write.rs");
+            if is_module && !is_exempt && !named.contains(&format!("mod {name};\n")) {
+                missing.push(path.clone());
+            }
+            if path.is_dir() {
+                folders.push(path);
+            }
+        }
+    }
+    assert!(missing.is_empty(), "no `mod` line names these suites: {missing:?}");
 }

@@ -284,9 +284,6 @@ fn tests_do_not_count() {
     );
     let b = ("src/b.rs", "struct B; #[cfg(test)] mod tests { use crate::a; }");
     assert_eq!(found(&[root, b]), [""; 0]);
-    let b = (
-        "src/b.rs",
-        "struct B; #[cfg(unix)] mod inner { use super::super::a::A; }",
-    );
+    let b = ("src/b.rs", "struct B; #[cfg(unix)] mod inner { use crate::a::A; }");
     assert_eq!(found(&[root, b]), ["src/b.rs src/lib.rs"]);
 }

@@ -6,7 +6,7 @@ use gabion_protocol::mounts::FSTAB_VARIABLE;
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{admin, assert_mentions, assert_readable, await_healthy, small_cluster, upload};
-use crate::monitoring::http::shows;
+use crate::operations::monitoring::http::shows;
 
 const ALL: [&str; 3] = ["c1", "c2", "c3"];
 

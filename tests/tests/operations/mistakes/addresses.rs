@@ -5,7 +5,7 @@ use gabion_tests::released::FBA1805;
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{admin, assert_mentions, assert_readable, await_healthy, small_cluster, upload};
-use crate::monitoring::http::shows;
+use crate::operations::monitoring::http::shows;
 
 /// Starts a cluster whose server `name` advertises an address at which nothing listens, and returns that address.
 fn start_with_closed_port(cluster: &mut Cluster, name: &str) -> String {

@@ -5,7 +5,7 @@ use gabion_tests::command::Tool;
 use gabion_tests::released::{self, Release};
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use crate::setup::commands;
+use crate::operations::setup::commands;
 
 #[test]
 fn from_fba1805() {

@@ -72,7 +72,9 @@ fn main() {
     }
     let servers = ["m1", "m2", "m3", "c1", "c2", "c3"].map(str::to_owned);
     let keys = ["root", "client", "operator", "c1", "c2", "c3"].map(|name| format!("{name}.key"));
-    let to = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name);
+    let to = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/releases/stored_data")
+        .join(name);
     std::fs::create_dir_all(&to).unwrap();
     released::pack(cluster.path(), &[servers, keys].concat(), &to.join("data.tar.gz"));
     let text = serde_json::to_string_pretty(&kept).unwrap();

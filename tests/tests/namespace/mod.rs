@@ -1,0 +1,11 @@
+//! Names and directories: symlinks, search, the trash, quotas, snapshots, and commands from many clients at once.
+
+pub(crate) mod exactly_once;
+pub(crate) mod large_directory;
+pub(crate) mod linearizability;
+pub(crate) mod quotas;
+pub(crate) mod search;
+pub(crate) mod snapshots;
+pub(crate) mod symlinks;
+pub(crate) mod trash;
+pub(crate) mod trees;

@@ -1,0 +1,12 @@
+//! Setting up, configuring and watching a cluster, including the mistakes that operators make.
+
+pub(crate) mod access;
+pub(crate) mod addresses;
+pub(crate) mod configuration;
+pub(crate) mod health;
+pub(crate) mod local;
+pub(crate) mod mistakes;
+pub(crate) mod monitoring;
+pub(crate) mod report;
+pub(crate) mod settings;
+pub(crate) mod setup;

@@ -1,0 +1,5 @@
+//! The repository itself: the manual, the examples and the layering of the code.
+
+pub(crate) mod examples;
+pub(crate) mod imports;
+pub(crate) mod manual;

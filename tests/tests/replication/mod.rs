@@ -1,0 +1,11 @@
+//! The cluster keeps the right replicas in the right places, and reclaims the space of all others.
+
+pub(crate) mod balance;
+pub(crate) mod drain;
+pub(crate) mod garbage;
+pub(crate) mod inventory;
+pub(crate) mod reclaim;
+pub(crate) mod repair;
+pub(crate) mod replica_counts;
+pub(crate) mod scrub;
+pub(crate) mod verify;
