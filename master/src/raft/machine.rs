@@ -264,7 +264,8 @@ impl Inner {
         let applied = self.applied();
         let watched = self.machine.before_write(write, applied.last.map_or(0, |id| id.index));
         watched.map_err(|error| io::Error::other(format!("cannot update the replica digests: {error}")))?;
-        self.with_relief(|| write.store(&applied))?;
+        let position = applied.encode_for(&self.states.current())?;
+        self.with_relief(|| write.store(&position))?;
         self.writes.send_modify(|writes| writes.stored = answered);
         Ok(())
     }
@@ -402,7 +403,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             // The snapshot first: after a crash in between, rows behind a snapshot are replaced by it at the start,
             // but rows ahead of the newest snapshot, with the log purged between, would leave a gap for followers.
             inner.snapshots.keep(&snapshot)?;
-            inner.states.install(snapshot.path(), snapshot.applied())?;
+            inner
+                .states
+                .install(snapshot.path(), |db| snapshot.applied().check(db))?;
             *inner.applied.lock() = snapshot.applied().clone();
             inner.machine.snapshot_installed();
             Ok(())

@@ -7,7 +7,7 @@
 //! | module | what it holds |
 //! |---|---|
 //! | [`types`] | the types that Raft is instantiated with; errors |
-//! | [`codec`] | how the log's entries are encoded on disk |
+//! | [`codec`], `applied` | how the log's entries are encoded on disk; the log position that is stored with the rows |
 //! | `log_store`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
 //! | `log_retention`, `log_sizes`, `old_entries` | how many old entries the log keeps, and their verification |
 //! | [`machine`], `replay`, `snapshot_gap`, `state_hashes` | applies committed entries to the state rows; recovers after a start; hashes them |
@@ -21,10 +21,11 @@
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
 //! | `overviews` | carries the leader's overview of the cluster to followers |
 //! | `addresses` | finds masters that have moved, and records their new addresses |
-//! | `inspect` | reads the directory of a master that may be running |
+//! | `inspect`, [`offline`] | reads the directory of a master that may be running; verifies that of a stopped one |
 
 mod acked_states;
 mod addresses;
+mod applied;
 pub(crate) mod codec;
 mod connections;
 pub mod directory;
@@ -45,6 +46,7 @@ mod membership;
 mod metrics;
 mod network;
 pub mod node;
+pub mod offline;
 mod old_entries;
 mod overviews;
 mod peers;

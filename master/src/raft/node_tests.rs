@@ -22,11 +22,11 @@ use tempfile::TempDir;
 use super::*;
 use crate::fleet::LivenessTimeouts;
 use crate::raft::membership::MembershipError;
+use crate::raft::offline;
 use crate::raft::types::Membership;
 use crate::raft::{Machine, ProposeError};
 use crate::state::rows::{Batch, Rows, RowsError, says_newer};
 use crate::state::{LEVEL_FIRST, LogAt, Outcome, Reply};
-use crate::store::offline;
 use crate::store::staged_write::StagedWrite;
 
 /// A state machine for tests: `key=value` sets a row, `#` marks a hash, `?` cannot be applied. The reply says whether the row

@@ -258,7 +258,7 @@ impl Staged {
         let mut batch = Batch::new(&write);
         let reply = apply_bytes(&mut batch, at, command)?;
         write.stage(batch.into_changes());
-        write.store(&self.applied)?;
+        write.store(&self.applied.encode_for(&self.db)?)?;
         Ok(reply)
     }
 
@@ -278,7 +278,7 @@ impl Staged {
         self.applied.last = Some(last);
         self.applied.membership = StoredMembership::new(Some(last), membership);
         self.applied.seen.insert(id);
-        StagedWrite::begin(&self.db).store(&self.applied)?;
+        StagedWrite::begin(&self.db).store(&self.applied.encode_for(&self.db)?)?;
         // This flushes the rows. Masters that join receive this snapshot, since the log has no entries to send.
         Snapshots::open(&staging.join(SNAPSHOT_DIR), &self.memory)?.build(&self.db)?;
         drop(self.db);

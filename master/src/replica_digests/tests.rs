@@ -108,7 +108,7 @@ proptest! {
             }
             ledger.apply_changes(&write, index).unwrap();
             let applied = AppliedState { last: Some(log_id(1, 1, index)), ..AppliedState::default() };
-            write.store(&applied).unwrap();
+            write.store(&applied.encode_for(&db).unwrap()).unwrap();
         }
         let view = views.unwrap_or_else(|| db.view());
         walks.drain(..).for_each(|walk| ledger.walk(&walk, &view).unwrap());
@@ -184,7 +184,7 @@ fn a_copy_that_becomes_a_live_one_late_is_proved_anew() {
             last: applied,
             ..AppliedState::default()
         };
-        write.store(&applied).unwrap();
+        write.store(&applied.encode_for(&db).unwrap()).unwrap();
     };
     let (commit, before) = log.split_last().unwrap();
     before.iter().for_each(|command| run(command));

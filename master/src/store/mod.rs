@@ -9,13 +9,11 @@
 //! | `row_cache`, `last_keys` | what spares such a write most lookups in the database |
 //! | [`states`] | `state/<n>/` directories and the pointer to the current one |
 //! | [`hash`] | the hash that masters compare at the same log index |
-//! | [`offline`] | verification of a stopped master's directory |
 
 pub mod durable;
 pub mod hash;
 mod last_keys;
 pub mod memory;
-pub mod offline;
 mod row_cache;
 pub mod staged_write;
 pub mod state_db;

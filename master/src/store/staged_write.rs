@@ -10,7 +10,6 @@ use parking_lot::MutexGuard;
 use super::StoreError;
 use super::last_keys::Group;
 use super::state_db::{StateDb, WriterMemory};
-use crate::raft::codec::AppliedState;
 use crate::state::rows::{Changes, Row, RowKey, Rows, RowsError, scan_under};
 
 /// The rows of a database with changes that are not stored yet. Dropping it drops these changes, unless it is
@@ -64,18 +63,18 @@ impl<'a> StagedWrite<'a> {
         Before(self)
     }
 
-    /// Stores the changes together with `applied`, which says how far the log is applied.
+    /// Stores the changes together with `position`, which says how far the log is applied.
     ///
     /// # Errors
     /// As [`StateDb::write`]; the changes are kept for another try.
-    pub(crate) fn store(&mut self, applied: &AppliedState) -> Result<(), StoreError> {
+    pub(crate) fn store(&mut self, position: &[u8]) -> Result<(), StoreError> {
         let WriterMemory { cache, last_keys } = &mut **self.memory.get_mut();
         let mut changes: Vec<_> = cache.changes().collect();
         // RocksDB inserts a row quickly if it is near the one before.
         changes.sort_unstable_by_key(|(key, _)| *key);
         let puts = changes.iter().filter(|(_, value)| value.is_some());
         puts.for_each(|(key, _)| last_keys.raise(key));
-        self.db.write(&changes, applied)?;
+        self.db.write(&changes, position)?;
         cache.mark_stored();
         Ok(())
     }
@@ -150,15 +149,5 @@ impl Rows for Before<'_, '_> {
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
         self.0.db.scan(from, to, limit)
-    }
-}
-
-#[cfg(test)]
-impl StateDb {
-    /// Stores `changes` in a write of their own.
-    pub(crate) fn store(&self, changes: Changes, applied: &AppliedState) -> Result<(), StoreError> {
-        let mut write = StagedWrite::begin(self);
-        write.stage(changes);
-        write.store(applied)
     }
 }

@@ -4,8 +4,8 @@
 //! them says which, and Raft applies the rest of its log again. One batch is one atomic write, so rows and applied log
 //! id never disagree.
 //!
-//! Keys whose first byte is 0x00 belong to this module (applied log id and membership), all others to the state
-//! machine.
+//! Keys whose first byte is 0x00 belong to this module, all others to the state machine. The only such key holds the
+//! log position, whose bytes Raft encodes and this module does not interpret.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,6 @@ use super::last_keys::{Group, LastKey, LastKeys};
 use super::memory::Memory;
 use super::row_cache::RowCache;
 use super::{StoreError, durable};
-use crate::raft::codec::{self, AppliedState};
 use crate::state::key::prefix_end;
 use crate::state::rows::{Row, RowKey, Rows, RowsError};
 
@@ -113,19 +112,12 @@ impl StateDb {
         self.cleanup.remove.store(true, Ordering::Release);
     }
 
-    /// Returns how far the log is applied to these rows.
+    /// Returns the log position that was stored with the last write, if there was one.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if the stored value does not decode.
-    pub(crate) fn applied(&self) -> Result<AppliedState, StoreError> {
-        let bytes = self
-            .db
-            .get(APPLIED)
-            .map_err(StoreError::database("read", self.path()))?;
-        match bytes {
-            None => Ok(AppliedState::default()),
-            Some(bytes) => codec::decode_applied(&bytes).map_err(|error| StoreError::damaged(self.path(), error)),
-        }
+    /// [`StoreError`] if RocksDB fails.
+    pub(crate) fn position(&self) -> Result<Option<Vec<u8>>, StoreError> {
+        self.db.get(APPLIED).map_err(StoreError::database("read", self.path()))
     }
 
     /// Returns the writer's memory; who holds it is the only writer.
@@ -133,20 +125,19 @@ impl StateDb {
         self.writer_memory.lock()
     }
 
-    /// Stores the changed rows together with `applied`, which says how far the log is applied. A row without a value is deleted.
+    /// Stores the changed rows together with `position`, which says how far the log is applied. A row without a value is deleted.
     ///
     /// # Errors
     /// [`StoreError`] if RocksDB fails; it is then unknown what is stored, and the process must stop.
     ///
     /// # Panics
     /// If the changes touch a key that is not the state machine's.
-    pub(super) fn write(&self, changes: &[(&RowKey, Option<&[u8]>)], applied: &AppliedState) -> Result<(), StoreError> {
-        let position = codec::encode_applied(applied).map_err(|error| StoreError::damaged(self.path(), error))?;
+    pub(super) fn write(&self, changes: &[(&RowKey, Option<&[u8]>)], position: &[u8]) -> Result<(), StoreError> {
         let rows = changes.iter().map(|(key, value)| (&key[..], *value));
-        let rows = std::iter::once((&APPLIED[..], Some(&position[..]))).chain(rows);
+        let rows = std::iter::once((&APPLIED[..], Some(position))).chain(rows);
         let bytes = |(key, value): (&[u8], Option<&[u8]>)| ROW_FRAME_BYTES + key.len() + value.map_or(0, <[u8]>::len);
         let mut batch = WriteBatch::with_capacity_bytes(rows.map(bytes).sum());
-        batch.put(APPLIED, &position);
+        batch.put(APPLIED, position);
         for (key, value) in changes {
             let key = &key[..];
             assert!(key >= &FIRST_ROW[..], "the state machine wrote key {key:02x?}");
@@ -313,24 +304,6 @@ impl View {
             return RowsError::NotCached;
         }
         read_error(error)
-    }
-
-    /// Returns the index of the last log entry that is applied to these rows, 0 for none.
-    ///
-    /// # Errors
-    /// [`RowsError`] if it cannot be read.
-    pub fn applied_index(&self) -> Result<u64, RowsError> {
-        let corrupt = |why: String| RowsError::Corrupt {
-            key: "0001".to_owned(),
-            why,
-        };
-        match self.get(&APPLIED)? {
-            None => Ok(0),
-            Some(bytes) => {
-                let applied = codec::decode_applied(&bytes).map_err(|error| corrupt(error.to_string()))?;
-                Ok(applied.last.map_or(0, |id| id.index))
-            }
-        }
     }
 
     /// Calls `each` for every row of the state machine, in key order, without adding the rows to the cache.

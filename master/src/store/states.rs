@@ -11,7 +11,6 @@ use parking_lot::RwLock;
 use super::memory::Memory;
 use super::state_db::StateDb;
 use super::{StoreError, durable};
-use crate::raft::codec::AppliedState;
 
 /// The current state rows of a master, replaceable while in use.
 pub(crate) struct States {
@@ -87,12 +86,15 @@ impl States {
         Arc::clone(&self.current.read().1)
     }
 
-    /// Copies the complete database in `source` and makes the copy the current rows. They must be applied up to
-    /// `expected`.
+    /// Copies the complete database in `source` and makes the copy the current rows, if `check` accepts it.
     ///
     /// # Errors
     /// [`StoreError`]; the former rows then stay current.
-    pub(crate) fn install(&self, source: &Path, expected: &AppliedState) -> Result<(), StoreError> {
+    pub(crate) fn install(
+        &self,
+        source: &Path,
+        check: impl FnOnce(&StateDb) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let number = self.current.read().0 + 1;
         let target = self.root.join(number.to_string());
         let temporary = durable::temporary_name(&target);
@@ -101,14 +103,7 @@ impl States {
         durable::clone_database(source, &temporary)?;
         durable::publish(&temporary, &target)?;
         let db = StateDb::open(&target, &self.memory)?;
-        let found = db.applied()?;
-        if found != *expected {
-            let why = format!(
-                "it should end at log entry {:?}, but it ends at {:?}",
-                expected.last, found.last
-            );
-            return Err(StoreError::damaged(target, why));
-        }
+        check(&db)?;
         durable::write_file(&pointer(&self.root), format!("{number}\n").as_bytes())?;
         let mut current = self.current.write();
         let (_, old) = std::mem::replace(&mut *current, (number, Arc::new(db)));

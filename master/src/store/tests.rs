@@ -93,12 +93,12 @@ fn installing_swaps_rows_and_keeps_old_views() {
     let copy = dir.path().join("copy");
     other.checkpoint(&copy).unwrap();
     assert!(matches!(
-        states.install(&copy, &applied(8)),
+        states.install(&copy, |db| applied(8).check(db)),
         Err(StoreError::Damaged { .. })
     ));
     assert_eq!(states.current().get(&[1]).unwrap().unwrap(), b"old");
 
-    states.install(&copy, &applied(9)).unwrap();
+    states.install(&copy, |db| applied(9).check(db)).unwrap();
     assert_eq!(states.current().get(&[1]).unwrap().unwrap(), b"new");
     let old_path = old.path().to_owned();
     drop(old);

@@ -90,7 +90,7 @@ fn write(db: &StateDb, log: &[(Command, Reply)], count: usize) {
         write.stage(batch.into_changes());
     }
     if !next.is_empty() {
-        write.store(&applied(index)).unwrap();
+        write.store(&applied(index).encode_for(db).unwrap()).unwrap();
     }
 }
 

@@ -65,7 +65,7 @@ proptest! {
                     prop_assert!(write.scan(&from, &to, limit).unwrap() == expected, "step {}", number);
                 }
                 Step::Store => {
-                    write.store(&applied(1)).unwrap();
+                    write.store(&applied(1).encode_for(&db).unwrap()).unwrap();
                     stored.clone_from(&staged);
                     let all = |rows: &dyn Rows| rows.scan(&[1], &[2], usize::MAX).unwrap();
                     prop_assert!(all(&db) == all(&stored), "step {}", number);

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
 
-use super::hash::state_hash;
-use super::memory::{Memory, MemoryLimits};
-use super::state_db::StateDb;
-use super::{StoreError, states};
-use crate::raft::log_chain::LogError;
-use crate::raft::log_scan;
+use super::log_chain::LogError;
+use super::log_scan;
 use crate::state::rows::RowsError;
+use crate::store::hash::state_hash;
+use crate::store::memory::{Memory, MemoryLimits};
+use crate::store::state_db::StateDb;
+use crate::store::{StoreError, states};
 
 /// What a verified directory contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub fn verify(
     mut row: impl FnMut(&[u8], &[u8]) -> Result<(), RowsError>,
     mut command: impl FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<Report, OfflineError> {
-    let log_path = dir.join(crate::raft::LOG_DIR);
+    let log_path = dir.join(super::LOG_DIR);
     let log = log_scan::open_read_only(&log_path)?;
     let (mut first, mut entries, mut commands) = (None, 0, 0);
     let mut undecodable = None;
@@ -102,7 +102,7 @@ pub fn verify(
     }
     drop(log);
 
-    let root = dir.join(crate::raft::STATE_DIR);
+    let root = dir.join(super::STATE_DIR);
     let missing = || {
         StoreError::damaged(
             root.join("CURRENT"),
