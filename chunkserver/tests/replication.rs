@@ -167,7 +167,7 @@ async fn who_has_carried_out_its_orders_asks_for_more_at_once() {
 
 /// A replica comes and goes on a server again and again, each time with a new number, while answers that were long
 /// under way repeat all that was ever ordered before, doubled and in any order: a replica that is wanted is never
-/// dropped by the order for an earlier one, and one that was dropped is not made anew (P5).
+/// dropped by the order for an earlier one, and one that was dropped is not recreated ("nothing deleted on doubt").
 #[tokio::test(flavor = "multi_thread")]
 async fn late_orders_neither_drop_what_is_wanted_nor_bring_back_what_is_not() {
     let numbers = if is_long() { 6 } else { 2 };

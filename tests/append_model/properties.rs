@@ -5,8 +5,8 @@ use stateright::Property;
 use super::masters::{ChunkRows, Order, Phase, Row};
 use super::words::{Append, Content, Message, RECORDS, Record, Server, State, Step, Told};
 
-pub(crate) const DURABLE: &str = "P1: what is in the file is on the disks of its set, two servers at least";
-pub(crate) const RIGHT: &str = "P2: what a reader saw is what was agreed, and stays the file's beginning";
+pub(crate) const DURABLE: &str = "durable when acknowledged: every byte of the file is on at least two disks";
+pub(crate) const RIGHT: &str = "never a wrong byte: the bytes that a reader saw remain a prefix of the file";
 pub(crate) const ONCE: &str = "exactly once: an acknowledged record is there once, where its writer was told";
 pub(crate) const HONEST: &str = "honest: what failed is not there";
 

@@ -169,7 +169,8 @@ fn refuses_one_copy(placement_wait: &str) -> Cluster {
     cluster
 }
 
-/// P1 forbids an acknowledgement with a single replica on disk when more were asked for: with one chunkserver of three
+/// "Durable when acknowledged" forbids an acknowledgement with a single replica if more were requested.
+/// With one chunkserver of three
 /// left an upload must wait and then fail with code 5, naming the servers passed over, and leave nothing. With
 /// `--replicas 1`, which says what it is, it succeeds.
 #[test]

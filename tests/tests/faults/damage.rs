@@ -1,4 +1,4 @@
-//! One flipped bit in each kind of file of one chunkserver: nobody is served a wrong byte (P2), and the damage is named.
+//! One flipped bit in each kind of file of one chunkserver: "never a wrong byte" holds, and the damage is reported.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
@@ -202,7 +202,7 @@ fn a_bit_in_the_log(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u
     cluster.verify().arg("masters").run().ok();
 }
 
-/// A bit in a master's Raft log, in the middle of what it has acknowledged (P1). Taken for the log's end, it would cut
+/// A bit in a master's Raft log, in the middle of what it has acknowledged. Taken for the log's end, it would cut
 /// off entries this master has promised to hold, and the next election could lose what a client was told is safe. The
 /// offline examination names it, and the master does not start as if nothing were missing.
 fn a_bit_in_a_masters_log(cluster: &mut Cluster, files: &[(String, Vec<u8>)]) {
@@ -222,7 +222,7 @@ fn a_bit_in_a_masters_log(cluster: &mut Cluster, files: &[(String, Vec<u8>)]) {
     assert_right(cluster, &files[..3]);
 }
 
-/// Bits flip on the way to and from one chunkserver, where TCP's checksum does not see them (P2): what is stored is
+/// Bits flip on the way to and from one chunkserver, where TCP's checksum does not see them: what is stored is
 /// right, what is read is right, and no replica is damaged. Nearly every chunk and every other read that goes there is
 /// hit: with two good servers that costs a replica, and is told, but no upload and no download. A payload passed on or
 /// stored before its CRC was compared would break it, and so would a writer that does not avoid such a server.

@@ -1,5 +1,5 @@
 //! Disks of a chunkserver that fail at single calls, or are not there: what they did not keep was never acknowledged,
-//! the rest serves on, and everybody is told the truth (P1, P2).
+//! the other disks keep serving, and the failure is reported ("durable when acknowledged", "never a wrong byte").
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 

@@ -1,4 +1,4 @@
-//! An order that was long under way finds another world than the one it was given in, and changes nothing there (P5).
+//! An order that arrives late, after the situation has changed, has no effect ("nothing deleted on doubt").
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 

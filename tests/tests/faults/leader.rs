@@ -1,4 +1,4 @@
-//! The leader dies, hangs, or is cut off while work goes on, and nobody notices (P3, P4).
+//! The leader dies, hangs, or is cut off while clients work, and no operation fails.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
@@ -26,7 +26,7 @@ fn leader_and_term(cluster: &Cluster) -> (String, u64) {
     (format!("m{}", status.answered_by), status.term)
 }
 
-/// P3: the leader is killed with SIGKILL while uploads, listings, reads, renames and removals run; each killed master
+/// The leader is killed with SIGKILL while uploads, listings, reads, renames and removals run; each killed master
 /// is restarted. No operation fails, every acknowledged file is whole, masters and replicas are clean. An ack before a
 /// majority has synced, a retry that runs twice or a leader that serves stale reads would break it.
 #[test]
@@ -75,7 +75,7 @@ fn every_master_can_be_restarted_in_turn() {
     cluster.assert_clean();
 }
 
-/// P3 with a leader that hangs: SIGSTOP for five seconds, then SIGCONT. Others lead meanwhile, and no operation fails.
+/// The leader hangs: SIGSTOP for five seconds, then SIGCONT. Others lead meanwhile, and no operation fails.
 /// When it wakes up it finds questions in its sockets that were asked while it slept: it must not answer them from
 /// its old state, because a directory made meanwhile would be missing. A lease judged by anything but elapsed time would
 /// break it.
@@ -132,7 +132,7 @@ fn a_leader_that_slept_does_not_answer_as_leader() {
     cluster.assert_clean();
 }
 
-/// P3 with a leader whose packets vanish in both directions without a word, so that connections to it stay open and
+/// The leader's packets vanish in both directions without a word, so that connections to it stay open and
 /// silent. Others lead, no operation fails, and after the network heals it follows. A client or chunkserver that waits
 /// for TCP to notice (minutes) would break it.
 #[test]

@@ -1,4 +1,4 @@
-//! Start means recover (P4), and what was acknowledged is there (P1), after everything died at once.
+//! After all processes died at the same time, a plain start recovers every write ("durable when acknowledged").
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
@@ -7,7 +7,7 @@ use gabion_tests::load::Load;
 use gabion_tests::{DEADLINE, Detect, MIB, content, damage, scaled, until};
 use std::io::Write as _;
 
-/// P1 and P4: every process is killed at once in mid-upload, then all are started, in any order, without a hand's
+/// Every process is killed at once in mid-upload, then all are started, in any order, without a hand's
 /// help. All that was acknowledged is there with the right bytes; what was not is whole or absent. An ack of anything
 /// that was only in memory would break it.
 #[test]

@@ -1,6 +1,6 @@
 //! A chunkserver is started with a directory that is not the one it had: empty, another server's, another cluster's. It costs no
-//! replica that is needed, and whoever started it is told (P4, P5, P6). An older replica of its own is in `inventory.rs`, a disk
-//! that is not mounted in `disks.rs`.
+//! replica that is needed, and the operator is told ("nothing deleted on doubt"). The suite `inventory` tests an
+//! older copy of its own directory, and `disks` a disk that is not mounted.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 

@@ -52,7 +52,7 @@ fn round_trip(cluster: &Cluster, seed: u64, len: u64, chunk_size: Option<&str>) 
     std::fs::remove_file(back).unwrap();
 }
 
-/// P2 for every size at which something begins or ends: nothing, one byte, one block, one chunk, each ± 1. A wrong
+/// "Never a wrong byte" at every boundary: nothing, one byte, one block, one chunk, each ± 1. A wrong
 /// rounding to blocks or chunks, a lost last byte or an empty file without extents would break it.
 #[test]
 fn every_size_comes_back_byte_for_byte() {

@@ -1,4 +1,4 @@
-//! What nobody can reach any more leaves the disks, by logged decisions; what somebody can still reach stays (P5).
+//! Unreachable data is deleted by logged decisions, and reachable data stays ("nothing deleted on doubt").
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 

@@ -1,5 +1,5 @@
 //! What a chunkserver holds is compared with what the masters know: what is missing is made anew, what nobody knows is kept
-//! for a while and then removed, and masters that lost their memory make nobody remove anything (P5).
+//! for a while and then removed, and masters with outdated metadata remove nothing ("nothing deleted on doubt").
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 

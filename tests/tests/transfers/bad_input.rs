@@ -1,4 +1,4 @@
-//! Bad input: each a clear error with the exit code of the one table, nothing lost, nothing half-written (P6).
+//! Bad input: each a clear error with the exit code of the one table, nothing lost, nothing half-written.
 //!
 //! Exit codes: 2 usage, 3 not found, 4 exists or precondition, 5 unavailable, 6 not authorised.
 
