@@ -207,6 +207,7 @@ impl Cluster {
     /// chunkserver alive in its eyes.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
+        let asked = Instant::now();
         let Some(status) = self.leader_status() else {
             return Some("no leader".to_owned());
         };
@@ -215,10 +216,12 @@ impl Cluster {
                 self.status_of(&node.name)
                     .is_some_and(|seen| seen.leader == status.leader)
             } else {
-                // Heard from by a leader that may be new, and in this life, not only just before its restart.
+                // The leader may be new, and the heartbeat must be from this process, not from the one before a restart. The
+                // age in the status is from some moment after `asked`, so it is compared with the process's age back then.
+                let process_age = node.process().age().saturating_sub(asked.elapsed());
                 let serves = |server: &ServerInfo| {
                     let age = server.beat_age_ms.map(Duration::from_millis);
-                    let is_recent = age.is_some_and(|age| age < node.process().age());
+                    let is_recent = age.is_some_and(|age| age < process_age);
                     server.health == Health::Alive && is_recent && server.load.disks_ok > 0
                 };
                 status

@@ -66,7 +66,7 @@ fn assert_whole_after_restart(cluster: &mut Cluster, files: &Files) {
 }
 
 fn load(cluster: &Cluster) -> Load {
-    let servers = cluster.status().servers;
+    let servers = cluster.fresh_status().servers;
     servers.into_iter().find(|server| server.name == VICTIM).unwrap().load
 }
 
