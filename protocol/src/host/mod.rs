@@ -6,6 +6,7 @@
 //! | `setup` | the settings files of a new cluster |
 //! | [`http_port`] | the default HTTP port of a server |
 //! | [`process`] | the start of every server: logging, limits, panics, signals |
+//! | `logging` | writes the log, and summarises repeated warnings |
 //! | [`service`] | readiness and watchdog messages for a service manager |
 //! | [`output`] | writes data to standard output, and notes to standard error |
 //! | [`mounts`] | detects a data directory whose disk is not mounted |
@@ -14,6 +15,7 @@
 
 pub mod config;
 pub mod http_port;
+mod logging;
 pub mod mounts;
 pub mod output;
 pub mod process;

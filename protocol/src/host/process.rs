@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+pub use super::logging::init_logging;
 use crate::error::ErrorCode;
 
 /// The exit code of a server that would fail in the same way if it were started again without any change.
@@ -17,20 +18,6 @@ pub fn exit_code(code: ErrorCode) -> u8 {
         ErrorCode::StaleDirectory | ErrorCode::WrongVersion | ErrorCode::Corrupt => NOT_AGAIN,
         other => other.exit_code(),
     }
-}
-
-/// Starts logging to stderr, filtered by `RUST_LOG` (`info` if it is not set). Standard output is for data.
-pub fn init_logging() {
-    let filter = tracing_subscriber::EnvFilter::try_from_default_env()
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error,s3s=off"));
-    // Fails only if logging is set up already, as in tests that start servers in one process.
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        // A failed write would be reported with `eprintln!`, which panics for the same reason.
-        .log_internal_errors(false)
-        .with_ansi(rustix::termios::isatty(std::io::stderr()))
-        .try_init();
 }
 
 /// Makes any panic abort the process: a server with a dead task would not keep its promises.
