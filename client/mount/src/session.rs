@@ -20,6 +20,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_client::EntryKind;
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
+use gabion_protocol::mounts::SOURCE_PREFIX;
 use nix::fcntl::OFlag;
 
 use crate::args::{Arguments, KernelFlag};
@@ -48,7 +49,7 @@ pub(crate) fn mount(
     let context = &filesystem.context;
     let mut config = Config::default();
     config.mount_options = vec![
-        MountOption::FSName(format!("gabion:{}", context.directory)),
+        MountOption::FSName(format!("{SOURCE_PREFIX}{}", context.directory)),
         // `MountOption::Subtype` reaches only fusermount3, which root does without.
         MountOption::CUSTOM("subtype=gabion".to_owned()),
         MountOption::DefaultPermissions,

@@ -1,4 +1,4 @@
-//! Detects a directory whose file system is listed in `/etc/fstab` but is not mounted.
+//! Reads the mount tables, mainly to detect a directory whose file system is listed in `/etc/fstab` but is not mounted.
 //!
 //! A server must not start empty in such a directory: whatever it stores there disappears beneath the mount point when the
 //! disk is mounted.
@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 
 /// The environment variable that names another file than `/etc/fstab`, as it does for `mount`.
 pub const FSTAB_VARIABLE: &str = "LIBMOUNT_FSTAB";
+
+/// The source of a Gabion mount in the mount table is this prefix and the mounted directory.
+pub const SOURCE_PREFIX: &str = "gabion:";
 
 /// What an operator should do about a [`MissingMount`].
 pub const MISSING_MOUNT_HELP: &str = "mount the disk and start the server again; if the directory is meant to be on the \
@@ -39,14 +42,20 @@ pub fn require_mounted(dir: &Path) -> Result<(), MissingMount> {
 
 fn check(dir: &Path, fstab: &[u8], mountinfo: &[u8]) -> Result<(), MissingMount> {
     let resolved = resolve(dir);
-    let mut listed = paths_in_column(fstab, 1)
+    let contains_dir = |(source, listed): &(PathBuf, PathBuf)| {
+        // The mount point may be a symlink. Only those of local disks are resolved, because a network mount can hang.
+        let is_disk = source.starts_with("/dev") || source.as_os_str().as_encoded_bytes().contains(&b'=');
+        dir.starts_with(listed) || resolved.starts_with(listed) || is_disk && resolved.starts_with(resolve(listed))
+    };
+    let mut listed = rows(fstab)
+        .filter_map(|row| Some((row.first()?.clone(), row.get(1)?.clone())))
         // A chroot does not list its own root as mounted.
-        .filter(|listed| listed.is_absolute() && listed.parent().is_some())
-        // Other entries are never resolved, because they may be network mounts that hang.
-        .filter(|listed| dir.starts_with(listed) || resolved.starts_with(listed));
+        .filter(|(_, listed)| listed.is_absolute() && listed.parent().is_some())
+        .filter(contains_dir)
+        .map(|(_, listed)| listed);
     let is_mounted = |listed: &Path| {
         let listed = resolve(listed);
-        paths_in_column(mountinfo, 4).any(|mounted| mounted == listed)
+        rows(mountinfo).any(|row| row.get(4) == Some(&listed))
     };
     match listed.find(|listed| !is_mounted(listed)) {
         None => Ok(()),
@@ -68,12 +77,32 @@ pub fn resolve(path: &Path) -> PathBuf {
     resolved.unwrap_or(path)
 }
 
-/// Returns the paths in one column of a mount table, and skips comments.
-fn paths_in_column(table: &[u8], column: usize) -> impl Iterator<Item = PathBuf> {
+/// If `dir` is in a Gabion mount, returns the path that it has in the mounted cluster. `dir` need not exist.
+#[must_use]
+pub fn path_in_gabion_mount(dir: &Path) -> Option<PathBuf> {
+    path_in_cluster(&resolve(dir), &std::fs::read("/proc/self/mountinfo").ok()?)
+}
+
+fn path_in_cluster(dir: &Path, mountinfo: &[u8]) -> Option<PathBuf> {
+    // Of several mounts at one point the last is visible, and that is the one that `max_by_key` returns.
+    let row = rows(mountinfo)
+        .filter(|row| row.get(4).is_some_and(|mount_point| dir.starts_with(mount_point)))
+        .max_by_key(|row| row[4].components().count())?;
+    // The type and the source follow a dash. The fourth field is the part of the source that a bind mount shows.
+    let source = row.iter().skip_while(|field| *field != Path::new("-")).nth(2)?;
+    let mounted = Path::new(source.to_str()?.strip_prefix(SOURCE_PREFIX)?);
+    let path = mounted
+        .join(row[3].strip_prefix("/").ok()?)
+        .join(dir.strip_prefix(&row[4]).ok()?);
+    Some(path.components().collect())
+}
+
+/// Returns the fields of each line of a mount table, and skips comments.
+fn rows(table: &[u8]) -> impl Iterator<Item = Vec<PathBuf>> {
     let lines = table.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    lines.filter(|line| !line.starts_with(b"#")).filter_map(move |line| {
-        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
-        fields.nth(column).map(unescape)
+    lines.filter(|line| !line.starts_with(b"#")).map(|line| {
+        let fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        fields.map(unescape).collect()
     })
 }
 
@@ -124,6 +153,41 @@ mod tests {
         }
         for dir in ["disk2/gabion", "disk 10", "old/gabion", ""] {
             assert_eq!(missing(dir, &mountinfo), None, "{dir}");
+        }
+    }
+
+    #[test]
+    fn a_mount_point_that_is_listed_through_a_symlink_is_checked() {
+        let base = tempfile::tempdir().unwrap();
+        let base = base.path().canonicalize().unwrap();
+        std::fs::create_dir(base.join("disk")).unwrap();
+        std::os::unix::fs::symlink("disk", base.join("link")).unwrap();
+        let fstab = format!("LABEL=a {}/link xfs defaults\n", base.display());
+        let mounted = format!("36 35 98:0 / {}/disk rw - xfs /dev/e rw\n", base.display());
+        let dir = base.join("disk/gabion");
+        assert!(check(&dir, fstab.as_bytes(), b"").is_err());
+        assert_eq!(check(&dir, fstab.as_bytes(), mounted.as_bytes()), Ok(()));
+    }
+
+    #[test]
+    fn a_local_path_is_translated_through_the_mount_that_shows_it() {
+        let mountinfo = b"1 0 8:1 / / rw - ext4 /dev/a rw\n\
+            2 1 0:9 / /mnt rw shared:1 - fuse.gabion gabion:/my\\040team rw\n\
+            3 2 8:2 / /mnt/disk rw - xfs /dev/b rw\n\
+            4 1 0:9 /sub /bound rw - fuse.gabion gabion:/ rw\n";
+        let cases = [
+            ("/mnt/a/b", Some("/my team/a/b")),
+            ("/mnt", Some("/my team")),
+            ("/bound/a", Some("/sub/a")),
+            ("/mnt/disk/a", None),
+            ("/mnt2", None),
+        ];
+        for (dir, expected) in cases {
+            assert_eq!(
+                path_in_cluster(Path::new(dir), mountinfo),
+                expected.map(PathBuf::from),
+                "{dir}"
+            );
         }
     }
 }

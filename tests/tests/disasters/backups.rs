@@ -7,7 +7,7 @@ use gabion_tests::cluster::Access;
 use gabion_tests::command::Tool;
 use gabion_tests::ledger::{Answer, Deed, Found};
 use gabion_tests::load::{Load, survey};
-use gabion_tests::{Cluster, DEADLINE, damage, skip, syscalls};
+use gabion_tests::{Cluster, DEADLINE, damage, mount, skip, syscalls};
 
 use super::{back_up, backups, copy, killing_strace, lose, plan, restore, upload};
 
@@ -210,4 +210,19 @@ fn only_usable_backups_count_as_kept_and_other_directories_are_refused() {
         let create = cluster.operator().args(["admin", "backup", "create"]).arg(directory);
         create.run().fails(2, &["something other than backups"]);
     }
+}
+
+#[test]
+fn a_backup_may_be_stored_in_a_mount_of_another_cluster_but_not_of_its_own() {
+    if !mount::is_possible(&[]) {
+        return;
+    }
+    let (cluster, other) = (plan().masters(1).start(), plan().masters(1).start());
+    let mount = mount::Mount::start(&cluster, &[]);
+    let directory = mount.path().join("backups/masters");
+    let create = |of: &Cluster| of.operator().args(["admin", "backup", "create"]).arg(&directory).run();
+    create(&cluster).fails(2, &["mount of the cluster that is being backed up"]);
+    assert_eq!(names(&mount.path()), BTreeSet::new());
+    create(&other).ok();
+    verify(&other, &directory).run().ok();
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use gabion_protocol::mounts::FSTAB_VARIABLE;
+use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{admin, assert_mentions, assert_readable, await_healthy, small_cluster, upload};
@@ -144,6 +145,13 @@ fn no_server_starts_empty_beneath_a_mount_point_of_fstab() {
             "{name} has written beneath the mount point"
         );
     }
+    let restore = Tool::new(&cluster.program("gabion-master")).env(FSTAB_VARIABLE, &fstab);
+    let restore = restore
+        .args(["restore", "--empty", "--apply", "--config"])
+        .arg(&cluster.node("m1").config)
+        .run();
+    restore.fails(2, &[&mount_point, "is not mounted"]);
+    assert!(!cluster.node("m1").dir.exists());
     let checked = server("c1").arg("--check-config").run().ok();
     assert!(checked.stderr.contains("is not mounted"), "{checked}");
 }

@@ -2,6 +2,8 @@
 
 mod writer;
 
+use std::path::Path;
+
 use futures_util::{StreamExt as _, stream};
 use gabion_client::StateExport;
 use gabion_client::terminal::{Failure, Format, text};
@@ -9,7 +11,7 @@ use gabion_protocol::health::checks::{MASTERS_BEHIND, RESTORE_OPEN};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::limits::BACKUP_PART_BYTES;
 use gabion_protocol::messages::master::Status;
-use gabion_protocol::{ErrorCode, MasterId};
+use gabion_protocol::{ErrorCode, FsPath, MasterId, mounts};
 use serde::Serialize;
 
 use self::writer::BackupWriter;
@@ -33,6 +35,7 @@ struct BackupRecord {
 
 pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result<(), Failure> {
     let status = context.operator.status().await?;
+    check_outside_cluster(context, &arguments.directory).await?;
     let writer = BackupWriter::open(&arguments.directory, status.cluster)?;
     if writer.last_master().is_some() {
         check_state_is_complete(context).await?;
@@ -53,6 +56,38 @@ pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result
         }
     }
     Err(failure)
+}
+
+/// Refuses a directory in a mount of this cluster, where the backup would be lost together with the masters.
+async fn check_outside_cluster(context: &Context, directory: &Path) -> Result<(), Failure> {
+    let existing = mounts::resolve(directory);
+    let existing = existing.ancestors().find(|path| path.is_dir()).unwrap_or(directory);
+    if mounts::path_in_gabion_mount(existing).is_none() {
+        return Ok(());
+    }
+    // The mount table does not name the cluster, and a mount of another cluster is a good place for backups. So this creates
+    // a directory with a random name, and looks for it here. If the mount refuses that, it will also refuse the backup.
+    let Ok(probe) = tempfile::Builder::new()
+        .prefix(".backup-")
+        .rand_bytes(16)
+        .tempdir_in(existing)
+    else {
+        return Ok(());
+    };
+    let path = mounts::path_in_gabion_mount(probe.path());
+    let Some(path) = path.and_then(|path| FsPath::parse(path.to_str()?).ok()) else {
+        return Ok(());
+    };
+    if context.find(&path).await?.is_none() {
+        return Ok(());
+    }
+    Err(Failure::usage(
+        format!(
+            "{} is in a mount of the cluster that is being backed up",
+            directory.display()
+        ),
+        "choose a directory outside this cluster, because its mounts cannot be read after the masters are lost",
+    ))
 }
 
 /// Refuses to add a state that is known to lack files. It would become the one that a restore takes, and push the good ones out.
