@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use gabion_protocol::health::checks::MASTERS_BEHIND;
 use gabion_protocol::messages::master::{Request, Response};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
@@ -278,6 +279,16 @@ impl<'a> PendingRequest<'a> {
         let endpoints = self.masters.fleet.lock().endpoints.clone();
         let refusals = || self.tried.iter().filter_map(|tried| tried.error.as_ref());
         if let Some(error) = refusals().find(|_| self.route.is_hopeless()) {
+            return self.with_tried(error.clone(), &endpoints);
+        }
+        // A leader with outdated metadata answers as if there were no leader, so that clients try other masters.
+        let is_behind = |error: &&WireError| {
+            error
+                .help
+                .as_ref()
+                .is_some_and(|help| help.contains(MASTERS_BEHIND.code))
+        };
+        if let Some(error) = refusals().find(is_behind) {
             return self.with_tried(error.clone(), &endpoints);
         }
         // What a master has said before it fell silent does not hold any more.

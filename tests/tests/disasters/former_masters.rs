@@ -140,7 +140,7 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
         .gabion()
         .args(["--wait", "2s", "mkdir", "/lost"])
         .run()
-        .fails(5, &["old copies"]);
+        .fails(5, &["old copies", "follow the advice for MASTERS_BEHIND"]);
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::health::checks::MASTERS_BEHIND;
 use gabion_protocol::health::{RecoveryFacts, describe_overruled};
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::messages::master::{Query, Request};
@@ -40,9 +41,10 @@ impl Master {
             return Ok(());
         }
         let error = WireError::new(ErrorCode::NoLeader, describe_overruled(own, theirs));
-        Err(error
-            .action(Action::Retry { after_ms: 100 })
-            .help("run `gabion admin health` for details"))
+        Err(error.action(Action::Retry { after_ms: 100 }).help(format!(
+            "run `gabion admin health --detail`, and follow the advice for {}",
+            MASTERS_BEHIND.code
+        )))
     }
 
     /// Returns what the health checks need to know about backups and restores.
