@@ -9,7 +9,7 @@ use gabion_tests::binaries::binary;
 use gabion_tests::cluster::Access;
 
 /// Cargo runs tests where their package is.
-const TOP: &str = "..";
+pub(super) const TOP: &str = "..";
 const SESSION: &str = "```console\n";
 
 /// The words of some output, without what differs each time: how long something took, and how fast it was.
@@ -151,7 +151,7 @@ fn every_setting_is_listed_with_its_default() {
 }
 
 /// The pages: those beside the first one, and all below `docs`.
-fn pages() -> Vec<PathBuf> {
+pub(super) fn pages() -> Vec<PathBuf> {
     let below = |directory: &str, depth: usize| {
         walkdir::WalkDir::new(Path::new(TOP).join(directory))
             .max_depth(depth)
