@@ -9,7 +9,18 @@ use super::manual::{TOP, pages};
 const FOLDERS: [&str; 6] = ["master", "chunkserver", "client", "protocol", "ops", "tests"];
 
 /// Names from other software, which the documentation may quote although the code does not use them.
-const FOREIGN: &[&str] = &[];
+const FOREIGN: &[&str] = &[
+    // Tests of pjdfstest.
+    "changes_timestamps",
+    "follow_symlink",
+    "subsecond",
+    "updates_link_parent",
+    "utime_omit",
+    "y2038",
+    // Settings of FUSE and of Kubernetes.
+    "user_allow_other",
+    "publishNotReadyAddresses",
+];
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
@@ -60,8 +71,9 @@ impl Sources {
             word.starts_with(char::is_alphabetic) && word.contains(char::is_lowercase) && (is_rust || has_joint)
         };
         let is_known = |word: &str| {
-            // The exporter adds a prefix and a suffix to the name of a metric, and `monitoring` checks those names.
-            self.words.contains(word) || FOREIGN.contains(&word) || word.starts_with("gabion_")
+            // The names of metrics and alerts are composed from parts. The suite `monitoring` checks those.
+            let is_composed = word.starts_with("gabion_") || word.starts_with("Gabion");
+            self.words.contains(word) || FOREIGN.contains(&word) || is_composed
         };
         words(span)
             .filter(is_identifier)
