@@ -79,7 +79,11 @@ fn clients_keep_only_clients_out() {
         }
         let refused = dial(address, &client, HANG_TIMEOUT).await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::Busy, "{}", refused.report());
-        assert!(refused.report().contains("3 of role client"), "{}", refused.report());
+        assert!(
+            refused.report().contains("limit of 3 client connections"),
+            "{}",
+            refused.report()
+        );
         // Without a proof nobody takes a chunkserver's seat.
         let mut forger = cluster.peer(Role::Chunkserver, "two").dialer;
         forger.key = client.key.clone();
