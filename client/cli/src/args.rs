@@ -335,7 +335,7 @@ pub(crate) struct Move {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Removed files and directories stay in the trash for a day by default (the setting cluster.trash),
+Removed files and directories stay in the trash for a day by default (the `cluster.trash` setting),
 and use disk space until then. `gabion trash list` shows them, and `gabion trash restore PATH`
 restores a file or a whole tree in one step.
 

@@ -31,7 +31,7 @@ pub(crate) async fn copy_all(context: &Context, copy: Copy) -> Result<(), Failur
 
 /// Returns a line that says what was copied, and for directories how fast.
 fn summary(copied: &TreeSize, took: Duration) -> String {
-    let mut line = tree_size::summary("copied", copied) + ", by reference";
+    let mut line = tree_size::summary("copied", copied) + ", without duplicating data";
     if copied.directories > 0 {
         let rate = copied.files as f64 / took.as_secs_f64().max(0.001);
         line += &format!(" in {} ({rate:.0} files/s)", text::span(took));
@@ -128,7 +128,7 @@ pub(crate) async fn concat(context: &Context, concat: Concat) -> Result<(), Fail
     let entry = copied.map_err(|error| advised(error, options.replace))?;
     let files = text::count(sources.len() as u64, "file");
     context.say(&format!(
-        "created {} from {files}, {}, by reference",
+        "created {} from {files}, {}, without duplicating data",
         text::printable(target.path.as_str()),
         text::size(entry.length)
     ));

@@ -29,7 +29,7 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
                 )
                 .advise(
                     ErrorCode::Exists,
-                    "use --parents to accept a directory that already exists",
+                    "use --parents if an existing directory should not be an error",
                 )
         })
     })
@@ -287,8 +287,8 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
     if path.is_root() {
         return Err(Failure::code(
             ErrorCode::InvalidArgument,
-            "cannot remove /: the root directory cannot be removed",
-            "remove its entries instead; `gabion list /` shows them",
+            "cannot remove /: it is the root directory",
+            "remove the files and directories in it instead; `gabion list /` shows them",
         ));
     }
     let for_good = |removed| Trashed {

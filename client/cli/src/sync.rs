@@ -172,7 +172,7 @@ async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) ->
         return Err(Failure::code(
             ErrorCode::NotEmpty,
             format!(
-                "cannot sync {}: it is empty or has no files except system files, so everything in {} would be removed",
+                "cannot sync {}: it contains no files other than system files, so everything in {} would be removed",
                 sync.source.display(),
                 sync.target.display()
             ),

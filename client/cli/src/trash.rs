@@ -86,7 +86,7 @@ pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failu
     print(list.printing.output, &listing, &records, || table(&page, &list, now_ms))?;
     if page.keep_ms == 0 {
         context.say(
-            "the trash is disabled on this cluster (cluster.trash is 0s), so removed files are deleted permanently",
+            "the trash is disabled on this cluster (`cluster.trash` is 0s), so removed files are deleted permanently",
         );
     }
     Ok(())

@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
     /// Let other users of this machine access the mount, subject to file permissions
     #[arg(long)]
     pub(crate) allow_other: bool,
-    /// How long to cache metadata; stat and open files may lag behind other machines by this much
+    /// How long to cache metadata; changes from other machines can take this long to appear
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) cache: Span,
     /// Memory limit for buffered writes and read-ahead

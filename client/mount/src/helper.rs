@@ -53,7 +53,7 @@ struct Call {
     /// Check the options, and mount nothing
     #[arg(short)]
     fake: bool,
-    /// Say what was mounted
+    /// Print what was mounted
     #[arg(short)]
     verbose: bool,
     /// Has no effect

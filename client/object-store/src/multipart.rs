@@ -31,7 +31,8 @@ impl GabionStore {
     fn uploads(&self) -> Result<FsPath> {
         let no_outside = || {
             convert::not_supported(
-                "multipart uploads store their parts next to the store's directory, so that directory cannot be /",
+                "a store rooted at / does not support multipart uploads, because their parts are kept outside the \
+                 store's root directory",
             )
         };
         let (above, name) = self.root.parent_and_name().ok_or_else(no_outside)?;

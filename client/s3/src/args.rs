@@ -57,7 +57,7 @@ pub(crate) struct Serve {
     /// Minimum size of each part of a multipart upload, except the last
     #[arg(long, value_name = "SIZE", default_value = "5MiB")]
     pub(crate) min_part_size: Size,
-    /// Print only the endpoint and no secret key; use this for services, whose output is logged
+    /// Print only the endpoint, without the secret key; use this if the output goes to a log
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }

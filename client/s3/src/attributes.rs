@@ -158,7 +158,7 @@ pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
             return Err(s3_error!(
                 InvalidTag,
                 "An object can have at most {TAGS_MAX} tags. Keys must be unique and have 1 to {TAG_NAME_CHARS_MAX} \
-                 printable characters, and values can have up to {TAG_VALUE_CHARS_MAX}."
+                 printable characters, and values can have up to {TAG_VALUE_CHARS_MAX} characters."
             ));
         }
     }

@@ -220,7 +220,7 @@ impl Verifier {
         {
             return Err(s3_error!(
                 InvalidRequest,
-                "Expected a {} checksum, not {}.",
+                "The checksum algorithm must be {}, not {}.",
                 first.name(),
                 other.name()
             ));

@@ -212,7 +212,7 @@ impl Operator {
             if silent >= SILENT_PROBES {
                 return Err(WireError::new(
                     ErrorCode::Timeout,
-                    "the chunkserver accepts requests but does not respond to them or to probes",
+                    "the chunkserver accepted the request, but responds neither to it nor to liveness checks",
                 ));
             }
         }

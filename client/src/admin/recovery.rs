@@ -108,8 +108,11 @@ impl Operator {
     /// [`ErrorCode::WrongVersion`] below feature level 3, [`ErrorCode::WrongRole`] without the key of an operator, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn record_backup(&self) -> Result<(), Error> {
-        self.request(Admin::Backup(BackupRequest::Record), "cannot record the backup")
-            .await
+        self.request(
+            Admin::Backup(BackupRequest::Record),
+            "cannot report the backup to the masters",
+        )
+        .await
     }
 
     /// Returns the state of the last restore; `None` if the cluster was never restored.

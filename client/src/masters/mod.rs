@@ -88,7 +88,7 @@ fn can_retry_elsewhere(code: ErrorCode) -> bool {
 /// Returns the error for a command that was refused because its session has expired.
 fn session_expired() -> WireError {
     WireError::new(ErrorCode::Fenced, "the session with the masters has expired")
-        .why("this client was idle, suspended or disconnected for longer than the masters' setting timing.session")
+        .why("this client was idle, suspended or disconnected for longer than the `timing.session` setting allows")
         .help("run the command again")
 }
 

@@ -292,7 +292,7 @@ impl<'a> Fetch<'a> {
                 ErrorCode::Missing
             };
             WireError::new(code, format!("{what}: chunk {} has no intact replica", extent.chunk))
-                .help("restart any stopped chunkserver that has a replica, or restore the file from another copy")
+                .help("restart any stopped chunkserver that has a replica, or restore the file from a backup")
         } else {
             WireError::new(
                 ErrorCode::Unreachable,

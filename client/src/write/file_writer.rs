@@ -405,7 +405,7 @@ impl FileWriter {
                 Some(batch) => upload
                     .log_seals(batch)
                     .await
-                    .context(|| "cannot record sealed chunks on the masters"),
+                    .context(|| "cannot report the completed chunks to the masters"),
                 None => Ok(()),
             },
             None => Ok(()),

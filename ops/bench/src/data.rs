@@ -98,7 +98,7 @@ impl<'a> Bench<'a> {
         let bytes = sizes.size.0;
         ensure!(
             bytes > 0 && bytes.is_multiple_of(PACKET_BYTES as u64),
-            "--size must be a multiple of 1 MiB, so that the relay's O_DIRECT writes are aligned"
+            "--size must be a multiple of 1 MiB, because the baseline uses aligned O_DIRECT writes"
         );
         ensure!(
             sizes.streams > 0 && sizes.rounds > 0,

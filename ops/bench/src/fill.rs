@@ -230,10 +230,10 @@ pub(crate) fn show(format: Format, filled: &Filled) -> String {
     let masters = Columns::of(&filled.masters)
         .words("master", |master| &master.node)
         .numbers("resident", |master| mib(master.resident_bytes))
-        .numbers("restarted", |master| mib(master.restarted_bytes))
+        .numbers("after restart", |master| mib(master.restarted_bytes))
         .numbers("disk", |master| mib(master.disk_bytes))
         .numbers("bytes per file", |master| per_file(master.disk_bytes))
-        .numbers("of it state", |master| match master.state_bytes {
+        .numbers("of which metadata", |master| match master.state_bytes {
             0 => "-".to_owned(),
             bytes => per_file(bytes),
         })

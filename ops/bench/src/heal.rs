@@ -82,7 +82,7 @@ pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &P
     let servers = client.operator().status().await?.servers.len();
     ensure!(
         servers > 3,
-        "this benchmark needs at least four chunkservers, so that the lost replicas can be re-replicated; try --local \
+        "this benchmark needs at least four chunkservers, so that it has a spare one to repair to; try --local \
          3x4"
     );
     let top = FsPath::parse(&format!("/gabion-bench/heal-{}", std::process::id()))?;
@@ -209,7 +209,7 @@ async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
     while !is_so().await? {
         ensure!(
             Instant::now() < deadline,
-            "timed out after 30 minutes waiting for the cluster to reach the next stage of the repair"
+            "the repair did not reach its next stage within 30 minutes"
         );
         tokio::time::sleep(LOOK).await;
     }
@@ -247,10 +247,10 @@ pub(crate) fn show(format: Format, healed: &RepairResult) -> String {
     let phases = Columns::of(&healed.phases)
         .words("healing", |phase| &phase.what)
         .rounded("MiB", 0, |phase| mib(phase.bytes))
-        .rounded("first replica after s", 1, |phase| phase.first_copy_seconds)
+        .rounded("start delay s", 1, |phase| phase.first_copy_seconds)
         .rounded("seconds", 1, |phase| phase.healing_seconds)
         .rounded("MiB/s", 0, |phase| phase.mib_per_second)
-        .rounded("of a plain copy", 2, |phase| phase.ratio)
+        .rounded("ratio to plain copy", 2, |phase| phase.ratio)
         .text();
     let plain = format!("plain copy, synced: {:.0} MiB/s\n", healed.copy_mib_per_second);
     format!("{phases}{plain}\n{}", beside::table(&healed.clients))

@@ -89,7 +89,7 @@ struct Arguments {
         global = true
     )]
     format: Format,
-    /// Run the benchmark on a temporary cluster in the current directory, with this many masters x chunkservers
+    /// Use a temporary cluster in the current directory; 3x4 means three masters and four chunkservers
     #[arg(long, value_name = "3x3", global = true)]
     local: Option<local::Shape>,
     /// The script that creates clusters and starts their nodes; outside a source checkout, gabion-local is used instead

@@ -51,7 +51,7 @@ pub(crate) async fn run(client: &Client, arguments: &Random) -> Result<Vec<Row>>
     let (range, size) = (arguments.range.0, arguments.size.0);
     ensure!(
         range > 0 && range <= 1 << 20 && size >= range && size.is_multiple_of(1 << 20),
-        "--range must be between 1 B and 1 MiB, and --size must be a multiple of 1 MiB that is at least as large"
+        "--range must be between 1 B and 1 MiB, and --size must be a non-zero multiple of 1 MiB"
     );
     ensure!(
         arguments.in_flight > 0 && arguments.count > 0 && arguments.rounds > 0,

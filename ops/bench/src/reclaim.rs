@@ -183,7 +183,7 @@ pub(crate) fn show(format: Format, reclaimed: &Reclaimed) -> String {
     }
     let steps = Columns::of(&reclaimed.steps)
         .words("reclaimed", |step| &step.what)
-        .rounded("from s on", 1, |step| step.after_seconds)
+        .rounded("start delay s", 1, |step| step.after_seconds)
         .rounded("seconds", 1, |step| step.seconds)
         .numbers("count", |step| step.count)
         .rounded("per second", 0, |step| step.per_second)

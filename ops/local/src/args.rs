@@ -113,7 +113,7 @@ pub(crate) enum Verb {
     Up,
     /// Stop all nodes, and keep their data
     Down,
-    /// Print the shell commands that configure the Gabion tools (with --s3, also S3 clients) to use the cluster
+    /// Print shell commands that point the Gabion tools at the cluster; add --s3 to include S3 clients
     #[command(after_help = ENV_HELP)]
     Env,
     /// Show which nodes are running, followed by the cluster's status

@@ -238,7 +238,7 @@ impl<'a> Node<'a> {
         let value = table.get(key).and_then(toml::Value::as_str);
         value
             .map(str::to_owned)
-            .ok_or_else(|| invalid(format!("the configuration of {} has no {key} setting", self.name)))
+            .ok_or_else(|| invalid(format!("the configuration of {} has no `{key}` setting", self.name)))
     }
 
     /// Returns the file among the arguments of [`Self::command`] that no other node has.

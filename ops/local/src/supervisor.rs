@@ -120,7 +120,7 @@ pub(crate) async fn run(node: &Node<'_>, restarts: bool) -> Result<(), Failure> 
         }
         record(node, &format!("died ({status}); restarting in {}", text::span(delay)));
         if tokio::time::timeout(delay, requests.next()).await.is_ok() {
-            break format!("died ({status}), and was stopped before it could restart");
+            break format!("died ({status}), and a stop was requested before it could be restarted");
         }
     };
     record(node, &last_event);

@@ -118,7 +118,7 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
             failures.iter().for_each(show::failure);
             return Err(Failure::code(
                 ErrorCode::NoQuorum,
-                format!("too few masters started for {cluster} to have a quorum"),
+                format!("{cluster} has no quorum, because too few masters started"),
                 "fix the errors shown above, and start the cluster again",
             ));
         }

@@ -129,7 +129,7 @@ enum Check {
     /// Check that all masters have the same metadata at the same log index
     #[command(after_help = MASTERS_HELP)]
     Masters,
-    /// Check the data directory of a stopped master or chunkserver against the checksums stored in it
+    /// Verify the checksums in the data directory of a stopped master or chunkserver
     #[command(after_help = OFFLINE_HELP)]
     Offline {
         /// The server's data directory

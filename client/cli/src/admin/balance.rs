@@ -101,7 +101,7 @@ impl PlanRecord {
         let is_uneven = is_uneven.into_iter().any(|off| off.abs() > self.threshold_percent);
         if self.more {
             notes.push(
-                "only some of the replicas were examined, so rebalancing would move more than is shown".to_owned(),
+                "this plan covers only some of the replicas; rebalancing would move more data than is shown".to_owned(),
             );
         }
         if !self.runs {
@@ -200,7 +200,7 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
 pub(crate) async fn stop(context: &Context, arguments: args::BalanceSwitch) -> Result<(), Failure> {
     let record = PlanRecord::new(&context.operator.balance_plan().await?);
     let moves = text::count(record.moving_copies, "move");
-    let what = format!("stop rebalancing until you start it again, and finish or cancel the {moves} in progress");
+    let what = format!("stop rebalancing until you start it again; this finishes or cancels the {moves} in progress");
     switch(context, (&what, false), arguments.apply, record.runs).await
 }
 

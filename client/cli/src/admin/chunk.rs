@@ -324,13 +324,14 @@ fn may_be_read(copy: &ReplicaReport) -> bool {
 /// Returns why there are not more replicas, and what to do about it.
 fn obstacle(report: &ChunkReport) -> &'static str {
     if !is_settled(report) {
-        return ": verification or repair is still in progress; check again later with `gabion admin chunk show`";
+        return ", and verification or repair is still in progress; check again later with `gabion admin chunk show`";
     }
     if !report.copies.iter().any(may_be_read) {
-        return ": none is readable; start the chunkservers that store the chunk (see `gabion admin server list`), or \
+        return ", and none is readable; start the chunkservers that store the chunk (see `gabion admin server \
+         list`), or \
                 delete its file";
     }
-    ": no other chunkserver is in service and has free space; add a chunkserver, or start any that are down"
+    ", because no other chunkserver in service has free space; add a chunkserver, or start any that are down"
 }
 
 #[cfg(test)]

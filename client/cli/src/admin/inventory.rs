@@ -127,12 +127,12 @@ pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Res
         return Err(Failure::code(
             ErrorCode::Conflict,
             format!("nothing to accept: the deletion of unknown replicas on {name} is not paused"),
-            "check which chunkservers are in the state `stopped` with `gabion admin inventory status`",
+            "run `gabion admin inventory status`; deletion is paused on the chunkservers that it shows as `stopped`",
         ));
     }
     context.say(&format!(
         "plan: delete the replicas on {name} that are unknown to the masters, after the time set by \
-         inventory.keep_unknown; so far, {} of its {} replicas have been found to be unknown",
+         `inventory.keep_unknown`; so far, {} of its {} replicas have been found to be unknown",
         server.unknown, server.copies
     ));
     if !arguments.apply {

@@ -84,7 +84,7 @@ fn http_address(address: &str, port: Option<NonZeroU16>) -> Option<String> {
 
 fn configuration(job: &str, token_file: Option<&Path>) -> Result<String, Failure> {
     let mut text = format!(
-        r#"# Written by `gabion admin monitoring`. Run Prometheus with this file, or copy both entries into your own.
+        r#"# Written by `gabion admin monitoring`. Use this file as is, or copy both entries into your prometheus.yml.
 rule_files:
   - "{job}-alerts.yml"
 scrape_configs:

@@ -54,7 +54,7 @@ fn doubts(status: &RestoreStatus) -> Vec<String> {
         names(&status.silent)
     );
     let comparing = format!(
-        "These chunkservers are still being compared with the restored metadata: {}.",
+        "The replicas on these chunkservers are still being compared with the restored metadata: {}.",
         names(&status.comparing)
     );
     let doubts = [(silent, &status.silent), (comparing, &status.comparing)].into_iter();
@@ -68,7 +68,7 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
     let mut status = last_restore(context).await?;
     if arguments.until_compared && !status.comparing.is_empty() {
         context.say(&format!(
-            "waiting until these chunkservers have been compared with the restored metadata: {}",
+            "waiting until the replicas on these chunkservers have been compared with the restored metadata: {}",
             names(&status.comparing)
         ));
         while !status.comparing.is_empty() {
@@ -168,7 +168,8 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
     });
     if status.is_open && status.unclaimed > 0 {
         lines.push(format!(
-            "The chunkservers hold {} of chunks that are unknown to the masters. To recover those files, run: gabion \
+            "The chunkservers hold {} of chunks that are unknown to the masters. To recover files from these chunks, \
+             run: gabion \
              admin salvage --to /salvaged",
             text::count(status.unclaimed, "replica")
         ));
@@ -197,7 +198,7 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
     }
     context.say(&format!(
         "plan: resume deleting unused chunks. Uploads that were in progress at the time of the backup will be deleted \
-         immediately, and {} of unknown chunks will be deleted after the time set by inventory.keep_unknown. You \
+         immediately, and {} of unknown chunks will be deleted after the time set by `inventory.keep_unknown`. You \
          cannot salvage them afterwards.",
         text::count(status.unclaimed, "replica")
     ));

@@ -44,8 +44,8 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
         return Ok(());
     }
     note(format_args!(
-        "the scrub has not started yet on {}; the leader keeps retrying, but a change of leader cancels the request. \
-         Check the chunkservers with `gabion admin status`",
+        "the scrub has not started yet on {}; the leader will keep retrying, unless another master becomes the leader \
+         first. Check the chunkservers with `gabion admin status`",
         names(&started.waiting)
     ));
     Err(Failure::Told { exit_code: PARTIAL })

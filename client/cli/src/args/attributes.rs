@@ -36,7 +36,7 @@ Examples:
   # Change only the group
   gabion chown :finance /reports/q3.pdf")]
 pub(crate) struct ChangeOwner {
-    /// New owner: USER, USER:GROUP or :GROUP. USER: also clears the group, and '' clears the owner
+    /// New owner, as USER, USER:GROUP or :GROUP. Write 'USER:' to also clear the group, or '' to clear the owner
     #[arg(value_name = "USER[:GROUP]", value_parser = ownership)]
     pub(crate) owner: Ownership,
     /// Files and directories to change
@@ -144,7 +144,7 @@ Examples:
   # Set a specific modification time
   gabion touch -d 2026-11-22T13:04:06Z /reports/q3.pdf")]
 pub(crate) struct Touch {
-    /// Files and directories to update; a missing file, or the missing target of a symlink, is created empty
+    /// Files and directories to update; if a file or a symlink's target does not exist, an empty file is created
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
     /// Accepted for compatibility with touch(1); the modification time is always changed

@@ -16,8 +16,8 @@ SRC is a local file, or - for standard input. PATH is a file on the cluster.
 
 Several clients can append to the same file at the same time. Their data is interleaved in pieces:
 each piece is a whole chunk, or the data that arrived on standard input within one second. Use
---exclusive to prevent that. Readers see appended data only once it is on the disks of all its
-replicas.
+--exclusive to prevent interleaving. Readers see appended data only after all replicas have been
+written to disk.
 
 If the command fails partway, it reports how much of SRC was appended and how to continue.
 
@@ -27,7 +27,7 @@ Examples:
   # Append a program's output, creating the file if necessary
   make 2>&1 | gabion append --create - /logs/build")]
 pub(crate) struct Append {
-    /// The local files, or - for standard input, followed by the file on the cluster
+    /// One or more local files (use - for standard input), then the file on the cluster
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<PathBuf>,
     /// Create the file if it does not exist; if PATH is a dangling symlink, create its target

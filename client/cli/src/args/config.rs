@@ -56,7 +56,7 @@ configuration until you reset it.
 Examples:
   # Wait ten minutes before treating an unresponsive chunkserver as lost
   gabion admin config set timing.lost 10m --apply
-  # Let repair copy more data from each chunkserver at a time
+  # Allow more repair data to be in flight from each chunkserver
   gabion admin config set repair.source 256MiB --apply
   # Keep removed files in the trash for a week
   gabion admin config set cluster.trash 7d --apply")]

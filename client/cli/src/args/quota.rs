@@ -46,9 +46,9 @@ pub(crate) struct QuotaSet {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The quotas of parent directories also apply, so the effective limit is the quota with the least
-left. The RESERVED column shows the amount set aside for writes in progress. It is released when the
-write ends, or when its client has been unresponsive for a minute.
+The quotas of parent directories also apply, and the one with the least remaining is the effective
+limit. The RESERVED column shows the amount set aside for writes in progress. A reservation is
+released when the write ends, or when its client has been unresponsive for a minute.
 
 Examples:
   # Show how much more a directory can store

@@ -12,8 +12,8 @@ pub(crate) enum Backup {
     /// Back up the masters' metadata to a local directory while the cluster runs
     #[command(after_help = "\
 A backup contains the namespace and the locations of chunks, but not the contents of files. Backups
-in the same directory share their database files, so only new ones are copied. To check a backup,
-run `gabion-verify backup DIR`.
+in the same directory share their database files, so each backup copies only the files that are new.
+To check a backup, run `gabion-verify backup DIR`.
 
 Examples:
   # Create a backup, and keep the newest 14
@@ -40,7 +40,7 @@ pub(crate) enum Restore {
 The command exits with code 7 if any file has missing chunks.
 
 Examples:
-  # Wait until all chunkservers have been compared, then show the result
+  # Wait until the replicas have been compared with the restored metadata, then show the result
   gabion admin restore status --until-compared
   # Save the list of affected files
   gabion admin restore status -o jsonl > missing.jsonl")]
@@ -69,7 +69,7 @@ Examples:
   # Finish the restore
   gabion admin restore finish --apply")]
 pub(crate) struct RestoreFinish {
-    /// Finish even if some chunkservers are down or have not been compared yet
+    /// Finish even if some chunkservers are down, or their replicas have not been compared with the metadata yet
     #[arg(long)]
     pub(crate) force: bool,
     /// Finish the restore; without this option, only show the plan

@@ -67,8 +67,8 @@ pub(crate) struct ServerDrain {
     /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
-    /// Wait until the chunkserver is empty. If you give a TIME, this only sets how long to keep retrying while the
-    /// cluster is unavailable
+    /// Wait until the chunkserver is empty. With a TIME, do not wait for the drain, but keep retrying for that long
+    /// while the cluster is unavailable
     // It replaces the common option of this name, whose meaning with a value is released.
     #[arg(long, value_name = "TIME")]
     wait: Option<Option<Span>>,

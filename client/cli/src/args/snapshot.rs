@@ -82,8 +82,8 @@ pub(crate) struct SnapshotRemove {
 Missing and modified files are restored one at a time, each atomically. If the command is
 interrupted, run it again. The current version of each modified file is moved to the trash.
 
-Entries that were added after the snapshot are kept. If such an entry is in the way of a restored
-one, or if you give --delete, it is moved to the trash.
+Entries that were added after the snapshot are kept. They are moved to the trash only if they are in
+the way of a restored entry, or if you give --delete.
 
 Examples:
   # Show what would be restored

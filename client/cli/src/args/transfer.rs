@@ -56,7 +56,7 @@ Examples:
   # Continue an interrupted upload
   gabion upload --resume disk.img /images/"))]
 pub(crate) struct Upload {
-    /// The local files, or - for standard input, followed by the destination on the cluster
+    /// One or more local files (use - for standard input), then the destination on the cluster
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<PathBuf>,
     /// Upload directories and their contents; devices and named pipes in them are reported and skipped
@@ -124,7 +124,7 @@ Examples:
   # Extract an archive without saving it first
   gabion download /backup.tar - | tar x"))]
 pub(crate) struct Download {
-    /// The files on the cluster, followed by the local destination, or - for standard output
+    /// One or more files on the cluster, then the local destination (use - for standard output)
     #[arg(value_name = "PATH", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<PathBuf>,
     /// Download directories and their contents
@@ -155,16 +155,17 @@ pub(crate) struct Download {
 #[derive(Debug, Args)]
 #[command(mut_arg("preserve", |preserve| preserve.short('p')))]
 #[command(after_help = with_patterns("\
-SRC and DST are directories. Write the one on the cluster as gabion:/path. The contents of SRC are
-copied directly into DST, not into a subdirectory of it.
+SRC and DST are directories. One of them must be on the cluster, and is written as gabion:/path. The
+contents of SRC are copied directly into DST, not into a subdirectory of it.
 
 Only files that differ in size or checksum are transferred. To compare them, the command reads the
-local file and gets the other checksum from the masters. When a file on the cluster is replaced, its
-old version does not go to the trash. Symlinks are copied as symlinks. Devices, pipes and excluded
-files are never transferred, compared or removed.
+local file and asks the masters for the remote file's checksum. When a file on the cluster is
+replaced, its old version does not go to the trash. Symlinks are copied as symlinks. Devices, pipes
+and excluded files are never transferred, compared or removed.
 
---delete moves entries on the cluster to the trash, but deletes local entries permanently. If any
-file could not be listed, compared or transferred, nothing is removed.", "\
+With --delete, entries that are not in SRC are removed from DST. On the cluster they go to the
+trash, but local entries are deleted permanently. If any file could not be listed, compared or
+transferred, nothing is removed.", "\
 Examples:
   # Upload new and changed files
   gabion sync photos gabion:/photos

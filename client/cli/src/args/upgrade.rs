@@ -21,7 +21,7 @@ Servers of the old and the new release work together, so you can upgrade them on
 the upgrade the cluster keeps its feature level, and you can roll any server back. When all masters
 and chunkservers run the new release, raise the level with `gabion admin upgrade finish`.
 
-A new cluster raises its level automatically, up to the limit in the setting cluster.level.
+A new cluster raises its level automatically, up to the limit in the `cluster.level` setting.
 
 Examples:
   # Check how far an upgrade has progressed
@@ -33,7 +33,7 @@ pub(crate) struct UpgradeStatus {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run this command with the `gabion` of the new release, follow its instructions, and repeat. The
+Run this command from the new release, follow the instructions that it prints, and repeat. The
 command itself changes nothing. It names the followers first, then the leader, then the
 chunkservers, and finally tells you to run `gabion admin upgrade finish`.
 

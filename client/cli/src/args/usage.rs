@@ -40,7 +40,8 @@ pub(crate) struct Usage {
 #[command(disable_help_flag = true)]
 #[command(after_help = "\
 The figures are raw disk space, so every replica counts. They come from each chunkserver's latest
-heartbeat and exclude its reserve. Chunkservers that are not sending heartbeats are not included.
+heartbeat and exclude the space that the chunkserver keeps in reserve. Chunkservers that are not
+sending heartbeats are not included.
 
 The space of deleted and replaced files is reclaimed within a minute, or within seconds if space is
 low. Until then it counts as used, and a separate line shows the amount.

@@ -84,7 +84,7 @@ fn leads_back(link: &FsPath, directory: &FsPath) -> Failure {
     Failure::code(
         ErrorCode::Conflict,
         format!(
-            "cannot follow the symlink {link}: it points to {directory}, which contains it, and would cause a loop"
+            "cannot follow the symlink {link}: it points to its own ancestor {directory}, which would cause a loop"
         ),
         "run the command without -L to copy symlinks instead of following them",
     )

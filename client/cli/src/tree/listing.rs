@@ -128,10 +128,10 @@ impl Listing {
         Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!(
-                "the pattern {pattern} does not match {name} in {source}, because patterns are relative to that \
+                "the pattern {pattern} does not match {name} in {source}, because patterns are relative to the source \
                  directory"
             ),
-            format!("write the pattern relative to the directory: /{name}"),
+            format!("leave the source directory's name out of the pattern, as in /{name}"),
         ))
     }
 

@@ -75,7 +75,7 @@ pub fn run(arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Fai
             failed => format!("{failed} cannot be restored"),
         };
         output::note(format_args!(
-            "verified {}: {verdict}",
+            "checked {}: {verdict}",
             text::count(backups.len() as u64, "backup")
         ));
     }

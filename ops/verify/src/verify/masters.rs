@@ -65,13 +65,13 @@ impl Answers {
         let total = self.masters.len() as u64;
         let index = self.index;
         match (self.equal, answered) {
-            (_, 0) => format!("no master reported its state at log index {index}"),
+            (_, 0) => format!("no master reported a hash of its metadata at log index {index}"),
             (true, _) => format!(
                 "{answered} of {} have the same state at log index {index}",
                 text::count(total, "master")
             ),
             (false, _) => format!(
-                "the masters' states DIFFER at log index {index}; stop writing to the cluster, and keep the data \
+                "the masters' metadata DIFFERS at log index {index}; stop writing to the cluster, and keep the data \
                  directories of all masters"
             ),
         }

@@ -91,12 +91,12 @@ impl Report {
         let damaged = self.damaged;
         let harmless = (self.findings.len() as u64 + self.findings_more).saturating_sub(damaged);
         let verdict = match (damaged, harmless) {
-            (0, 0) => "all good".to_owned(),
-            (0, harmless) => format!("no damage, {}", text::count(harmless, "harmless finding")),
-            (damaged, _) => format!("{damaged} DAMAGED"),
+            (0, 0) => "is intact".to_owned(),
+            (0, harmless) => format!("is intact, with {}", text::count(harmless, "harmless finding")),
+            (damaged, _) => format!("is DAMAGED, with {}", text::count(damaged, "problem")),
         };
         format!(
-            "verified the {} directory {}: {}: {verdict}",
+            "the {} directory {} {verdict} ({})",
             self.role,
             self.directory,
             facts.join(", ")
@@ -141,7 +141,7 @@ fn verify(directory: &Path) -> Result<Report, Failure> {
             "{} is not the data directory of a master or chunkserver",
             directory.display()
         ),
-        "pass the directory from a master's dir setting, or one of the directories from a chunkserver's dirs setting",
+        "pass the directory from a master's `dir` setting, or one from a chunkserver's `dirs` setting",
     ))
 }
 
@@ -280,10 +280,10 @@ mod tests {
         report.fact("rows", 7);
         assert_eq!(
             report.summary(),
-            "verified the master directory /srv/m1: entries 5, rows 7: all good"
+            "the master directory /srv/m1 is intact (entries 5, rows 7)"
         );
         report.damage("log", "entry 3 does not have its checksum");
-        assert!(report.summary().ends_with(": 1 DAMAGED"));
+        assert!(report.summary().contains(" is DAMAGED, with 1 problem ("));
         assert_eq!(
             report.table().to_string(),
             "PLACE  OBJECT  FOUND\nlog    -       entry 3 does not have its checksum\n"

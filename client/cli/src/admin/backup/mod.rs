@@ -86,7 +86,8 @@ async fn check_outside_cluster(context: &Context, directory: &Path) -> Result<()
             "{} is in a mount of the cluster that is being backed up",
             directory.display()
         ),
-        "choose a directory outside this cluster, because its mounts cannot be read after the masters are lost",
+        "choose a directory outside this cluster; if you lose the masters, you cannot read a backup that is stored in \
+         the cluster",
     ))
 }
 

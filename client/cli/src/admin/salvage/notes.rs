@@ -44,7 +44,7 @@ impl Note {
             ),
             Self::Guessed => (
                 "guessed",
-                "several chunks without hints could belong at the same position, so some may be misplaced",
+                "some chunks may be misplaced, because their positions were not recorded and had to be guessed",
             ),
             Self::Edited => (
                 "edited",
@@ -61,7 +61,7 @@ impl Note {
             ),
             Self::ReplicasDiffer => (
                 "replicas-differ",
-                "the replicas of a chunk differ, and the version that most of them have was used",
+                "the replicas of a chunk differ, so the majority version was used",
             ),
             Self::Superseded => ("superseded", "a newer file was written to the same path"),
         }
