@@ -181,8 +181,8 @@ impl Config {
         }
         match (&self.key_file, self.insecure) {
             (None, false) => {
-                let why = "is not set; issue a key with `gabion-master keys issue`, or set insecure = true to run \
-                           without a key on a loopback address";
+                let why = "is not set; issue a key with `gabion-master keys issue`, or set `insecure = true` to run \
+                    without a key on a loopback address";
                 return wrong("key_file", why);
             }
             (Some(_), true) => {
@@ -192,8 +192,8 @@ impl Config {
                 );
             }
             (None, true) if !is_loopback(&self.listen) => {
-                let why = "must be a loopback address when insecure = true; to listen on another address, remove \
-                           insecure and set key_file";
+                let why = "must be a loopback address when `insecure = true`; to listen on another address, remove \
+                    the `insecure` setting and set `key_file`";
                 return wrong("listen", why);
             }
             (None, true) | (Some(_), false) => {}
@@ -219,7 +219,7 @@ impl Config {
         names_loopback(self.address()).then(|| {
             format!(
                 "this chunkserver advertises the loopback address {}, but the master {remote} appears to be on \
-                 another machine; set advertise to this machine's host name and port, or clients on other machines \
+                 another machine; set `advertise` to this machine's host name and port, or clients on other machines \
                  will not be able to connect",
                 self.address()
             )
@@ -247,7 +247,7 @@ impl Config {
             let address = self.address();
             let why = format!(
                 "must not be the wildcard address {address:?}, because other machines cannot connect to it; set \
-                 advertise to this machine's host name and port"
+                 `advertise` to this machine's host name and port"
             );
             return wrong("advertise", why);
         }

@@ -71,7 +71,7 @@ impl Source for ChunkserverSource {
         scrape
             .gauge(
                 "gabion_chunkserver_write_memory_free_bytes",
-                "Unused bytes of the write_memory budget",
+                "Unused part of the write_memory budget, in bytes",
             )
             .is(self.pipeline.memory_left());
         scrape

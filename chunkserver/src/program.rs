@@ -21,7 +21,7 @@ Examples:
   gabion-chunkserver --config /etc/gabion/chunkserver.toml --check-config
   # Override one setting for this run
   gabion-chunkserver --config /etc/gabion/chunkserver.toml --set scrub_rate=16MiB
-  # With the chunkserver stopped, replace a lost disk with an empty directory that is listed in dirs
+  # With the chunkserver stopped, replace a lost disk with an empty directory that is listed in `dirs`
   gabion-chunkserver --config /etc/gabion/chunkserver.toml --adopt-disk /disk2/gabion";
 
 /// Run a Gabion chunkserver, which stores file data on this machine's disks
@@ -46,8 +46,8 @@ struct Arguments {
     #[arg(long)]
     probe: bool,
     /// Initialise the empty directory DIR as a new disk, even though one of this chunkserver's disks is missing, and
-    /// exit. DIR must be listed in dirs, and the chunkserver must be stopped. Use this only if the missing disk is
-    /// permanently lost; if it is just not mounted, mount it instead
+    /// exit. DIR must be listed in the `dirs` setting, and the chunkserver must be stopped. Use this only if the
+    /// missing disk is permanently lost; if it is just not mounted, mount it instead
     #[arg(long, value_name = "DIR")]
     adopt_disk: Option<PathBuf>,
 }

@@ -56,7 +56,7 @@ impl Server {
         let listener = TcpListener::bind(&config.listen).await.map_err(|error| {
             // The process that uses the port may be about to end.
             WireError::new(ErrorCode::Busy, format!("cannot listen on {}: {error}", config.listen))
-                .help("stop the process that is using the port, or change the listen setting")
+                .help("stop the process that is using the port, or change the `listen` setting")
         })?;
         let http = HttpPort::open(&config.http_settings()).await?;
         let options = StoreOptions {

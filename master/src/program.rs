@@ -43,7 +43,7 @@ Examples:
   gabion-master keys issue --root root.key --role client --id ann --out ann.key";
 
 const CLUSTER_EXAMPLES: &str = "\
-These commands only write local files. To install them on the machines, run the generated deploy.sh.
+These commands only write local files. To install those files on the machines, run the generated deploy.sh.
 
 Examples:
   gabion-master cluster new --out cluster --masters node1,node2,node3 --chunkservers node1,node2,node3
@@ -76,13 +76,15 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
-    /// The configuration file. Environment variables that start with GABION_MASTER_ override it, and so does --set.
+    /// The configuration file. Environment variables that start with GABION_MASTER_ override the file, and --set
+    /// overrides both.
     #[arg(long, env = config::FILE_VARIABLE)]
     config: Option<PathBuf>,
     /// Override a setting, for example timing.lost=30s. You can repeat this option.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
     set: Vec<Override>,
-    /// Check the configuration and the key, then exit. Warns about settings that the existing cluster ignores.
+    /// Check the configuration and the key file, then exit. If the cluster already exists, also warn about any setting
+    /// in the configuration that has no effect on it.
     #[arg(long)]
     check_config: bool,
     /// Print the effective configuration, then exit.
@@ -237,8 +239,8 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
                     .help("start this master with the release that the other masters run; its directory is unchanged")
             } else {
                 WireError::new(ErrorCode::Internal, message).help(
-                    "if the disk is healthy, restart this master; otherwise replace it with an empty one that has a \
-                     new id (see `gabion admin raft add --help`)",
+                    "if the disk is healthy, restart this master; otherwise replace it with a new master that has an \
+                     empty directory and a new id (see `gabion admin raft add --help`)",
                 )
             };
             Err(error.into())

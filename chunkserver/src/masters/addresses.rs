@@ -46,7 +46,7 @@ impl Masters {
     fn record_reachability(&self, failure: Option<String>) {
         let mut known = self.0.unreachable.lock();
         if let (None, Some(error)) = (&*known, &failure) {
-            let help = "open this chunkserver's port in the firewall, or correct its advertise setting";
+            let help = "open this chunkserver's port in the firewall, or correct its `advertise` setting";
             tracing::error!(error, help, "the leader cannot connect to this chunkserver");
         }
         *known = failure;

@@ -17,13 +17,12 @@ impl Masters {
         if leader.timeline() > known {
             tracing::info!(
                 timeline = %leader.timeline(),
-                "the masters were restored and are on a new timeline; registering again"
+                "the masters were restored; registering with them again"
             );
             self.register_at(address).await?;
         } else if leader.timeline() < known {
-            let message = format!(
-                "the master at {address} is outdated: it was replaced by the restore that started timeline {known}"
-            );
+            let message =
+                format!("the master at {address} is outdated: the cluster has since been restored and has new masters");
             let error = WireError::new(ErrorCode::Fenced, message).action(Action::GiveUp);
             return Err(
                 error.help("stop that master, and remove its address from this chunkserver's `masters` setting")
@@ -42,7 +41,8 @@ impl Masters {
             return Ok(());
         }
         let message = format!(
-            "cannot write chunk {chunk}: it was allocated by outdated masters, which a restore has since replaced"
+            "cannot write chunk {chunk}: it was allocated by the old masters, which were replaced when the cluster \
+             was restored"
         );
         Err(WireError::new(ErrorCode::BadToken, message)
             .help("configure the client with the addresses of the restored masters"))

@@ -158,7 +158,7 @@ fn fail_records(group: Vec<Record>, error: &WireError) {
         let answer = match position {
             0 => error.clone(),
             _ => unsettled(&format!(
-                "it was batched into another writer's chunk, and writing that chunk failed: {error}"
+                "it shared a chunk with another writer's records, and that chunk could not be written: {error}"
             )),
         };
         let _ = record.reply.send(Err(answer));

@@ -157,8 +157,8 @@ impl SuspectSource {
                     server,
                     replica: self.source.grant.replica,
                     what: format!(
-                        "the replica passes its own checksums ({length} bytes, checksum {crc:08x}), but does not \
-                         match the masters' metadata for this chunk"
+                        "the replica ({length} bytes, checksum {crc:08x}) matches the checksums stored with it, but \
+                         does not match the masters' metadata for this chunk"
                     ),
                 })
             }

@@ -223,9 +223,9 @@ impl Scrub {
                 if !masters_are_credible(self.differing, pass.mark().chunks) {
                     tracing::error!(
                         %chunk, what, differing = self.differing,
-                        "not quarantining replica: too many intact replicas differ from the masters' checksums, so \
-                         the masters may be running on outdated metadata; check which master is answering, and \
-                         whether its directory was restored from a copy"
+                        "not quarantining replica: too many otherwise intact replicas do not match the checksums \
+                         that the masters expect, which suggests that the masters' metadata is outdated; check \
+                         whether the masters were started from old copies of their directories"
                     );
                     return Ok(false);
                 }

@@ -210,12 +210,12 @@ impl DiskError {
             Self::Locked { .. } => (ErrorCode::Conflict, "stop the other process, or use another directory"),
             Self::WrongCluster { .. } => (
                 ErrorCode::WrongCluster,
-                "check the dirs setting and the key file; if the directory was only created by an earlier start with \
-                 the wrong key, empty it",
+                "check the `dirs` setting and the key file; if you started this chunkserver with the wrong key \
+                 earlier and the directory holds no data that you need, empty the directory",
             ),
             Self::Identity { .. } => (
                 ErrorCode::StaleDirectory,
-                "check the dirs setting; then restore the disk.id file, or use an empty directory instead",
+                "check the `dirs` setting; then restore the disk.id file, or use an empty directory instead",
             ),
             Self::NotMounted { .. } => (
                 ErrorCode::DiskFailed,
@@ -223,10 +223,14 @@ impl DiskError {
                  run `gabion-chunkserver --config FILE --adopt-disk DIRECTORY`, and start it again",
             ),
             Self::MissingMount(_) => (ErrorCode::DiskFailed, MISSING_MOUNT_HELP),
-            Self::SameDirectory { .. } => (ErrorCode::InvalidArgument, "remove one of them from the dirs setting"),
+            Self::SameDirectory { .. } => (
+                ErrorCode::InvalidArgument,
+                "remove one of the two directories from the \
+                `dirs` setting",
+            ),
             Self::Adopt { .. } => (
                 ErrorCode::InvalidArgument,
-                "pass an empty directory, spelled exactly as in the dirs setting, and make sure that the \
+                "pass an empty directory, spelled exactly as in the `dirs` setting, and make sure that the \
                  chunkserver's other disks are mounted",
             ),
             Self::Index { .. } | Self::Failed { .. } | Self::Timeout | Self::NoDisk | Self::Io { .. } => (

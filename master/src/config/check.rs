@@ -20,17 +20,17 @@ pub enum CheckError {
     Id,
     /// No key, and not said to run without one.
     #[error(
-        "key_file is not set: create a root key with `gabion-master keys new --out root.key`, or set insecure = true \
-         to run a test cluster on loopback addresses"
+        "key_file is not set: create a root key with `gabion-master keys new --out root.key`, or set `insecure = \
+         true` to run a test cluster on loopback addresses"
     )]
     NoKey,
     /// A key and `insecure` exclude each other.
-    #[error("key_file and insecure = true cannot be used together: remove one of them")]
+    #[error("`key_file` and `insecure = true` cannot be used together; remove one of the two settings")]
     KeyAndInsecure,
     /// Without a key only loopback is safe.
     #[error(
-        "{key} = {address:?} is not a loopback address: a master without a key may only listen on loopback; set \
-         key_file and remove insecure"
+        "{key} = {address:?} is not a loopback address, which is required when `insecure = true`; to use this \
+         address, remove the `insecure` setting and set `key_file`"
     )]
     InsecureAddress {
         /// Which setting.
@@ -68,8 +68,8 @@ pub enum CheckError {
     },
     /// The list does not name this master.
     #[error(
-        "the members list does not include this master (id = {id}): add it to the list, or set join = true if you are \
-         adding this master to a running cluster"
+        "the members list does not include this master (id = {id}): add it to the list, or set `join = true` if you \
+         are adding this master to a running cluster"
     )]
     NotMember {
         /// Its id.

@@ -15,8 +15,8 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminState, Health};
 
 /// Why an unconfirmed server gets no chunk with a single replica.
-const UNCONFIRMED: &str =
-    "started with empty directories: it cannot store single-replica files until you remove its previous server number";
+const UNCONFIRMED: &str = "started with empty directories, so it cannot store single-replica files until you \
+    remove its old entry with `gabion admin server remove`";
 
 /// A chunkserver as the planner sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]

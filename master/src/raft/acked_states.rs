@@ -64,9 +64,12 @@ impl AckedStates {
 /// acknowledged. Returns a description of what the directory lacks, or `None` if it lacks nothing.
 pub(crate) fn missing_state(known: &AckedState, voted: Option<CommittedLeader>, last: Option<LogId>) -> Option<String> {
     if let Some(known) = known.voted.filter(|known| Some(*known) > voted) {
-        let own = voted.map_or_else(|| "none".to_owned(), |own| format!("one from term {}", own.term));
+        let own = voted.map_or_else(
+            || "records no vote".to_owned(),
+            |own| format!("records only a vote in term {}", own.term),
+        );
         return Some(format!(
-            "this master voted in term {}, but the last vote in its directory is {own}",
+            "this master voted in term {}, but its directory {own}",
             known.term
         ));
     }

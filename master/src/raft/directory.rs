@@ -37,7 +37,7 @@ pub enum DirectoryError {
         pid: String,
     },
     /// It belongs to another master or to another cluster.
-    #[error("{path} belongs to {found}, but this process is {expected}; check the dir, key_file and id settings")]
+    #[error("{path} belongs to {found}, but this process is {expected}; check the `dir`, `key_file` and `id` settings")]
     NotOurs {
         /// The directory.
         path: PathBuf,
@@ -48,8 +48,8 @@ pub enum DirectoryError {
     },
     /// A part of it is missing.
     #[error(
-        "{path} is incomplete: {missing} is missing; replace this master with an empty one that has a new id (see \
-         `gabion admin raft add --help`)"
+        "{path} is incomplete: {missing} is missing; replace this master with a new one that has an empty directory \
+         and a new id (see `gabion admin raft add --help`)"
     )]
     Incomplete {
         /// The directory.

@@ -15,8 +15,8 @@ use super::types::LogId;
 pub enum LogError {
     /// RocksDB failed.
     #[error(
-        "cannot use the raft log in {path}: {source}; if the disk is healthy, replace this master with an empty one \
-         that has a new id (see `gabion admin raft add --help`)"
+        "cannot use the raft log in {path}: {source}; if the disk is healthy, replace this master with a new one \
+         that has an empty directory and a new id (see `gabion admin raft add --help`)"
     )]
     Database {
         /// The log's directory.
@@ -26,8 +26,8 @@ pub enum LogError {
     },
     /// A stored value does not decode.
     #[error(
-        "the raft log in {path} is damaged at {place}: {source}; replace this master with an empty one that has a new \
-         id (see `gabion admin raft add --help`)"
+        "the raft log in {path} is damaged at {place}: {source}; replace this master with a new one that has an \
+         empty directory and a new id (see `gabion admin raft add --help`)"
     )]
     Damaged {
         /// The log's directory.
@@ -39,8 +39,8 @@ pub enum LogError {
     },
     /// Entries are missing, or do not follow each other.
     #[error(
-        "the raft log in {path} has a gap: {why}; replace this master with an empty one that has a new id (see `gabion \
-         admin raft add --help`)"
+        "the raft log in {path} has a gap: {why}; replace this master with a new one that has an empty directory and \
+         a new id (see `gabion admin raft add --help`)"
     )]
     Hole {
         /// The log's directory.

@@ -207,8 +207,8 @@ pub enum StartError {
     Replaced(String),
     /// openraft does not accept what is on disk.
     #[error(
-        "raft cannot start from the data on disk: {0}; replace this master with an empty one that has a new id (see \
-         `gabion admin raft add --help`)"
+        "raft cannot start from the data on disk: {0}; replace this master with a new one that has an empty \
+         directory and a new id (see `gabion admin raft add --help`)"
     )]
     Raft(String),
 }
@@ -500,9 +500,9 @@ async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, membe
         if let Some(why) = links.refused.lock().clone() {
             return tracing::error!(
                 why,
-                "this master cannot rejoin the cluster, because its directory is empty or older than the other masters \
-                 expect; restart it with an empty directory, an unused id and join = true, then run `gabion admin raft \
-                 add`"
+                "this master cannot rejoin the cluster, because its directory is empty or older than the other \
+                 masters expect; restart it with an empty directory, an unused id and `join = true`, then run \
+                 `gabion admin raft add`"
             );
         }
         tokio::time::sleep(pause).await;

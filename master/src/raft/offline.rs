@@ -61,8 +61,8 @@ pub enum OfflineError {
     },
     /// Log and rows cannot belong together.
     #[error(
-        "the metadata is applied up to log entry {applied}, but the log starts at entry {first}, so the entries in \
-         between are lost"
+        "the metadata includes changes up to log entry {applied}, but the log starts at entry {first}, so the \
+         entries in between are lost"
     )]
     Gap {
         /// Index up to which the log is applied to the rows.

@@ -19,7 +19,7 @@ const REPLACED: &str = "a restore has replaced this master";
 
 /// What an operator should do about a replaced master.
 pub(crate) const REPLACED_HELP: &str = "leave the replaced master stopped; to reuse its machine, start it with an \
-    empty directory, an unused id and join = true, then run `gabion admin raft add`";
+    empty directory, an unused id and `join = true`, then run `gabion admin raft add`";
 
 /// Returns whether `text` says that a restore has replaced this master.
 pub(crate) fn says_replaced(text: &str) -> bool {
@@ -36,10 +36,10 @@ pub(super) fn check_vote(log: &LogStore, vote: &Vote) -> Result<(), WireError> {
     let theirs = Timeline::of_number(vote.leader_id.term);
     match own_timeline(log) {
         Some(own) if own != theirs => {
-            let message = format!("a master on timeline {own} cannot work with a master on timeline {theirs}");
+            let message = "a master from before a restore cannot work with a master from after it";
             let error = WireError::new(ErrorCode::StaleDirectory, message);
             Err(error
-                .why("the cluster was restored, which replaced the master on the older timeline")
+                .why("restoring a cluster replaces all of its previous masters")
                 .help(REPLACED_HELP))
         }
         _ => Ok(()),
@@ -49,8 +49,7 @@ pub(super) fn check_vote(log: &LogStore, vote: &Vote) -> Result<(), WireError> {
 /// Returns the reason to stop if this master has met a peer of a later timeline.
 pub(super) fn reason(links: &PeerConnections, log: &LogStore) -> Option<String> {
     let (timeline, peer) = (*links.newest_timeline.borrow())?;
-    (timeline > own_timeline(log)?)
-        .then(|| format!("{REPLACED}: master {peer} belongs to the newer timeline {timeline}"))
+    (timeline > own_timeline(log)?).then(|| format!("{REPLACED}: master {peer} belongs to the restored cluster"))
 }
 
 /// Waits until this master meets a peer of a later timeline, and returns the reason to stop.

@@ -52,8 +52,8 @@ pub(crate) async fn check(
             }
             Err(error) if error.code == ErrorCode::StaleDirectory => None,
             Err(error) => {
-                tracing::debug!(peer = id, %error, "cannot ask another master which votes and log entries this master \
-                    has acknowledged");
+                tracing::debug!(peer = id, %error, "cannot check with another master whether this master's directory \
+                    is up to date");
                 None
             }
         }

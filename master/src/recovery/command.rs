@@ -29,8 +29,8 @@ use crate::store::memory::{Memory, MemoryLimits};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
-Stop all masters first, and run the command as the user that the master runs as. Without --apply, it checks the source and shows
-what it would do. The current contents of the master's directory are kept in a subdirectory.
+Stop all masters first, and run the command as the user that the master runs as. Without --apply, the command only
+checks the source and shows what it would do. The current contents of the master's directory are kept in a subdirectory.
 
 Examples:
   gabion-master restore --config master.toml --from /var/lib/gabion-master --apply
@@ -56,8 +56,9 @@ pub(crate) struct RestoreArguments {
     /// Start with an empty namespace. Use this if no master and no backup is left, then salvage the files.
     #[arg(long, conflicts_with = "from")]
     empty: bool,
-    /// Start a timeline with a number higher than N. You only need this if a wrong clock causes `gabion admin health`
-    /// to report MASTERS_BEHIND after a restore.
+    /// Give this restore a timeline number higher than N. Timeline numbers come from the clock, and tell the
+    /// chunkservers which restore is the newest. You only need this option if a clock was wrong: take N from the
+    /// warning of an earlier restore, or from the MASTERS_BEHIND finding in `gabion admin health`.
     #[arg(long, value_name = "N")]
     after_timeline: Option<u32>,
     /// Restore even if a process is listening on another master's address.
@@ -108,11 +109,11 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         .is_some_and(|target| target.is_of_another_cluster(cluster))
     {
         let message = format!(
-            "{} belongs to a master of another cluster, which does not match the root key",
+            "{} belongs to a master of another cluster, not to the cluster that the root key was created for",
             config.dir.display()
         );
         let error = WireError::new(ErrorCode::WrongCluster, message);
-        return Err(error.help("check the dir and key_file settings").into());
+        return Err(error.help("check the `dir` and `key_file` settings").into());
     }
     if !arguments.force {
         check_others_are_stopped(config, &source)?;
@@ -126,8 +127,10 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let timeline = after.next_at(wall_ms());
     if timeline == after.next_at(0) {
         output::note(format_args!(
-            "Warning: this machine's clock is behind timeline {after}. If the clock is wrong, correct it. Otherwise, \
-             pass --after-timeline {timeline} to any later restore on another machine."
+            "Warning: this machine's clock may be wrong. Each restore gets a timeline number, which is normally \
+             taken from the clock and must be higher than the previous one ({after}), but the clock gives a number \
+             that is too low. If the clock is wrong, correct it. Otherwise, pass --after-timeline {timeline} if you \
+             later restore this cluster on another machine."
         ));
     }
     let aside = format!("before-restore-{timeline}");
@@ -152,8 +155,8 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         std::thread::sleep(Duration::from_millis(50));
     }
     output::note(format_args!(
-        "Restored {} ({}) on timeline {timeline}.\nNext, start this master and all chunkservers, and run: gabion admin \
-         restore status --until-compared",
+        "Restored {} ({}).\nNext, start this master and all chunkservers, and run: gabion admin restore status \
+         --until-compared",
         count(total.files, "file"),
         size(total.bytes),
     ));
@@ -232,8 +235,8 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
                 "Backup {number} is intact. It was created at {time}, at log index {}.",
                 manifest.source.index
             ),
-            "All later changes are lost. You will have to salvage files that were written since then, and files that \
-             were deleted since then will be listed as missing."
+            "All changes made after the backup are lost. Files that were written after it must be salvaged. Files \
+             that were deleted after it will be listed as missing."
                 .to_owned(),
         ],
         Kind::Survivor { survivor, end, .. } => {
@@ -243,10 +246,13 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
             let risk = match end.leader {
                 _ if !survivor.has_log() => "Its log is missing, so all changes after that time are lost.",
                 Some(leader) if Some(leader) == survivor.id => {
-                    "It was the leader, so it can only be missing its very last changes, and any changes made under a \
-                     later leader."
+                    "This master was the leader. At most, it lacks the last few changes before it stopped, and any \
+                     changes that were made after another master became the leader."
                 }
-                _ => "It was not the leader. Any changes that the other masters acknowledged after that time are lost.",
+                _ => {
+                    "This master was not the leader. Any changes that the other masters acknowledged after that \
+                    time are lost."
+                }
             };
             vec![
                 format!(
@@ -295,7 +301,7 @@ fn begin_timeline(
     let (restored_ms, level) = (wall_ms(), read::level(staged.rows())?.max(LEVEL_RECOVERY));
     let event = note(
         "RESTORED",
-        &format!("m{} was restored and started timeline {timeline}", config.id),
+        &format!("the cluster's metadata was restored on m{}", config.id),
         restored_ms,
     );
     let commands = [

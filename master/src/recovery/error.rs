@@ -18,7 +18,8 @@ impl From<StartError> for Failed {
         // The advice for a running cluster does not apply here.
         let text = error.to_string().replace("if the disk is healthy, ", "");
         let text = text.replace(
-            "; replace this master with an empty one that has a new id (see `gabion admin raft add --help`)",
+            "; replace this master with a new one that has an empty directory and a new id (see `gabion admin raft \
+             add --help`)",
             "",
         );
         let (code, help) = match &error {

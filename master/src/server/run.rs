@@ -86,7 +86,7 @@ impl StartError {
             Self::Mount(_) => error(ErrorCode::DiskFailed).help(MISSING_MOUNT_HELP),
             Self::Http(error) => error.clone(),
             Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
-                .why("the disk is full, and the master's reserve is used up")
+                .why("the disk is full, and the space that the master had reserved for emergencies is used up")
                 .help(
                     "free up space on the disk, or move the master's directory to a larger disk while the master is \
                      stopped",

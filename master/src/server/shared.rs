@@ -370,7 +370,9 @@ impl From<RowsError> for WireError {
             tracing::error!(%error, "cannot read the metadata");
         }
         let message = format!("this master cannot read its metadata: {error}");
-        Self::new(ErrorCode::DiskFailed, message)
-            .help("replace this master with an empty one that has a new id (see `gabion admin raft add --help`)")
+        Self::new(ErrorCode::DiskFailed, message).help(
+            "replace this master with a new one that has an empty directory and a new id (see `gabion admin raft \
+                 add --help`)",
+        )
     }
 }

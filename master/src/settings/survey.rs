@@ -58,8 +58,8 @@ impl Survey {
             .filter(|(_, error)| is_asked(error))
             .map(|(id, error)| {
                 format!(
-                    "the configuration of m{id} contradicts a value that was set with gabion admin config: {error}; \
-                 set both values with that command, or correct the configuration"
+                    "the configuration of m{id} contradicts a value that was set with `gabion admin config`: \
+                     {error}; set both of the conflicting settings with that command, or correct the configuration"
                 )
             });
         SettingList {
@@ -139,7 +139,7 @@ impl Survey {
                     "the value conflicts with the configuration of m{id}, which applies whenever that master is the \
                      leader"
                 ))
-                .help("first set the other setting for the whole cluster, with gabion admin config set"),
+                .help("first change the conflicting setting for the whole cluster with `gabion admin config set`"),
         })
     }
 
@@ -179,7 +179,7 @@ impl Survey {
         let advice = match kind {
             Kind::Fixed(_) if key == "cluster.level" && !self.cluster.is_used => return None,
             Kind::Fixed(why) => format!(". {why}; remove the setting from the configuration"),
-            Kind::Stored(_) => format!(". To change that, run: gabion admin config set {key} VALUE"),
+            Kind::Stored(_) => format!(". To change the cluster's value, run: gabion admin config set {key} VALUE"),
             Kind::Online if is_set => {
                 format!(
                     ", which an operator has set. To use the configured value again, run: gabion admin config reset \

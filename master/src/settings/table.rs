@@ -36,19 +36,19 @@ const fn setting(key: &'static str, kind: Kind) -> Setting {
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
     setting("cluster.replicas", Stored(
-        "A change applies to new files only. Mounts, gateways and other programs that are already running use the previous \
-         number for small files until you restart them",
+        "A change applies to new files only. Mounts, gateways and other programs that are already running keep using \
+         the previous replica count for small files until you restart them",
     )),
     setting("cluster.chunk_size", Stored("A change applies to new files only")),
     setting("cluster.trash", Stored(
-        "A change applies only to files that are deleted afterwards, and 0s makes deletions permanent. Entries that \
-         are already in the trash keep their expiry time",
+        "A change applies only to files that are deleted afterwards. A value of 0s makes deletions permanent. \
+         Entries that are already in the trash keep their expiry time",
     )),
     setting("cluster.level", Fixed("The feature level can only be raised, with `gabion admin upgrade finish`")),
     setting("timing.suspect", Online),
     setting("timing.lost", Online),
-    setting("timing.token", Fixed("Deleted data is kept until its tokens expire, so all tokens must have the same \
-        lifetime")),
+    setting("timing.token", Fixed("Deleted data is kept until all tokens for it have expired, and that time can \
+        only be calculated if the token lifetime never changes")),
     setting("timing.upload_lease", Fixed("Uploads in progress rely on the lease period that they started with")),
     setting("timing.session", Fixed("If the session lifetime changed, a retried command could run twice")),
     setting("timing.placement_wait", Online),

@@ -47,8 +47,8 @@ pub enum StoreError {
     },
     /// The content is not what was written.
     #[error(
-        "{path} is damaged: {why}; replace this master with an empty one that has a new id (see `gabion admin raft add \
-         --help`)"
+        "{path} is damaged: {why}; replace this master with a new one that has an empty directory and a new id (see \
+         `gabion admin raft add --help`)"
     )]
     Damaged {
         /// The damaged file or directory.

@@ -59,10 +59,10 @@ checks! {
         "Most chunkservers have seen a newer leader than these masters know about.",
         "The masters are running on outdated metadata. Either they were started on old copies of their directories, \
          or a restore has replaced them. They refuse all changes, and nothing is deleted.",
-        "Stop these masters, and start the ones that have the newest directories. If those directories are lost, run \
-         `gabion-master restore` on one of the old copies. If this finding appears right after a restore, a clock \
-         was wrong: restore again, and pass the timeline shown in the finding to `--after-timeline`. See \
-         docs/disaster-recovery.md for the steps.";
+        "Stop these masters, and start the masters that have the newest directories. If those directories are lost, \
+         run `gabion-master restore` on one of the old copies. If this finding appears right after a restore, a \
+         wrong clock made that restore look older than an earlier one. Restore again with `--after-timeline`, and \
+         pass the timeline number that the finding shows. See docs/disaster-recovery.md for the steps.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
         "A chunk has no good replica, or its only good replicas are on lost chunkservers.",
         "Parts of some files cannot be read.",
@@ -90,7 +90,8 @@ checks! {
         "Uploads fail. You can still read and remove files.",
         "Remove files and snapshots and then empty the trash, or add disks or chunkservers.";
     TOO_FEW_SERVERS: Error, exit 5, grace 5,
-        "Too few chunkservers are alive and in service. A write needs two, or one if the default is a single replica.",
+        "Too few chunkservers are alive and in service. A write needs two chunkservers, or one if the default \
+         replica count is 1.",
         "Uploads fail.",
         "Start or add chunkservers, cancel a drain, or take a chunkserver out of maintenance.";
     MASTER_REFUSED: Error, exit 5, grace 0,
@@ -102,7 +103,8 @@ checks! {
     ADDRESS_UNREACHABLE: Error, exit 5, grace 0,
         "A chunkserver or master is running, but the leader cannot connect to the address that it advertises to \
          clients.",
-        "Clients cannot reach one of the servers. An unreachable chunkserver gets new chunks only as a last resort.",
+        "Clients probably cannot reach that server either. An unreachable chunkserver gets new chunks only as a last \
+         resort.",
         "Open the port in the firewall, or correct the advertised address.";
     SERVER_REFUSED: Warning, exit EXIT_WARNING, grace 0,
         "The masters refuse to register a chunkserver, because it is a clone of a running one, its name is already \
@@ -116,7 +118,7 @@ checks! {
         "Add the master with `gabion admin raft add`, or stop it.";
     MASTER_DOWN: Warning, exit EXIT_WARNING, grace 30,
         "A master is not responding.",
-        "The cluster needs a majority of its masters. If it has three, it cannot tolerate another failure.",
+        "The cluster needs a majority of its masters. A cluster of three masters cannot tolerate another failure.",
         "Start the master. If its directory is lost and the cluster still has a leader, replace the master by \
          running `gabion admin raft add` with `--replaces`.";
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
@@ -132,8 +134,8 @@ checks! {
     DISK_SHARED: Warning, exit EXIT_WARNING, grace 0,
         "Several of a chunkserver's directories are on the same file system.",
         "A disk may not be mounted where you expect it. The space on the shared file system is counted only once.",
-        "Mount the missing disk, or drain one of the directories. If the sharing is intended, set \
-         `allow_shared_disks = true`.";
+        "Mount the missing disk, or drain one of the directories. If the directories are meant to share a file \
+         system, set `allow_shared_disks = true`.";
     CHUNKS_LAST_REPLICA: Warning, exit EXIT_WARNING, grace 60,
         "A chunk that should have several replicas has only one left.",
         "One more failure could cause data loss. These chunks are repaired first.",
@@ -158,8 +160,9 @@ checks! {
          created.",
         "Free up space on the disk that holds the master's directory.";
     SPACE_LOW: Warning, exit EXIT_WARNING, grace 0,
-        "Free space is below `health.free_percent`, the cluster will be full in less than 7 days at last week's \
-         growth rate, or new chunks get too few replicas because chunkservers are full.",
+        "Space is running low in one of three ways: free space is below `health.free_percent`; the cluster will be \
+         full in less than 7 days at last week's growth rate; or new chunks get too few replicas because \
+         chunkservers are full.",
         "If space runs out, repairs will fail first, and then uploads.",
         "Add disks or chunkservers, or remove files and snapshots and then empty the trash.";
     INVENTORY_STOPPED: Warning, exit EXIT_WARNING, grace 0,

@@ -48,7 +48,10 @@ impl RecoveryFacts {
 pub fn describe_overruled(own: u64, theirs: u64) -> String {
     let timeline = Timeline::of_number(theirs);
     if timeline > Timeline::of_number(own) {
-        format!("a restore has replaced these masters: the chunkservers follow the masters of timeline {timeline}")
+        format!(
+            "a restore has replaced these masters, and the chunkservers follow the restored masters (that restore's \
+             timeline number, for `--after-timeline`, is {timeline})"
+        )
     } else {
         format!(
             "the masters are running on old copies of their directories: they are in Raft term {own}, but the \

@@ -536,8 +536,8 @@ fn switched_off(overview: &Overview, observations: &Observations) -> Option<Find
     }
     for (name, number) in &observations.retired {
         let what = format!(
-            "the former {name} (number {number}) is not removed yet; check that the disks of {name} are mounted \
-             before you remove it"
+            "the former {name} (number {number}) is not removed yet; check that the disks of the current {name} are \
+             mounted before you remove number {number}"
         );
         all.push((what, "admin server list"));
     }

@@ -93,7 +93,8 @@ fn read_wait(socket: &TcpStream) -> io::Result<Wait> {
     let mut answer = [0; 512];
     // The kernel has answered by the time that the question is sent.
     let (length, _) = rustix::net::recv(&kernel, &mut answer[..], RecvFlags::DONTWAIT)?;
-    understand(&answer[..length]).ok_or_else(|| io::Error::other("the kernel does not know the socket"))
+    understand(&answer[..length])
+        .ok_or_else(|| io::Error::other("the kernel returned no diagnostic information for the socket"))
 }
 
 /// `struct nlmsghdr` and `struct inet_diag_req_v2` for the one socket between these addresses.

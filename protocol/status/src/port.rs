@@ -52,13 +52,14 @@ impl HttpPort {
         let Some(address) = settings.address() else {
             return Ok(port);
         };
-        let help = "set http to an address with a free port on this machine, or to \"\" to disable the HTTP port";
+        let help = "set `http` to an address with a free port on this machine, or to \"\" to disable the HTTP port";
         match TcpListener::bind(&address).await {
             Ok(listener) => {
                 tracing::info!("serving the status page and metrics at http://{address}/");
                 if !is_loopback(&address) {
                     tracing::warn!(
-                        "the HTTP port is not encrypted, so anyone who can watch the network can read its token"
+                        "the HTTP port is not encrypted, so anyone who can watch the network can read the access \
+                         token"
                     );
                 }
                 let accepting = accept_all(listener, Arc::clone(&port.site), port.tasks.clone());
@@ -69,7 +70,7 @@ impl HttpPort {
                                                  metrics; {help}");
             }
             Err(error) => {
-                let message = format!("cannot listen on {address} (setting http): {error}");
+                let message = format!("cannot listen on {address} (the `http` setting): {error}");
                 return Err(WireError::new(ErrorCode::Busy, message).help(help));
             }
         }

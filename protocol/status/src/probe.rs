@@ -33,7 +33,7 @@ fn readiness(settings: &HttpSettings<'_>) -> Result<String, WireError> {
     let name = &settings.name;
     let address = settings.address().ok_or_else(|| {
         WireError::new(ErrorCode::InvalidArgument, format!("{name} has no HTTP port"))
-            .help("to use --probe, set http to an address such as \"127.0.0.1:7051\"")
+            .help("to use --probe, set `http` to an address such as \"127.0.0.1:7051\"")
     })?;
     let silent = |why: &dyn std::fmt::Display| {
         WireError::new(

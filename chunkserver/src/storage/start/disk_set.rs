@@ -112,7 +112,7 @@ pub(super) fn merge_identities(
         }
         if !ids.insert(own.disk) {
             return Err(refused(
-                "another data directory has the same disk ID, so one of the two is a copy",
+                "another data directory has the same disk ID, so one directory must be a copy of the other",
             ));
         }
         let Some(known) = &mut common else {

@@ -82,7 +82,7 @@ pub fn adopt(dirs: &[PathBuf], cluster: ClusterId, dir: &Path) -> Result<DiskId,
     };
     let mut absent = Vec::new();
     if !dirs.iter().any(|configured| configured == dir) {
-        return Err(refused("it is not listed in the dirs setting"));
+        return Err(refused("it is not listed in the `dirs` setting"));
     }
     let claimed = claim(dirs, DISK_TIMEOUT, &mut absent)?;
     if let Some(at) = absent.iter().position(|(failed, _)| failed == dir) {
@@ -93,8 +93,8 @@ pub fn adopt(dirs: &[PathBuf], cluster: ClusterId, dir: &Path) -> Result<DiskId,
     let mut common = disk_set::merge_identities(&seen, cluster, roster.disks)?;
     if !claimed.iter().any(|disk| disk.identity.is_some()) {
         return Err(refused(
-            "none of the directories holds an existing disk, so there is no need to adopt it; starting the \
-             chunkserver initialises all of them as new disks",
+            "this chunkserver has no existing disks, so --adopt-disk is not needed; start the chunkserver, and it \
+             will initialise all its directories as new disks",
         ));
     }
     match claimed.iter().find(|disk| disk.dir == dir) {

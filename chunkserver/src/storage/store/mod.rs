@@ -131,7 +131,8 @@ impl Store {
         }));
         store.record_recovery(&recovered);
         for (dir, why) in store.shared_disks() {
-            let help = "check that every disk is mounted; if the sharing is intended, set allow_shared_disks = true";
+            let help = "check that every disk is mounted; if the directories are meant to share a file system, set \
+                `allow_shared_disks = true`";
             tracing::warn!(dir = %dir.display(), why, help, "two data directories are on the same file system");
         }
         Ok((store, recovered))

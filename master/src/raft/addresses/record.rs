@@ -65,7 +65,7 @@ impl RaftHandle {
             // The leader may be unable to reach a client address that works for clients, as behind a NAT.
             let checked = if role == Role::Client && !own.is_advertised && report.raft.is_none() {
                 Err(
-                    "the raft address has not changed, so you must set client_advertise to change the client address"
+                    "to change only the client address and not the raft address, you must set `client_advertise`"
                         .to_owned(),
                 )
             } else {

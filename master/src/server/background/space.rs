@@ -117,7 +117,7 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
                     Level::Enough => format!("{free} MiB free in {dir}, which is enough"),
                     Level::Low | Level::Spent => {
                         low.push(format!("m{id} ({dir})"));
-                        format!("{free} MiB free in {dir}, but needs {needed} MiB")
+                        format!("{free} MiB free in {dir}, but {needed} MiB is required")
                     }
                 }
             }

@@ -155,7 +155,7 @@ impl Master {
         let reason = match replacements.obstacle(name, asked.server) {
             None => return Ok(()),
             Some(Obstacle::OnlyServer) => "it is the only chunkserver".to_owned(),
-            Some(Obstacle::OtherReplacement(other)) => format!("the same is true of {other}"),
+            Some(Obstacle::OtherReplacement(other)) => format!("{other} has also started without its previous disks"),
         };
         let predecessors = replacements.predecessors(name, asked.server);
         let removal = |number| format!("`gabion admin server remove {number} --apply`");

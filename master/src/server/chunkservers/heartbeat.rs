@@ -259,7 +259,7 @@ pub(in crate::server) fn check(
         ));
     }
     if row.incarnation != incarnation {
-        return Err(stale("its directories are not the ones that it registered with"));
+        return Err(stale("it was registered with different data directories"));
     }
     Ok(())
 }

@@ -25,8 +25,8 @@ impl Loaded {
             let row = self.chunks.get(&chunk);
             if row.is_some_and(|row| row.replica_state(server, number).is_some()) {
                 report.find(format!(
-                    "replica {number} of chunk {chunk} on chunkserver number {server} is marked as unknown, but its \
-                     chunk lists it"
+                    "replica {number} of chunk {chunk} on chunkserver number {server} is marked as unknown, but the \
+                     chunk's metadata lists that replica"
                 ));
             }
             let next = doubts.get(&server).map_or(StateTime(u64::MAX), |doubt| {

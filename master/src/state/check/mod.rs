@@ -221,7 +221,7 @@ impl Loaded {
             let is_trash = inode.parent.ino == Parent::NOWHERE && !is_upload(inode) && !self.is_being_built(*ino);
             if (self.trash.contains_key(ino) || self.unlinked.contains_key(ino)) != is_trash {
                 report.find(format!(
-                    "inode {ino} is either deleted but still has a name, or has no name but is not deleted"
+                    "inode {ino} is deleted but still has a name, or has no name although it is not deleted"
                 ));
             }
             if inode.is_directory() != self.has(&TotalKey(*ino)) {

@@ -219,13 +219,13 @@ impl Command {
             Self::Tick { .. } => "cannot advance the cluster clock".to_owned(),
             Self::RegisterServer { name, .. } => format!("cannot register chunkserver {name}"),
             Self::ReplicasDropped { server, .. } => {
-                format!("cannot record the replicas that chunkserver number {server} removed")
+                format!("cannot mark replicas on chunkserver number {server} as removed")
             }
             Self::DamageFound { server, .. } => {
-                format!("cannot record damaged replicas on chunkserver number {server}")
+                format!("cannot mark replicas on chunkserver number {server} as damaged")
             }
             Self::DamageCleared { server, .. } => {
-                format!("cannot record intact replicas on chunkserver number {server}")
+                format!("cannot mark replicas on chunkserver number {server} as intact")
             }
             Self::RecordEvent { .. } => "cannot record an event".to_owned(),
             Self::Recovery(step) => step.cannot().to_owned(),
@@ -234,13 +234,13 @@ impl Command {
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),
             Self::AddReplicas { .. } => "cannot add replicas".to_owned(),
             Self::ReplicasCreated { server, .. } => {
-                format!("cannot record the replicas that chunkserver number {server} copied")
+                format!("cannot mark the new replicas on chunkserver number {server} as complete")
             }
             Self::ReplicasAbandoned { .. } => "cannot abandon replicas".to_owned(),
             Self::DropReplicas { .. } => "cannot drop replicas".to_owned(),
-            Self::DamageSuspected { .. } => "cannot record suspected damage to replicas".to_owned(),
+            Self::DamageSuspected { .. } => "cannot mark replicas as possibly damaged".to_owned(),
             Self::UnknownFound { server, .. } => {
-                format!("cannot record unknown replicas on chunkserver number {server}")
+                format!("cannot record that chunkserver number {server} holds replicas that are unknown to the masters")
             }
             Self::UnknownAccepted { server } => {
                 format!("cannot approve the removal of unknown replicas on chunkserver number {server}")

@@ -274,7 +274,7 @@ impl Writer {
         if self.shared.room_wanted.swap(wanted, Ordering::Relaxed) == 0 {
             tracing::error!(
                 %dir, wanted,
-                "no space left for the index; the disk is read-only until the wanted number of bytes is free"
+                "no space left for the index; the disk is read-only until enough space is freed"
             );
         }
         full(&self.shared.dir)
@@ -293,7 +293,7 @@ impl Writer {
             let shown = dir.display();
             tracing::error!(
                 dir = %shown, why, wanted,
-                "no space left for the index; the disk is read-only until the wanted number of bytes is free"
+                "no space left for the index; the disk is read-only until enough space is freed"
             );
             full(&dir)
         } else {

@@ -22,7 +22,9 @@ impl Refusal {
                 "the replica is copied again automatically; check the disks of that chunkserver"
             }
             Self::FileGone { .. } => "open the path again to write to the file that is there now",
-            Self::Leased { .. } => "try again after that client has closed the file or its lease has expired",
+            Self::Leased { .. } => {
+                "try again later; the lease ends when that writer closes the file or stops renewing the lease"
+            }
             Self::LeaseLost { .. } => "check the contents of the file, then open it again",
             Self::TooManyPieces { .. } => "split the write into smaller writes",
             Self::QuotaExceeded { reserved: 0, .. } => {
@@ -47,8 +49,8 @@ impl Refusal {
             Self::TooManyLinks { .. } => "check for a symlink loop with `gabion readlink`",
             Self::InSnapshot { .. } => "copy the files out of the snapshot with `gabion cp`, and modify the copies",
             Self::ServerRemoved { .. } => {
-                "the cluster no longer uses its replicas; to add the machine again, start the chunkserver with empty \
-                 directories, and it will join under a new number"
+                "the cluster no longer uses that chunkserver's replicas; to add the machine again, start the \
+                 chunkserver with empty directories, and it will join under a new number"
             }
             Self::MaintenanceTime { .. } => {
                 "for a longer outage, drain the chunkserver with `gabion admin server drain`"

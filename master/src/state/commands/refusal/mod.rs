@@ -236,8 +236,8 @@ pub enum Refusal {
     },
     /// The directory is an older copy, because its boot counter went back.
     #[error(
-        "this directory is an outdated copy, because its start counter is below the {boot} starts recorded for \
-         chunkserver number {server}"
+        "this directory is an outdated copy: chunkserver number {server} has been started {boot} times, but the \
+         directory records fewer starts"
     )]
     ServerStale {
         /// The chunkserver.
@@ -272,7 +272,9 @@ pub enum Refusal {
         asked: u8,
     },
     /// The trash has no such entry: it was never removed, was restored already, or its time is over.
-    #[error("it is not in the trash, because it was never deleted, was already restored, or was deleted permanently")]
+    #[error(
+        "it is not in the trash; either it was never deleted, or it has already been restored or permanently deleted"
+    )]
     NotInTrash {
         /// The entry that was asked for.
         what: TrashRef,
@@ -394,9 +396,7 @@ pub enum Refusal {
         limit: u64,
     },
     /// Another client holds the write lease of the file, so that no other client may change it.
-    #[error(
-        "{holder} has the file open for exclusive writing (unless renewed, its lease expires at cluster time {until})"
-    )]
+    #[error("{holder} holds a lease on the file for exclusive writing")]
     Leased {
         /// Name of the holder, as it gave it.
         holder: String,
