@@ -281,23 +281,13 @@ impl<'a> PendingRequest<'a> {
         if let Some(error) = refusals().find(|_| self.route.is_hopeless()) {
             return self.with_tried(error.clone(), &endpoints);
         }
-        // A leader with outdated metadata answers as if there were no leader, so that clients try other masters.
-        let is_behind = |error: &&WireError| {
-            error
-                .help
-                .as_ref()
-                .is_some_and(|help| help.contains(MASTERS_BEHIND.code))
-        };
-        if let Some(error) = refusals().find(is_behind) {
-            return self.with_tried(error.clone(), &endpoints);
-        }
         // What a master has said before it fell silent does not hold any more.
         let answering = self
             .tried
             .iter()
             .filter(|tried| tried.asked.is_none_or(|asked| asked.elapsed() < SILENT));
         let mut last_words = answering.filter_map(|tried| tried.error.as_ref());
-        if let Some(busy) = last_words.find(|error| error.code == ErrorCode::Busy) {
+        if let Some(busy) = last_words.clone().find(|error| error.code == ErrorCode::Busy) {
             let message = format!("the masters were still busy after {} s", self.wait.as_secs());
             let error = WireError::new(ErrorCode::Timeout, message)
                 .why(busy.message.clone())
@@ -314,6 +304,16 @@ impl<'a> PendingRequest<'a> {
             ))
             .help(WAIT_LONGER);
             return self.with_tried(error, &endpoints);
+        }
+        // A leader with outdated metadata answers as if there were no leader, so that clients try other masters.
+        let is_behind = |error: &&WireError| {
+            error
+                .help
+                .as_ref()
+                .is_some_and(|help| help.contains(MASTERS_BEHIND.code))
+        };
+        if let Some(error) = last_words.find(is_behind) {
+            return self.with_tried(error.clone(), &endpoints);
         }
         let unheard = |code| matches!(code, ErrorCode::Unreachable | ErrorCode::Timeout);
         let up = refusals().filter(|error| !unheard(error.code)).count();

@@ -222,11 +222,9 @@ const READ_AT_START: &str = "Each master reads this setting from its own configu
 fn check_changeable(setting: Setting, cannot: &str) -> Result<(), WireError> {
     match setting.kind {
         Kind::Online | Kind::Stored(_) => Ok(()),
-        Kind::Fixed(why) => Err(
-            invalid(format!("{cannot}: it cannot be changed after the cluster is created"))
-                .why(why)
-                .help("keep the current value; `gabion admin config list` shows which settings you can change"),
-        ),
+        Kind::Fixed(why) => Err(invalid(format!("{cannot}: this command cannot change that setting"))
+            .why(why)
+            .help("keep the current value; `gabion admin config list` shows which settings you can change")),
         Kind::Restart | Kind::RestartAll => Err(invalid(format!(
             "{cannot}: changing it requires a restart of the masters"
         ))

@@ -60,9 +60,10 @@ checks! {
         "The masters are running on outdated metadata. Either they were started on old copies of their directories, \
          or a restore has replaced them. They refuse all changes, and nothing is deleted.",
         "Stop these masters, and start the masters that have the newest directories. If those directories are lost, \
-         run `gabion-master restore` on one of the old copies. If this finding appears right after a restore, a \
-         wrong clock made that restore look older than an earlier one. Restore again with `--after-timeline`, and \
-         pass the timeline number that the finding shows. See docs/disaster-recovery.md for the steps.";
+         run `gabion-master restore` on one of the old copies. Do not do that if a restored cluster is already \
+         running. If the master that you have just restored reports this finding itself, a wrong clock made its \
+         restore look older than an earlier one. In that case, restore again with `--after-timeline` and the number \
+         that the finding shows. See docs/disaster-recovery.md for the steps.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
         "A chunk has no good replica, or its only good replicas are on lost chunkservers.",
         "Parts of some files cannot be read.",

@@ -154,7 +154,7 @@ impl Readiness {
         Self {
             level: server.program.as_ref().map(|program| program.level),
             state,
-            error: server.is_silent.then(|| "it is not sending heartbeats".to_owned()),
+            error: server.is_silent.then(|| "no heartbeats".to_owned()),
         }
     }
 
@@ -337,7 +337,7 @@ m4                2  silent: gone
 SERVER  KNOWS LEVEL  STATE
 c1                3  ready
 c2                1  old
-c3                -  silent: it is not sending heartbeats
+c3                -  silent: no heartbeats
 ";
         assert!(render(&mixed).ends_with(expected), "{}", render(&mixed));
         assert!(

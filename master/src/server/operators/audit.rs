@@ -163,7 +163,7 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
             server, disk, drain, ..
         } => {
             let verb = if *drain { "began" } else { "cancelled" };
-            format!("{verb} draining disk {} of {}", hex(disk), name(server))
+            format!("{verb} the drain of disk {} of {}", hex(disk), name(server))
         }
         Admin::Backup(_) => "created a backup".to_owned(),
         Admin::Restore(_) => "finished the restore".to_owned(),

@@ -351,7 +351,7 @@ impl Loaded {
             let chunk = self.chunks.get(&key.chunk);
             if !chunk.is_some_and(|chunk| chunk.keeps(key.server, damage.number)) {
                 report.find(format!(
-                    "a damage report refers to a replica of chunk {} on chunkserver number {}, which does not exist",
+                    "a damage report refers to a replica of chunk {} on chunkserver number {}, but there is no such replica",
                     key.chunk, key.server
                 ));
             }

@@ -58,7 +58,10 @@ fn a_directory_that_is_named_twice_through_a_symlink_is_refused() {
     configure(&cluster, "c1", |settings| settings["dirs"] = dirs(&[&dir, &link]));
     for flags in [&["--check-config"][..], &[]] {
         let outcome = cluster.server_tool("c1").args(flags).run();
-        outcome.fails(2, &["link: it is the same directory as", "remove one of them"]);
+        outcome.fails(
+            2,
+            &["link: it is the same directory as", "remove one of the two directories"],
+        );
     }
 }
 
@@ -71,7 +74,7 @@ fn a_chunkserver_with_the_key_of_another_cluster_joins_once_it_has_the_right_one
     let outcome = cluster.server_tool("c1").args(["--set", &wrong_key]).run();
     outcome.fails(6, &["WRONG_CLUSTER", "key file"]);
     let outcome = cluster.server_tool("c1").run();
-    outcome.fails(6, &["it belongs to cluster", "empty it"]);
+    outcome.fails(6, &["it belongs to cluster", "empty the directory"]);
     std::fs::remove_dir_all(&cluster.node("c1").dir).unwrap();
     cluster.start("c1");
     until("c1 joins", DEADLINE, || {

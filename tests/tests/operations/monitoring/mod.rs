@@ -238,7 +238,7 @@ fn a_taken_port_stops_only_a_server_that_was_told_to_use_it() {
         let address = address(&cluster, name);
         let taken = TcpListener::bind(&address).unwrap();
         let told = cluster.server_tool(name).args(["--set", &format!("http={address}")]);
-        let _ = told.run().fails(5, &[&address, "set http"]);
+        let _ = told.run().fails(5, &[&address, "set `http`"]);
         taken
     });
     cluster.start_all();
