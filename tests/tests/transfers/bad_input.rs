@@ -334,7 +334,13 @@ fn keys_and_roles() {
 /// a read is not answered from a minority's memory.
 #[test]
 fn nobody_there() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    // A debug directive turns the summaries of repeated warnings off, so that the length of the log counts the attempts.
+    let every_line = || vec![("RUST_LOG", "info,openraft=error,no_such_module=debug".to_owned())];
+    let plan = Cluster::plan().short_timeouts(Detect::Leader);
+    let plan = ["m1", "m2", "m3"]
+        .iter()
+        .fold(plan, |plan, name| plan.environment(name, every_line()));
+    let mut cluster = plan.start();
     cluster.gabion().args(["mkdir", "/before"]).run().ok();
     let mut table = Table::default();
     let unused = cluster.spare_address(1);

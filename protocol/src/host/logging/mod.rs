@@ -26,8 +26,12 @@ const PERIOD: Duration = Duration::from_secs(60);
 pub fn init_logging() {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,openraft=error,s3s=off"));
     let is_verbose = filter.max_level_hint().is_none_or(|level| level >= Level::DEBUG);
+    // A filter that names only some modules must not hide the summaries of their lines.
+    let summaries = concat!(module_path!(), "=warn")
+        .parse()
+        .expect("a module path and a level make a directive");
     let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        .with_env_filter(filter.add_directive(summaries))
         .with_writer(std::io::stderr)
         // A failed write would be reported with `eprintln!`, which panics for the same reason.
         .log_internal_errors(false)

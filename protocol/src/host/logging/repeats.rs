@@ -12,6 +12,8 @@ const NEW_LINES_MAX: usize = 100;
 /// The recent lines of each statement `S`.
 pub(super) struct Repeats<S> {
     statements: HashMap<S, Recent>,
+    /// Counts the suppressed lines of all statements, to tell their order.
+    sequence: u64,
 }
 
 #[derive(Default)]
@@ -21,6 +23,7 @@ struct Recent {
     logged: usize,
     suppressed: u64,
     last_suppressed: String,
+    last_sequence: u64,
 }
 
 /// The lines of one statement that were left out in a period.
@@ -35,6 +38,7 @@ impl<S: Eq + Hash + Clone> Repeats<S> {
     pub(super) fn new() -> Self {
         Self {
             statements: HashMap::new(),
+            sequence: 0,
         }
     }
 
@@ -49,26 +53,30 @@ impl<S: Eq + Hash + Clone> Repeats<S> {
             return true;
         }
         recent.suppressed += 1;
-        recent.last_suppressed = line;
+        self.sequence += 1;
+        (recent.last_suppressed, recent.last_sequence) = (line, self.sequence);
         false
     }
 
-    /// Returns the summaries of this period, and forgets the lines that did not occur in it.
+    /// Returns the summaries of this period, and forgets the lines that did not occur in it. The summaries are in the order
+    /// of their latest lines, so that the log ends with the current state of a disk that fails and recovers repeatedly.
     pub(super) fn end_period(&mut self) -> Vec<Summary<S>> {
         let mut summaries = Vec::new();
         self.statements.retain(|statement, recent| {
             if recent.suppressed > 0 {
-                summaries.push(Summary {
+                let summary = Summary {
                     statement: statement.clone(),
                     count: std::mem::take(&mut recent.suppressed),
                     last: std::mem::take(&mut recent.last_suppressed),
-                });
+                };
+                summaries.push((recent.last_sequence, summary));
             }
             recent.logged = 0;
             recent.lines.retain(|_, has_occurred| std::mem::take(has_occurred));
             !recent.lines.is_empty()
         });
-        summaries
+        summaries.sort_by_key(|(sequence, _)| *sequence);
+        summaries.into_iter().map(|(_, summary)| summary).collect()
     }
 }
 
@@ -92,6 +100,16 @@ mod tests {
         assert!(counts(&mut repeats).is_empty());
         assert!(repeats.statements.is_empty());
         assert!(repeats.admit(1, "full".to_owned()));
+    }
+
+    #[test]
+    fn summaries_are_in_the_order_of_their_latest_lines() {
+        let mut repeats = Repeats::new();
+        for statement in (0..20).chain(0..20).chain((0..20).rev()) {
+            repeats.admit(statement, "same".to_owned());
+        }
+        let summaries = repeats.end_period();
+        assert!(summaries.iter().map(|summary| summary.statement).eq((0..20).rev()));
     }
 
     #[test]
