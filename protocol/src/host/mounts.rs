@@ -84,10 +84,10 @@ pub fn path_in_gabion_mount(dir: &Path) -> Option<PathBuf> {
 }
 
 fn path_in_cluster(dir: &Path, mountinfo: &[u8]) -> Option<PathBuf> {
-    // Of several mounts at one point the last is visible, and that is the one that `max_by_key` returns.
-    let row = rows(mountinfo)
-        .filter(|row| row.get(4).is_some_and(|mount_point| dir.starts_with(mount_point)))
-        .max_by_key(|row| row[4].components().count())?;
+    // Mounts are listed in the order in which they were made, and a later one hides all that is at or below its mount point.
+    // The root can be listed late, because it is moved into place at boot, but it hides nothing.
+    let is_above = |mount_point: &PathBuf| dir.starts_with(mount_point) && mount_point.parent().is_some();
+    let row = rows(mountinfo).filter(|row| row.get(4).is_some_and(is_above)).last()?;
     // The type and the source follow a dash. The fourth field is the part of the source that a bind mount shows.
     let source = row.iter().skip_while(|field| *field != Path::new("-")).nth(2)?;
     let mounted = Path::new(source.to_str()?.strip_prefix(SOURCE_PREFIX)?);
@@ -174,11 +174,13 @@ mod tests {
         let mountinfo = b"1 0 8:1 / / rw - ext4 /dev/a rw\n\
             2 1 0:9 / /mnt rw shared:1 - fuse.gabion gabion:/my\\040team rw\n\
             3 2 8:2 / /mnt/disk rw - xfs /dev/b rw\n\
+            5 1 8:3 / /bound/hidden rw - xfs /dev/c rw\n\
             4 1 0:9 /sub /bound rw - fuse.gabion gabion:/ rw\n";
         let cases = [
             ("/mnt/a/b", Some("/my team/a/b")),
             ("/mnt", Some("/my team")),
             ("/bound/a", Some("/sub/a")),
+            ("/bound/hidden", Some("/sub/hidden")),
             ("/mnt/disk/a", None),
             ("/mnt2", None),
         ];

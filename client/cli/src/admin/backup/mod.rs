@@ -78,7 +78,7 @@ async fn check_outside_cluster(context: &Context, directory: &Path) -> Result<()
     let Some(path) = path.and_then(|path| FsPath::parse(path.to_str()?).ok()) else {
         return Ok(());
     };
-    if context.find(&path).await?.is_none() {
+    if context.find_or_nothing(&path).await?.is_none() {
         return Ok(());
     }
     Err(Failure::usage(
