@@ -307,3 +307,29 @@ fn a_version_that_the_restore_has_undone_is_not_used_again() {
         versions.push(version);
     }
 }
+
+#[test]
+fn a_drain_that_waits_for_deletions_names_the_unfinished_restore() {
+    let mut cluster = plan().masters(1).start();
+    upload(&cluster, "/f", 3);
+    kill_masters(&mut cluster);
+    let own = cluster.node("m1").dir.clone();
+    restore(&cluster, "m1", &own).arg("--apply").run().ok();
+    cluster.start("m1");
+    cluster.wait_ready();
+    operate(&cluster, "rm --now /f");
+    operate(&cluster, "admin server drain c1 --force --apply");
+    let wait = || cluster.operator().args(["admin", "server", "drain", "c1", "--wait"]);
+    // Until the chunk is garbage, the obstacle is that no other chunkserver can take its replica.
+    until("the wait names the restore", DEADLINE, || {
+        let outcome = wait().env("GABION_WAIT", "2s").run();
+        assert_ne!(outcome.code(), 0, "{outcome}");
+        outcome
+            .unlike(4, &["gabion admin restore finish"])
+            .is_none()
+            .then_some(())
+    });
+    operate(&cluster, "admin restore status --until-compared");
+    operate(&cluster, "admin restore finish --apply");
+    wait().run().ok();
+}

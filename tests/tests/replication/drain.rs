@@ -295,7 +295,7 @@ fn waiting_for_a_drain_survives_the_leader_and_names_obstacles() {
     // With a value, the option is the common one, and the command returns although this drain cannot end.
     setrep(&cluster, "4");
     let start = server(&cluster, ["drain", "c2", "--force", "--apply", "--wait", "1m"]);
-    start.run().ok();
+    assert!(start.run().ok().stderr.contains("does not wait for the drain"));
     let blocked = server(&cluster, ["drain", "c2", "--wait"]).env("GABION_WAIT", "3s");
     let words = ["cannot finish", "need 4 replicas", "3 other chunkservers"];
     blocked.run().fails(5, &words);

@@ -170,6 +170,11 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
             "run the command without --wait",
         ));
     }
+    if arguments.has_wait_time() && !arguments.cancel {
+        context.say(
+            "warning: --wait with a time does not wait for the drain to finish; use --wait without a time for that",
+        );
+    }
     let plan = plan(context, &arguments.server).await?;
     let wait = context.until_stopped(drain_wait::wait(context, &plan));
     if arguments.waits() && !arguments.apply {

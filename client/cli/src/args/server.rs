@@ -79,6 +79,11 @@ impl ServerDrain {
     pub(crate) fn waits(&self) -> bool {
         self.wait == Some(None)
     }
+
+    /// Returns whether `--wait` has a time, which is easily mistaken for a limit on the wait for the drain.
+    pub(crate) fn has_wait_time(&self) -> bool {
+        matches!(self.wait, Some(Some(_)))
+    }
 }
 
 #[derive(Debug, Args)]

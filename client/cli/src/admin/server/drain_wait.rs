@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::ErrorCode;
-use gabion_protocol::health::checks::REPAIR_STUCK;
+use gabion_protocol::health::Finding;
+use gabion_protocol::health::checks::{REPAIR_STUCK, RESTORE_OPEN};
 use gabion_protocol::messages::master::{AdminState, Health, ServerPlan};
-use gabion_protocol::setup::shell_word;
 
 use crate::context::Context;
 
@@ -84,8 +84,8 @@ fn judge(plan: &ServerPlan) -> Drain {
 /// cluster. That time covers a chunkserver's restart, and a new leader that has not heard from all chunkservers yet.
 pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Failure> {
     let (server, name) = (first.server.info.server, text::printable(&first.server.info.name));
-    let word = shell_word(&name);
-    let (mut reporter, mut needed, mut blocked_since) = (Reporter::default(), u64::MAX, None);
+    // Advice uses the number, because a name stands for the newest server that has it.
+    let (mut reporter, mut left, mut blocked_since) = (Reporter::default(), (u64::MAX, 0), None);
     loop {
         let asked = Instant::now();
         let answer = context.operator.server_plan(server).await;
@@ -104,16 +104,16 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
             }
             Err(error) => return Err(error.into()),
         };
-        let has_progressed = plan.needed < std::mem::replace(&mut needed, plan.needed);
+        let has_progressed = work_left(&plan) < std::mem::replace(&mut left, work_left(&plan));
         let obstacle = match judge(&plan) {
             Drain::Done => {
                 context.say(&format!(
-                    "{name} is drained; to remove it, run `gabion admin server remove {word} --apply`"
+                    "{name} is drained; to remove it, run `gabion admin server remove {server} --apply`"
                 ));
                 return Ok(());
             }
             Drain::Cancelled => {
-                let help = format!("to drain it, run `gabion admin server drain {word} --apply --wait`");
+                let help = format!("to drain it, run `gabion admin server drain {server} --apply --wait`");
                 return Err(Failure::code(
                     ErrorCode::Conflict,
                     format!("{name} is not being drained"),
@@ -121,7 +121,10 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
                 ));
             }
             Drain::Blocked(obstacle) => Some(obstacle),
-            Drain::Running if plan.needed > 0 && !has_progressed => stuck_repair(context).await,
+            Drain::Running if !has_progressed => {
+                let overview = context.operator.overview().await.ok();
+                overview.and_then(|overview| obstacle_in_findings(&plan, &overview.findings))
+            }
             Drain::Running => None,
         };
         let outlook = obstacle.as_ref().map(|obstacle| format!("; {}", obstacle.reason));
@@ -135,7 +138,7 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
             Some(Obstacle { code, reason, help }) => {
                 let help = format!(
                     "{help}. The drain then resumes automatically; to wait for it, run `gabion admin server drain \
-                     {word} --wait`"
+                     {server} --wait`"
                 );
                 return Err(Failure::code(
                     code,
@@ -148,11 +151,25 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
     }
 }
 
-/// Returns the masters' own finding that repair makes no progress. It covers the causes that a plan does not show.
-async fn stuck_repair(context: &Context) -> Option<Obstacle> {
-    let findings = context.operator.overview().await.ok()?.findings;
-    let finding = findings.iter().find(|finding| finding.code == REPAIR_STUCK.code)?;
-    Some(Obstacle {
+/// Returns the replicas that must still be copied and, once there are none, those that must still be deleted.
+fn work_left(plan: &ServerPlan) -> (u64, u64) {
+    match plan.needed {
+        0 => (0, plan.chunks + plan.unsettled),
+        needed => (needed, 0),
+    }
+}
+
+/// Returns an obstacle that the masters' findings show and a plan does not.
+fn obstacle_in_findings(plan: &ServerPlan, findings: &[Finding]) -> Option<Obstacle> {
+    let find = |code| findings.iter().find(|finding| finding.code == code);
+    if plan.needed == 0 {
+        return find(RESTORE_OPEN.code).map(|_| Obstacle {
+            code: ErrorCode::Conflict,
+            reason: "the masters delete no replicas until the restore is finished".to_owned(),
+            help: "check `gabion admin restore status`, then run `gabion admin restore finish --apply`",
+        });
+    }
+    find(REPAIR_STUCK.code).map(|finding| Obstacle {
         code: ErrorCode::Busy,
         reason: text::printable(&finding.summary).into_owned(),
         help: "fix the problems that `gabion admin health --detail` reports",

@@ -105,7 +105,7 @@ async fn observe(operator: &Operator) -> Result<(Cluster, Overview), Error> {
     };
     let Programs { servers, .. } = programs.unwrap_or_default();
     let chunks = &overview.chunks;
-    let is_counted = overview.is_from_leader() && chunks.counted_at_ms.is_some();
+    let is_counted = overview.is_from_leader() && is_counted_since_restarts(&overview, &servers);
     let cluster = Cluster {
         level: status.level,
         leader,
@@ -117,6 +117,18 @@ async fn observe(operator: &Operator) -> Result<(Cluster, Overview), Error> {
         degraded_chunks: is_counted.then_some(chunks.under_replicated.max(chunks.damaged)),
     };
     Ok((cluster, overview))
+}
+
+/// Returns whether the leader has counted the replicas since the last chunkserver started. In a large cluster it reuses a count
+/// for minutes, and an older one would miss the chunks that were written while that server was down.
+fn is_counted_since_restarts(overview: &Overview, servers: &[ServerProgram]) -> bool {
+    let uptimes = servers.iter().filter_map(|server| server.program.as_ref()?.uptime_ms);
+    let shortest = uptimes.min().unwrap_or(u64::MAX);
+    let last_start_ms = overview.made_at_ms.saturating_sub_unsigned(shortest);
+    overview
+        .chunks
+        .counted_at_ms
+        .is_some_and(|counted_at_ms| counted_at_ms >= last_start_ms)
 }
 
 /// Returns whether the master `id` follows the leader that gave `status`, and has applied as much of the log.
@@ -152,8 +164,9 @@ fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> 
         name: text::printable(&server.name).into_owned(),
         host: info.map(|info| host(&info.address)).unwrap_or_default(),
         release: server.program.as_ref().and_then(Release::of),
-        state: match info.filter(|_| !server.is_silent && !is_unreachable) {
+        state: match info.filter(|_| !server.is_silent) {
             None => State::Down,
+            Some(_) if is_unreachable => State::Unreachable,
             Some(info) if info.load.disks_failed > 0 && !ignores_disks => State::DiskFailed,
             Some(_) => State::Ready,
         },
@@ -225,6 +238,7 @@ fn reason(obstacle: Obstacle<'_>) -> String {
     match obstacle {
         Obstacle::Server(Server { name, host, state, .. }) => match state {
             State::Down => format!("{name} on {host} is not responding"),
+            State::Unreachable => format!("the leader cannot connect to {name} on {host}"),
             State::CatchingUp => format!("{name} is still catching up with the leader"),
             State::DiskFailed => format!("{name} has a failed or missing disk"),
             State::Ready => format!("{name} has not reported its version yet"),
@@ -247,6 +261,13 @@ fn advice(obstacle: Obstacle<'_>) -> String {
             ..
         }) => "mount or replace the disk (see `gabion admin disk list`); to continue without it, run `gabion admin \
                health mute DISK_FAILED --for 1d`"
+            .to_owned(),
+        Obstacle::Server(Server {
+            state: State::Unreachable,
+            ..
+        }) => "open the chunkserver's port to the masters, or \
+               correct its `advertise` setting (see `gabion admin health --detail`). If your network does not allow \
+               these connections, set `health.probe_addresses = false` on the masters"
             .to_owned(),
         Obstacle::Repair(_) => {
             format!("wait for the repair with `{WAIT}`. If it does not finish, check `gabion admin health`")

@@ -46,6 +46,8 @@ pub(super) struct Server {
 pub(super) enum State {
     Ready,
     Down,
+    /// A chunkserver sends heartbeats, but the leader cannot connect to its advertised address.
+    Unreachable,
     /// A master answers, and has not applied the leader's log yet.
     CatchingUp,
     /// A chunkserver serves without one of its disks. The masters may not know yet which replicas that costs.
@@ -102,7 +104,9 @@ pub(super) fn next(cluster: &Cluster, own: Release) -> Step<'_> {
     if let Some(master) = masters().find(is_old) {
         return Step::RestartMaster(master);
     }
-    if let Some(server) = chunkservers().find(|server| server.state == State::Down || server.release.is_none()) {
+    if let Some(server) = chunkservers()
+        .find(|server| matches!(server.state, State::Down | State::Unreachable) || server.release.is_none())
+    {
         return wait_for(server);
     }
     let Some(old) = chunkservers().find(is_old) else {
