@@ -54,6 +54,8 @@ struct KnownChunkserver {
     name: String,
     #[serde(default)]
     rack: String,
+    #[serde(default)]
+    listen: String,
 }
 
 /// A cluster's directory.
@@ -85,8 +87,6 @@ impl Directory {
             chunkservers: Vec::new(),
         };
         directory.root.create(&path.join(ROOT_KEY)).map_err(key_error)?;
-        write(&path.join(DEPLOY), include_str!("deploy.sh"), 0o755)?;
-        write(&path.join("install.sh"), include_str!("install.sh"), 0o755)?;
         let operator = path.join(OPERATOR);
         create_dir(&operator)?;
         directory.issue(Role::Operator, "admin", &operator.join("admin.key"))?;
@@ -94,6 +94,12 @@ impl Directory {
         let settings = format!("masters = {masters}\n# Relative to this file.\nkey_file = \"admin.key\"\n");
         write(&operator.join(CLIENT_SETTINGS), &settings, 0o644)?;
         Ok(directory)
+    }
+
+    /// Writes the scripts. They come last, so that an interrupted run leaves nothing that could deploy half a cluster.
+    pub(super) fn finish(&self) -> Result<(), WireError> {
+        write(&self.path.join("install.sh"), include_str!("install.sh"), 0o755)?;
+        write(&self.path.join(DEPLOY), include_str!("deploy.sh"), 0o755)
     }
 
     /// Opens a directory that [`Self::create`] has written.
@@ -132,14 +138,31 @@ impl Directory {
         self.chunkservers.iter().any(|server| !server.rack.is_empty())
     }
 
+    /// Returns whether every chunkserver listens on IPv6, as it does after `--ipv6`.
+    pub(super) fn uses_ipv6(&self) -> bool {
+        let mut servers = self.chunkservers.iter();
+        !self.chunkservers.is_empty() && servers.all(|server| server.listen.starts_with("[::]:"))
+    }
+
     /// Fails if there are files for a chunkserver on `host`.
     pub(super) fn check_no_chunkserver(&self, host: &Host) -> Result<(), WireError> {
-        let files = [CHUNKSERVER_SETTINGS, CHUNKSERVER_KEY].map(|name| self.machine(host).join(name));
-        let Some(file) = files.iter().find(|file| file.exists()) else {
+        let [settings, key] = [CHUNKSERVER_SETTINGS, CHUNKSERVER_KEY].map(|name| self.machine(host).join(name));
+        let (message, help) = if settings.exists() {
+            let message = format!("{host} already has a chunkserver: {} exists", settings.display());
+            (message, format!("to install it again, run {DEPLOY} {host}"))
+        } else if key.exists() {
+            let message = format!(
+                "{} exists, but the settings of its chunkserver are missing",
+                key.display()
+            );
+            (
+                message,
+                "if an earlier run was interrupted, delete that key and run the command again".to_owned(),
+            )
+        } else {
             return Ok(());
         };
-        let message = format!("{host} already has a chunkserver: {} exists", file.display());
-        Err(WireError::new(ErrorCode::Exists, message).help(format!("to install it again, run {DEPLOY} {host}")))
+        Err(WireError::new(ErrorCode::Exists, message).help(help))
     }
 
     /// Writes the files of the master `id`, which is one of `members`.
@@ -186,6 +209,7 @@ impl Directory {
         self.chunkservers.push(KnownChunkserver {
             name: name.clone(),
             rack: server.rack.clone().unwrap_or_default(),
+            listen: server.listen.clone(),
         });
         Ok(name)
     }

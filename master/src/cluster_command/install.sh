@@ -4,6 +4,8 @@
 # It is safe to run again, and never replaces a file.
 set -euo pipefail
 
+# On some systems sudo leaves out this directory, into which the tarball is unpacked.
+PATH=$PATH:/usr/local/bin
 owner=gabion
 config=/etc/gabion
 from=${1:?usage: install.sh machines/HOST}
@@ -24,12 +26,14 @@ for file in "${files[@]}"; do
     fail "$config/$file exists with other content; move it elsewhere if you no longer need it"
   fi
 done
+[ ! -f "$from/master.toml" ] || gabion-master --config "$from/master.toml" --print-config >/dev/null
 if [ -f "$from/chunkserver.toml" ]; then
   settings=$(gabion-chunkserver --config "$from/chunkserver.toml" --print-config)
   mapfile -t disks < <(grep '^dirs = ' <<<"$settings" | grep -o '"[^"]*"' | tr -d '"')
 fi
 for disk in "${disks[@]}"; do
   [ -d "$(dirname "$disk")" ] || fail "$(dirname "$disk") does not exist; mount the disk for $disk first"
+  [ ! -e "$disk" ] || [ -d "$disk" ] || fail "$disk is not a directory; mount the disk, and set a directory on it in chunkserver.toml"
   if [ -e "$disk" ] && [ -n "$(find -H "$disk" -maxdepth 1 ! -name lost+found ! -user "$owner" ! -samefile "$disk")" ]; then
     fail "$disk contains files that do not belong to Gabion; set an empty directory in chunkserver.toml"
   fi

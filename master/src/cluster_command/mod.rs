@@ -129,6 +129,7 @@ fn new(arguments: &New) -> Result<String, WireError> {
     for server in &chunkservers {
         machines.push((&server.host, directory.add_chunkserver(server)?));
     }
+    directory.finish()?;
 
     let out = arguments.out.as_path();
     let mut text = describe(out, &machines);
@@ -155,7 +156,9 @@ fn add(arguments: &Add) -> Result<String, WireError> {
     let mut directory = Directory::open(&arguments.dir)?;
     let (master, client_port) = directory.first_master()?;
     let port = client_port.saturating_add(CHUNKSERVER_PORTS - CLIENT_PORTS);
-    let chunkservers = arguments.chunkservers.parse(port)?;
+    let mut wanted = arguments.chunkservers.clone();
+    wanted.ipv6 |= directory.uses_ipv6();
+    let chunkservers = wanted.parse(port)?;
     check_reachable(chunkservers.iter().map(|server| &server.host).chain([&master]))?;
     let racks = chunkservers.iter().map(|server| server.rack.is_some());
     check_racks(racks.chain(directory.has_racks().then_some(true)))?;

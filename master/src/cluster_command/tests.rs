@@ -138,3 +138,17 @@ fn mistakes_are_named_before_anything_is_written() {
         assert!(!out.exists(), "{options}");
     }
 }
+
+#[test]
+fn an_added_chunkserver_inherits_ipv6_and_an_interrupted_addition_is_explained() {
+    let dir = tempfile::tempdir().unwrap();
+    cluster(dir.path(), "new --masters a --chunkservers a,b --ipv6").unwrap();
+    cluster(dir.path(), "add --chunkservers c").unwrap();
+    assert_eq!(chunkserver(dir.path(), "c")["listen"].as_str(), Some("[::]:7201"));
+
+    std::fs::remove_file(dir.path().join("machines/c/chunkserver.toml")).unwrap();
+    let error = cluster(dir.path(), "add --chunkservers c").unwrap_err();
+    assert!(error.help.unwrap().contains("delete that key"));
+    std::fs::remove_file(dir.path().join("machines/c/chunkserver.key")).unwrap();
+    cluster(dir.path(), "add --chunkservers c").unwrap();
+}

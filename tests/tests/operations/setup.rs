@@ -160,3 +160,18 @@ fn a_machine_that_is_not_ready_is_left_as_it_is() {
     assert_eq!([1, 2, 3].map(|number| files(number, "etc/gabion")), [1, 0, 4]);
     assert_eq!([1, 2, 3].map(|number| files(number, "enabled")), [0, 0, 2]);
 }
+
+#[test]
+fn a_typing_error_in_the_settings_installs_nothing_and_can_be_corrected() {
+    let site = Site::new();
+    let _ = site.shell(&commands("cluster.md", "Set up")[0]).ok();
+    let settings = "cluster/machines/node1.example.net/master.toml";
+    let _ = site.shell(&format!("sed -i '1i no_such_setting = 1' {settings}")).ok();
+    let _ = site
+        .shell("cluster/deploy.sh node1.example.net")
+        .fails(1, &["no_such_setting"]);
+    assert!(!site.root(1).join("etc/gabion").exists());
+    let _ = site
+        .shell(&format!("sed -i 1d {settings}; cluster/deploy.sh node1.example.net"))
+        .ok();
+}
