@@ -100,7 +100,7 @@ macro_rules! calls_for_operators {
         impl Client {
             $(
                 #[doc = concat!("Does what [`Operator::", stringify!($name), "`] does.")]
-                #[deprecated(note = "use the call of the same name of `Client::operator()`")]
+                #[deprecated(note = "use the method of the same name on `Client::operator()`")]
                 pub async fn $name(&self, $($argument: $type),*) -> Result<$result, Error> {
                     self.operator().$name($($argument),*).await
                 }
@@ -138,20 +138,20 @@ calls_for_operators! {
 #[allow(clippy::missing_errors_doc, reason = "the functions that are to be used say it")]
 impl Client {
     /// Does what [`Operator::set_admin_state`] does, or with `force` [`Operator::force_admin_state`].
-    #[deprecated(note = "use `set_admin_state` or `force_admin_state` of `Client::operator()`")]
+    #[deprecated(note = "use `set_admin_state` or `force_admin_state` on `Client::operator()`")]
     pub async fn set_admin_state(&self, server: ServerId, change: AdminStateChange, force: bool) -> Result<(), Error> {
         self.operator().change_admin_state(server, change, force).await
     }
 
     /// Does what [`Operator::start_balance`] does, or without `runs` [`Operator::stop_balance`].
-    #[deprecated(note = "use `start_balance` or `stop_balance` of `Client::operator()`")]
+    #[deprecated(note = "use `start_balance` or `stop_balance` on `Client::operator()`")]
     pub async fn set_balance(&self, runs: bool) -> Result<(), Error> {
         self.operator().set_balance(runs).await
     }
 
     /// Does what [`Operator::drain_disk`] does, with `force` [`Operator::force_drain_disk`], and without `drain`
     /// [`Operator::return_disk`].
-    #[deprecated(note = "use `drain_disk`, `force_drain_disk` or `return_disk` of `Client::operator()`")]
+    #[deprecated(note = "use `drain_disk`, `force_drain_disk` or `return_disk` on `Client::operator()`")]
     pub async fn drain_disk(&self, server: ServerId, disk: [u8; 16], drain: bool, force: bool) -> Result<(), Error> {
         self.operator().order_disk(server, disk, drain, force).await
     }

@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
     /// Memory limit for buffered writes and read-ahead
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
     pub(crate) memory: u64,
-    /// Delete removed files permanently, bypassing the trash
+    /// Delete files permanently instead of moving them to the trash
     #[arg(long)]
     pub(crate) now: bool,
     /// Show all files as owned by this user ID
@@ -78,13 +78,13 @@ pub(crate) struct Arguments {
     /// Print only errors
     #[arg(short, long)]
     pub(crate) quiet: bool,
-    /// Accepted like every common option of gabion; a mount always logs
+    /// Has no effect, because logging is always enabled for a mount
     #[arg(short, long = "verbose", hide = true)]
     verbose: bool,
-    /// Do the work of `gabion umount`
+    /// Unmount instead of mounting, like `gabion umount`
     #[arg(long, hide = true)]
     pub(crate) unmount: bool,
-    /// As for `gabion umount`
+    /// See `gabion umount --help`
     #[arg(long, hide = true, requires = "unmount")]
     pub(crate) lazy: bool,
 }
@@ -104,7 +104,7 @@ impl Arguments {
 
     /// Returns the directory of the cluster, given as `/a/b` or `gabion:/a/b`. Fails if that is no path.
     pub(crate) fn directory(&self) -> Result<FsPath, Failure> {
-        let help = "give the directory on the cluster, then the mount point: gabion mount /photos ~/photos";
+        let help = "specify the cluster directory and then the mount point, as in `gabion mount /photos ~/photos`";
         let directory = match self.paths.as_slice() {
             [_] => return Ok(FsPath::root()),
             [directory, _] => directory,

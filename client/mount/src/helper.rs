@@ -44,13 +44,13 @@ const IGNORED: &[&str] = &[
 struct Call {
     directory: OsString,
     mountpoint: OsString,
-    /// The options of `gabion mount`, without their dashes
+    /// Comma-separated `gabion mount` options, without the leading dashes
     #[arg(short, value_delimiter = ',')]
     options: Vec<String>,
     /// Ignore unknown options
     #[arg(short)]
     sloppy: bool,
-    /// Check the options, and mount nothing
+    /// Check the options without mounting
     #[arg(short)]
     fake: bool,
     /// Print what was mounted

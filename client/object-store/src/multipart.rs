@@ -22,7 +22,7 @@ fn child(directory: &FsPath, id: &str) -> Result<FsPath> {
 fn unknown(id: &str) -> Error {
     Error::NotFound {
         path: id.to_owned(),
-        source: "this object has no such multipart upload or part".into(),
+        source: "the multipart upload or part does not exist for this object".into(),
     }
 }
 
@@ -31,8 +31,8 @@ impl GabionStore {
     fn uploads(&self) -> Result<FsPath> {
         let no_outside = || {
             convert::not_supported(
-                "a store rooted at / does not support multipart uploads, because their parts are kept outside the \
-                 store's root directory",
+                "a store rooted at / does not support multipart uploads, because uploaded parts must be kept outside \
+                 the store's root directory",
             )
         };
         let (above, name) = self.root.parent_and_name().ok_or_else(no_outside)?;

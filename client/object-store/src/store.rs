@@ -184,7 +184,7 @@ impl GabionStore {
 fn onto_itself(location: &Path, may_replace: bool) -> Result<()> {
     may_replace.then_some(()).ok_or_else(|| Error::AlreadyExists {
         path: location.to_string(),
-        source: "the source and the target are the same object".into(),
+        source: "the source and the destination are the same object".into(),
     })
 }
 

@@ -142,7 +142,7 @@ impl S3Access for Gatekeeper {
         let Ok(Ok(permit)) = tokio::time::timeout(self.wait, turn).await else {
             return Err(s3_error!(
                 SlowDown,
-                "The gateway is already handling as many requests as its --memory option allows. Try again later."
+                "The gateway has reached its memory limit (--memory) and cannot accept more requests. Try again later."
             ));
         };
         request.state.permit.get_or_init(|| permit);

@@ -19,7 +19,7 @@ Each subdirectory of --root is a bucket, and each file in a bucket is an object.
 number of gateways for the same directory.
 
 Examples:
-  # Serve /s3 to this machine, and print settings for S3 clients
+  # Serve /s3 on localhost only, and print settings for S3 clients
   gabion serve s3
   # Accept connections from other machines too
   gabion serve s3 --listen 0.0.0.0:9000
@@ -39,10 +39,10 @@ pub(crate) struct Serve {
     /// Address to listen on
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
     pub(crate) listen: String,
-    /// Domain for virtual-hosted-style requests, which address a bucket as BUCKET.NAME
+    /// Domain for virtual-hosted-style requests, in which the host name is BUCKET.NAME
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     pub(crate) domain: String,
-    /// Memory limit for all connections and transfers together
+    /// Total memory limit for all connections and transfers
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory_size)]
     pub(crate) memory: Size,
     /// Delete objects permanently instead of moving them to the trash
@@ -74,7 +74,7 @@ pub(crate) struct Common {
     /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     masters: Vec<String>,
-    /// File that contains the gateway's key for the cluster [env: GABION_KEY_FILE]
+    /// Key file that the gateway uses to access the cluster [env: GABION_KEY_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
@@ -100,7 +100,7 @@ impl Common {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create, list, show and revoke the access keys of S3 clients
+    /// Create, list, show and revoke S3 access keys
     Keys(Keys),
 }
 
@@ -156,7 +156,7 @@ Examples:
         #[command(flatten)]
         print: Print,
     },
-    /// Revoke an access key, including all presigned URLs that were created with it
+    /// Revoke an access key, and invalidate all presigned URLs that were created with it
     #[command(alias = "rm")]
     #[command(after_help = "\
 Examples:
@@ -224,7 +224,7 @@ fn memory_size(text: &str) -> Result<Size, String> {
 
 fn at_least_a_second(text: &str) -> Result<Span, String> {
     match text.parse::<Span>()? {
-        span if span.millis() < 1000 => Err("it must be at least 1s".to_owned()),
+        span if span.millis() < 1000 => Err("the duration must be at least 1s".to_owned()),
         span => Ok(span),
     }
 }

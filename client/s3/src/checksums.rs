@@ -267,7 +267,7 @@ impl Verifier {
         if self.needs_trailer != trailer.is_some() {
             return Err(s3_error!(
                 InvalidRequest,
-                "The checksum trailer of the body does not match the x-amz-trailer header."
+                "A trailing checksum was declared in x-amz-trailer but not sent, or was sent without being declared."
             ));
         }
         let checksum = self.hasher.map(|(algorithm, hasher)| algorithm.finish(*hasher));
@@ -307,7 +307,7 @@ impl Scheme {
             Some(kind) => {
                 return Err(s3_error!(
                     InvalidRequest,
-                    "{} does not support the checksum type {kind:?}.",
+                    "The {} algorithm does not support the checksum type {kind:?}.",
                     algorithm.name()
                 ));
             }

@@ -94,7 +94,7 @@ impl ChunkSplitter {
         if is_signed && left > REQUEST_BYTES {
             return Err(s3_error!(
                 InvalidRequest,
-                "A signed chunk may have at most {REQUEST_BYTES} bytes."
+                "A signed chunk cannot be larger than {REQUEST_BYTES} bytes."
             ));
         }
         if is_signed || left == 0 {
@@ -123,7 +123,7 @@ fn parse_header(line: &[u8]) -> Option<(u64, bool)> {
 fn malformed() -> S3Error {
     s3_error!(
         InvalidRequest,
-        "The headers specify aws-chunked encoding, but the body is not valid in that encoding."
+        "The headers specify aws-chunked encoding, but the body is not encoded correctly."
     )
 }
 

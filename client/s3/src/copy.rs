@@ -148,7 +148,7 @@ async fn update_in_place(
     if !is_replaced(headers, "x-amz-metadata-directive")? && !changes_something {
         return Err(s3_error!(
             InvalidRequest,
-            "An object can be copied to itself only to replace its metadata."
+            "You cannot copy an object to itself unless you replace its metadata."
         ));
     }
     let unchanged = Some(Precondition::Version(found.version()));

@@ -113,7 +113,7 @@ async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, rem
     {
         return Err(s3_error!(
             NotImplemented,
-            "Deleting by version ID, size or modification time is not supported."
+            "Deletes that specify a version ID, size or modification time are not supported."
         ));
     }
     if named.key.is_empty() {

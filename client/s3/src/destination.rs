@@ -248,7 +248,7 @@ async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<P
         (Some(etags), None) => conditions::if_match(&object.require().await?, etags).map(Some),
         _ => Err(s3_error!(
             NotImplemented,
-            "A write can have an If-Match header or the header 'If-None-Match: *', but not both."
+            "A conditional write must use either 'If-Match' or 'If-None-Match: *', but not both."
         )),
     }
 }

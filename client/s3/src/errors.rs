@@ -9,7 +9,7 @@ use s3s::{HttpResponse, S3Error, S3ErrorCode, StdError, s3_error};
 pub(crate) const BUCKET_NAME_RULE: &str = "A bucket name must consist of 3 to 63 lowercase letters, digits, dots and \
                                            hyphens, and must begin and end with a letter or digit.";
 pub(crate) const KEY_RULE: &str =
-    "Objects are stored as files, so the keys a and a/b cannot both exist, and a key cannot pass through a symlink.";
+    "Objects are stored as files, so the keys a and a/b cannot both exist, and a key's path cannot contain a symlink.";
 
 /// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only what may pass
 /// has one.
@@ -111,7 +111,7 @@ fn explain(code: &str) -> &'static str {
              path."
         }
         "InvalidBucketName" => BUCKET_NAME_RULE,
-        "KeyTooLongError" => "A key may have at most 1024 bytes.",
+        "KeyTooLongError" => "A key cannot be longer than 1024 bytes.",
         "InvalidURI" => "The path and the query string must be percent-encoded UTF-8.",
         "MalformedXML" | "MissingRequestBodyError" => {
             "The request body is missing, or is not valid XML for this operation."

@@ -237,7 +237,7 @@ async fn join(
         (Some(scheme), _) if checksum_type(headers).is_some_and(|kind| kind != scheme.kind()) => {
             return Err(s3_error!(
                 BadDigest,
-                "The x-amz-checksum-type header must be {}, which is the type that the upload was created with.",
+                "The x-amz-checksum-type header must be {}, because the upload was created with that type.",
                 scheme.kind()
             ));
         }

@@ -90,7 +90,7 @@ pub(crate) fn add_query_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result 
             _ => {
                 return Err(s3_error!(
                     InvalidArgument,
-                    "The parameter {name:?} is not a valid header."
+                    "The query parameter {name:?} contains characters that are not allowed in an HTTP header."
                 ));
             }
         }

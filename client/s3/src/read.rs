@@ -137,7 +137,7 @@ fn select_range(range: dto::Range, length: u64) -> S3Result<Range<u64>> {
         let headers = HeaderMap::from_iter([(CONTENT_RANGE, value(format!("bytes */{length}"))?)]);
         let error = s3_error!(
             InvalidRange,
-            "The requested range is not satisfiable. The object has {length} bytes."
+            "The requested range is not satisfiable. The object is {length} bytes long."
         );
         return Err(with_headers(error, headers));
     };

@@ -17,7 +17,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("x-amz-bucket-object-lock-", "Object Lock"),
     ("x-amz-grant-", "Access control with ACLs"),
     ("x-amz-write-offset-bytes", "Appending to an object"),
-    ("x-amz-if-match-", "A condition on size or time"),
+    ("x-amz-if-match-", "Matching on object size or timestamp"),
 ];
 
 /// Fails unless the request carries a signature of version 4 that covers all it asks for, is for `region` if that is
@@ -55,7 +55,7 @@ pub(crate) fn check(head: &Parts, region: Option<&str>) -> S3Result {
     if credential.split('/').nth(3) != Some("s3") {
         return Err(s3_error!(
             AuthorizationHeaderMalformed,
-            "The request must be signed for the service s3."
+            "The service name in the request's credential scope must be \"s3\"."
         ));
     }
     // Otherwise the holder of a URL for one PUT could add x-amz-copy-source, and get at any object of its signer.
@@ -122,7 +122,7 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
     scope.ok_or_else(|| {
         s3_error!(
             InvalidRequest,
-            "The signature must have exactly one Credential and one list of SignedHeaders."
+            "The request must specify Credential and SignedHeaders exactly once each."
         )
     })
 }

@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 32;
 pub(crate) fn too_long(bytes_max: u64) -> S3Error {
     s3_error!(
         MaxMessageLengthExceeded,
-        "An XML body may have at most {bytes_max} bytes."
+        "An XML request body cannot be larger than {bytes_max} bytes."
     )
 }
 

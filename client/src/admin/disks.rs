@@ -59,7 +59,7 @@ impl Operator {
         };
         let answer = self.inner.masters.admin(request).await;
         unpack!(answer, Response::Done => ())
-            .context(|| format!("cannot start or cancel the drain of a disk on chunkserver number {server}"))
+            .context(|| format!("cannot start or cancel a disk drain on chunkserver number {server}"))
     }
 
     /// Returns what the masters have recorded about one chunk.

@@ -26,7 +26,7 @@ impl Operator {
     /// `ErrorCode::Conflict` if nothing is stopped for `server`, `ErrorCode::WrongRole` without the key of an operator,
     /// and any error of reaching the masters ([`Error`]).
     pub async fn accept_unknown_replicas(&self, server: ServerId) -> Result<(), Error> {
-        let what = format!("cannot accept the unknown replicas of chunkserver number {server}");
+        let what = format!("cannot approve deleting the unknown replicas on chunkserver number {server}");
         self.request(Admin::AcceptUnknown { server }, &what).await
     }
 }

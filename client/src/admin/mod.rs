@@ -135,7 +135,7 @@ impl Operator {
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn reclaimable(&self) -> Result<Option<u64>, Error> {
-        let what = || "cannot read how much space is being reclaimed";
+        let what = || "cannot determine how much space is being reclaimed";
         match self.inner.masters.query(Query::Reclaimable).await {
             Err(error) if error.code == ErrorCode::Protocol => Ok(None),
             answer => unpack!(answer, Response::Reclaimable { bytes } => Some(bytes)).context(what),
@@ -159,7 +159,7 @@ impl Operator {
                 ErrorCode::Unreachable,
                 "the chunkserver did not respond to a recent request",
             )
-            .help("check the chunkserver with `gabion admin status`, start it if it is down, and verify again");
+            .help("check the chunkserver with `gabion admin status`, start it if it is down, and then try again");
             return Err(error).context(what);
         }
         loop {
@@ -212,7 +212,7 @@ impl Operator {
             if silent >= SILENT_PROBES {
                 return Err(WireError::new(
                     ErrorCode::Timeout,
-                    "the chunkserver accepted the request, but responds neither to it nor to liveness checks",
+                    "the chunkserver accepted the request, but then stopped responding, even to liveness checks",
                 ));
             }
         }

@@ -339,7 +339,7 @@ impl<'a> PendingRequest<'a> {
                 .why(format!(
                     "{up} of {total} masters are up, and an election is in progress"
                 ))
-                .help("try again in a few seconds or with `--wait 30s`, and start any masters that are down")
+                .help("start any masters that are down, then try again in a few seconds or use `--wait 30s`")
         };
         self.with_tried(error, &endpoints)
     }

@@ -177,7 +177,10 @@ impl<'a> Fetch<'a> {
             return self.try_replicas().await;
         }
         for server in asked {
-            let error = WireError::new(ErrorCode::Timeout, "did not respond to this request or to a recent one");
+            let error = WireError::new(
+                ErrorCode::Timeout,
+                "unresponsive (this request or a recent one timed out)",
+            );
             self.tried.push((server, error));
         }
         None
@@ -300,7 +303,7 @@ impl<'a> Fetch<'a> {
             )
             // Other files may still be readable: the failure is about the chunkservers of this one.
             .action(Action::Refresh)
-            .help("find the chunkservers that are down with `gabion admin status`, and start them")
+            .help("run `gabion admin status` to see which chunkservers are down, and start them")
         };
         let error = self.tried.iter().fold(error, |error, (server, refusal)| {
             error.tried(servers.label(*server), refusal.message.clone())

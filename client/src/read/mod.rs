@@ -232,7 +232,7 @@ impl FileReader {
         if !self.0.distrusted.lock().insert((extent.chunk, server)) {
             return;
         }
-        tracing::warn!(path = %self.0.file.path, chunk = %extent.chunk, %server, what, "read a damaged replica");
+        tracing::warn!(path = %self.0.file.path, chunk = %extent.chunk, %server, what, "detected a damaged replica");
         let Some(replica) = extent.replicas.iter().find(|replica| replica.server == server) else {
             return;
         };

@@ -54,14 +54,14 @@ fn check_replaceable(target: &Path) -> Result<(), Error> {
         (
             ErrorCode::IsDirectory,
             "a directory",
-            "choose another target, or move the directory out of the way",
+            "move the directory out of the way, or choose another destination",
         )
     } else {
-        let help = "use - as the target to write to standard output, or choose another target";
+        let help = "choose another destination, or use `-` to write to standard output";
         (ErrorCode::Exists, "a device, pipe or socket", help)
     };
     let message = format!(
-        "cannot write {}: it is {what}, which a download cannot replace",
+        "cannot write {}: it is {what}, and cannot be overwritten by a download",
         target.display()
     );
     Err(WireError::new(code, message).action(Action::GiveUp).help(help).into())

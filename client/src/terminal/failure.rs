@@ -70,7 +70,7 @@ impl Failure {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => (
                 "NO_SPACE",
                 9,
-                Some("free up disk space on this machine, or choose another target"),
+                Some("free up disk space on this machine, or choose another destination"),
             ),
             _ => ("LOCAL_FILE", 1, None),
         };
@@ -479,7 +479,7 @@ mod tests {
         assert_eq!(
             report,
             "error[NO_SPACE]: cannot write /tmp/x: No space left on device\n  \
-             help   free up disk space on this machine, or choose another target"
+             help   free up disk space on this machine, or choose another destination"
         );
     }
 }

@@ -195,7 +195,7 @@ impl<'a> Chain<'a> {
                 let what = if hops.iter().any(|hop| pulses[*hop] != ProbeResult::Alive) {
                     "not responding"
                 } else {
-                    "responding but not storing data"
+                    "reachable, but the write has stalled"
                 };
                 let blame = hops.into_iter().map(|hop| self.servers[hop]).collect();
                 let error = WireError::new(ErrorCode::Timeout, format!("{what}; no progress for {millis} ms"));

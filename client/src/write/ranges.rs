@@ -44,7 +44,8 @@ impl Target {
             let turn = turn.shared();
             let may_be_split = options.precondition.is_none();
             if left.len() > 1 && !may_be_split {
-                let message = "a write with a precondition must be atomic, but this write is too large for that";
+                let message =
+                    "a write with a precondition must be atomic, but this one is too large to apply atomically";
                 return Err(Error::new(ErrorCode::LimitExceeded, message));
             }
             let (last, plain, mut to_cut) = (Ending { length, options }, Ending::default(), length);

@@ -232,7 +232,7 @@ impl Target {
         let chunk_bytes = usize::try_from(self.chunk_bytes).unwrap_or(usize::MAX).max(1);
         let chunks = bytes.len().div_ceil(chunk_bytes);
         if chunks > BATCH_ROWS_MAX {
-            let message = format!("{} bytes is too large for a single write", bytes.len());
+            let message = format!("the data ({} bytes) is too large for a single write", bytes.len());
             let error = WireError::new(ErrorCode::LimitExceeded, message);
             return Err(error.help("split the data into several smaller writes").into());
         }
