@@ -73,7 +73,10 @@ impl Directory {
     pub(super) fn create(path: &Path, members: &[MasterAddresses]) -> Result<Self, WireError> {
         create_dir(path)?;
         if path.read_dir().map_err(cannot("read", path))?.next().is_some() {
-            let message = format!("{} is not empty, and may hold the keys of a cluster", path.display());
+            let message = format!(
+                "{} is not empty and may already contain a cluster's keys",
+                path.display()
+            );
             return Err(WireError::new(ErrorCode::Exists, message).help(
                 "choose another directory for --out; to add chunkservers to an existing cluster, use `gabion-master \
                  cluster add`",
@@ -152,7 +155,7 @@ impl Directory {
             (message, format!("to install it again, run {DEPLOY} {host}"))
         } else if key.exists() {
             let message = format!(
-                "{} exists, but the settings of its chunkserver are missing",
+                "{} exists, but that chunkserver's configuration file is missing",
                 key.display()
             );
             (

@@ -22,7 +22,7 @@ impl Host {
         let refuse = |problem: &str, help: &str| {
             Err(WireError::new(ErrorCode::InvalidArgument, format!("{text:?} {problem}")).help(help))
         };
-        let help = "use the name or address at which the other machines reach each host, for example \
+        let help = "use host names or addresses that the other machines can reach, for example \
             a.example.net,10.0.0.2,fd00::3";
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         match bare.unwrap_or(text).parse::<IpAddr>() {

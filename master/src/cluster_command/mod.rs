@@ -99,7 +99,7 @@ fn new(arguments: &New) -> Result<String, WireError> {
     if masters.len() > MASTERS_MAX {
         return Err(invalid(
             format!("--masters lists more than {MASTERS_MAX} machines"),
-            "list fewer machines; three or five masters are usual",
+            "list fewer machines; most clusters have three or five masters",
         ));
     }
     let port = |distance| arguments.base_port + distance + 1;
@@ -257,7 +257,7 @@ fn check_reachable<'a>(hosts: impl Iterator<Item = &'a Host>) -> Result<(), Wire
     match (local.first(), remote.first()) {
         (Some(local), Some(remote)) => Err(invalid(
             format!("{remote} cannot reach {local}, which is a loopback address"),
-            "use the name or address at which the other machines reach each host",
+            "use host names or addresses that the other machines can reach",
         )),
         _ => Ok(()),
     }

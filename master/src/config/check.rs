@@ -29,8 +29,8 @@ pub enum CheckError {
     KeyAndInsecure,
     /// Without a key only loopback is safe.
     #[error(
-        "{key} = {address:?} is not a loopback address, which is required when `insecure = true`; to use this \
-         address, remove the `insecure` setting and set `key_file`"
+        "{key} = {address:?} is not a loopback address, and `insecure = true` allows only loopback addresses; to use \
+         this address, remove the `insecure` setting and set `key_file`"
     )]
     InsecureAddress {
         /// Which setting.

@@ -198,7 +198,7 @@ fn obstacle(request: &Placement, candidate: &Candidate) -> Option<String> {
         _ if candidate.retired => "replaced by a chunkserver with the same name and empty directories".to_owned(),
         _ if candidate.condition != AdminState::InService => condition(candidate.condition).to_owned(),
         Health::Suspect => "suspect: has missed heartbeats".to_owned(),
-        Health::Lost => "lost: has sent no heartbeat for a long time, or has never sent one".to_owned(),
+        Health::Lost => "lost: has not sent a heartbeat for a long time, or has never sent one".to_owned(),
         Health::Alive if candidate.disks_ok == 0 => "none of its disks is in service".to_owned(),
         Health::Alive if free < needed => format!("full: {free} bytes free, but a chunk needs up to {needed}"),
         Health::Alive => return None,

@@ -66,7 +66,7 @@ pub(crate) fn missing_state(known: &AckedState, voted: Option<CommittedLeader>, 
     if let Some(known) = known.voted.filter(|known| Some(*known) > voted) {
         let own = voted.map_or_else(
             || "records no vote".to_owned(),
-            |own| format!("records only a vote in term {}", own.term),
+            |own| format!("last recorded a vote in term {}", own.term),
         );
         return Some(format!(
             "this master voted in term {}, but its directory {own}",

@@ -215,8 +215,8 @@ impl PeerConnections {
     async fn admit(&self, target: u64, dialed: Result<Connection, WireError>) -> Result<Connection, WireError> {
         let connection = dialed.inspect_err(|error| {
             if error.code == ErrorCode::StaleDirectory {
-                tracing::error!(target, %error, "this master's directory is stale, so another master rejected the \
-                    connection");
+                tracing::error!(target, %error, "another master rejected the connection because this master's \
+                    directory is stale");
                 *self.refused.lock() = Some(error.message.clone());
             }
         })?;
@@ -227,7 +227,7 @@ impl PeerConnections {
         let remembered = blocking(move || peers.remember(&from)).await;
         let remembered = remembered.map_err(|error| WireError::new(ErrorCode::Internal, error.to_string()))?;
         if let Err(error) = remembered {
-            tracing::error!(target, %error, "rejected the connection to another master");
+            tracing::error!(target, %error, "closing the connection to another master: cannot verify its identity");
             connection.close();
             return Err(error);
         }

@@ -37,8 +37,8 @@ pub enum MembershipError {
     NotMember(u64),
     /// The new member's program does not know the cluster's feature level, so it could not apply all entries.
     #[error(
-        "master {id} runs an older release, which supports feature level {known}, but the cluster is at level {level}; \
-         install the release that the other masters run, then try again"
+        "master {id} runs an older release that supports only feature level {known}, but the cluster is at level \
+         {level}; install the release that the other masters run, then try again"
     )]
     Old {
         /// Id of the new member.

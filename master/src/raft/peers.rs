@@ -142,8 +142,8 @@ fn judge(state: &State, from: &PeerInfo) -> Result<u64, WireError> {
             Err(WireError::new(
                 ErrorCode::StaleDirectory,
                 format!(
-                    "the directory of master {id} is stale: it does not match what the other masters last saw (the \
-                     directory's count of master starts is {}, and the count they last saw was {boot})",
+                    "the directory of master {id} is stale: it is not the copy that the other masters last saw (start \
+                     count: {} in the directory, {boot} last seen)",
                     from.boot
                 ),
             )

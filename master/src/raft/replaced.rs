@@ -18,8 +18,8 @@ use super::types::Vote;
 const REPLACED: &str = "a restore has replaced this master";
 
 /// What an operator should do about a replaced master.
-pub(crate) const REPLACED_HELP: &str = "leave the replaced master stopped; to reuse its machine, start it with an \
-    empty directory, an unused id and `join = true`, then run `gabion admin raft add`";
+pub(crate) const REPLACED_HELP: &str = "leave the replaced master stopped; to reuse the machine, start a new master on \
+    it with an empty directory, an unused id and `join = true`, then run `gabion admin raft add`";
 
 /// Returns whether `text` says that a restore has replaced this master.
 pub(crate) fn says_replaced(text: &str) -> bool {
@@ -36,7 +36,7 @@ pub(super) fn check_vote(log: &LogStore, vote: &Vote) -> Result<(), WireError> {
     let theirs = Timeline::of_number(vote.leader_id.term);
     match own_timeline(log) {
         Some(own) if own != theirs => {
-            let message = "a master from before a restore cannot work with a master from after it";
+            let message = "masters from before and after a restore cannot run in the same cluster";
             let error = WireError::new(ErrorCode::StaleDirectory, message);
             Err(error
                 .why("restoring a cluster replaces all of its previous masters")

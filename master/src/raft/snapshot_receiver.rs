@@ -120,8 +120,8 @@ impl SnapshotReceiver {
         let length = open.metadata().map_err(disk)?.len();
         if offset != length || part.len() as u64 > file.bytes.saturating_sub(offset) {
             return Err(refused(format!(
-                "received {} bytes for offset {offset}, which do not fit after the {length} bytes of {} received so \
-                 far",
+                "received {} bytes at offset {offset} of {}, but expected offset {length} and no data past the end of \
+                 the file",
                 part.len(),
                 file.name
             )));

@@ -52,8 +52,7 @@ pub(crate) async fn check(
             }
             Err(error) if error.code == ErrorCode::StaleDirectory => None,
             Err(error) => {
-                tracing::debug!(peer = id, %error, "cannot check with another master whether this master's directory \
-                    is up to date");
+                tracing::debug!(peer = id, %error, "cannot ask a peer whether this master's directory is stale");
                 None
             }
         }

@@ -83,7 +83,7 @@ pub enum ProposeError {
     #[error("the masters cannot accept this command at the moment: {0}; try again")]
     RetrySoon(String),
     /// The command is larger than a log entry may be: split it.
-    #[error("the command has {bytes} bytes, which exceeds the limit of {max}; split it into smaller commands")]
+    #[error("the command is {bytes} bytes long, which exceeds the limit of {max}; split it into smaller commands")]
     TooLarge {
         /// Size of the command in bytes.
         bytes: usize,

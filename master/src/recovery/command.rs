@@ -109,7 +109,7 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         .is_some_and(|target| target.is_of_another_cluster(cluster))
     {
         let message = format!(
-            "{} belongs to a master of another cluster, not to the cluster that the root key was created for",
+            "{} belongs to a master of another cluster and does not match the root key",
             config.dir.display()
         );
         let error = WireError::new(ErrorCode::WrongCluster, message);
@@ -128,9 +128,9 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     if timeline == after.next_at(0) {
         output::note(format_args!(
             "Warning: this machine's clock may be wrong. Each restore gets a timeline number, which is normally \
-             taken from the clock and must be higher than the previous one ({after}), but the clock gives a number \
-             that is too low. If the clock is wrong, correct it. Otherwise, pass --after-timeline {timeline} if you \
-             later restore this cluster on another machine."
+             derived from the clock. The number must be higher than the previous one ({after}), but the current time \
+             is too early for that. If the clock is wrong, correct it. Otherwise, pass --after-timeline {timeline} if \
+             you later restore this cluster on another machine."
         ));
     }
     let aside = format!("before-restore-{timeline}");
@@ -235,8 +235,8 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
                 "Backup {number} is intact. It was created at {time}, at log index {}.",
                 manifest.source.index
             ),
-            "All changes made after the backup are lost. Files that were written after it must be salvaged. Files \
-             that were deleted after it will be listed as missing."
+            "All changes made after the backup are lost. Files written since then must be salvaged, and files deleted \
+             since then will be listed as missing."
                 .to_owned(),
         ],
         Kind::Survivor { survivor, end, .. } => {
@@ -246,8 +246,8 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
             let risk = match end.leader {
                 _ if !survivor.has_log() => "Its log is missing, so all changes after that time are lost.",
                 Some(leader) if Some(leader) == survivor.id => {
-                    "This master was the leader. At most, it lacks the last few changes before it stopped, and any \
-                     changes that were made after another master became the leader."
+                    "This master was the leader. It may be missing the last few changes made before it stopped. If \
+                     another master took over as leader, any changes made after that are also lost."
                 }
                 _ => {
                     "This master was not the leader. Any changes that the other masters acknowledged after that \

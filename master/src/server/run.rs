@@ -87,10 +87,7 @@ impl StartError {
             Self::Http(error) => error.clone(),
             Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
                 .why("the disk is full, and the space that the master had reserved for emergencies is used up")
-                .help(
-                    "free up space on the disk, or move the master's directory to a larger disk while the master is \
-                     stopped",
-                ),
+                .help("free up space on the disk, or stop the master and move its directory to a larger disk"),
             Self::Raft(raft::StartError::Forgotten { .. }) => {
                 error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP)
             }

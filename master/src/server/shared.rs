@@ -209,9 +209,8 @@ impl Master {
     /// Returns the error that redirects a client to the leader, or says that there is none.
     pub(super) fn not_leader(&self) -> WireError {
         match self.recent_leader() {
-            Some((id, node)) if id != self.id.0 => {
-                WireError::redirect(node.client_address).why(format!("the leader is m{id}, and this is m{}", self.id))
-            }
+            Some((id, node)) if id != self.id.0 => WireError::redirect(node.client_address)
+                .why(format!("the leader is m{id}, but the request was sent to m{}", self.id)),
             Some(_) | None => self.no_leader(),
         }
     }
@@ -279,7 +278,7 @@ impl Master {
             }
             ProposeError::NotLeader { .. } => self.not_leader(),
             ProposeError::RetrySoon(_) if !self.raft.is_established_leader() => self.not_leader(),
-            ProposeError::RetrySoon(why) => WireError::new(ErrorCode::Busy, format!("{cannot} now: {why}")),
+            ProposeError::RetrySoon(why) => WireError::new(ErrorCode::Busy, format!("{cannot} right now: {why}")),
             ProposeError::TooLarge { .. } => WireError::new(ErrorCode::LimitExceeded, format!("{cannot}: {error}")),
             ProposeError::OutcomeUnknown(why) => WireError::new(ErrorCode::Timeout, format!("{cannot} yet: {why}"))
                 .why(

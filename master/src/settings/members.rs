@@ -50,9 +50,9 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
                  Remove the entry, or add the master with: gabion admin raft add"
             )),
             Some(node) if *node != listed => warnings.push(format!(
-                "the members list has m{id} at ({listed}), but the cluster has recorded ({node}). This entry does \
-                 not change the recorded addresses, which come from m{id}'s own configuration. Correct the entry, \
-                 unless you are about to move m{id} to the listed addresses"
+                "the members list has m{id} at ({listed}), but the cluster has recorded ({node}). The cluster takes \
+                 these addresses from m{id}'s own configuration, not from this entry. Correct the entry, unless you \
+                 are about to move m{id} to the listed addresses"
             )),
             Some(_) => {}
         }

@@ -182,7 +182,7 @@ impl Survey {
             Kind::Stored(_) => format!(". To change the cluster's value, run: gabion admin config set {key} VALUE"),
             Kind::Online if is_set => {
                 format!(
-                    ", which an operator has set. To use the configured value again, run: gabion admin config reset \
+                    ", which was set by an operator. To use the configured value again, run: gabion admin config reset \
                      {key}"
                 )
             }

@@ -44,11 +44,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "A change applies only to files that are deleted afterwards. A value of 0s makes deletions permanent. \
          Entries that are already in the trash keep their expiry time",
     )),
-    setting("cluster.level", Fixed("The feature level can only be raised, with `gabion admin upgrade finish`")),
+    setting("cluster.level", Fixed("The feature level cannot be lowered. To raise it, run `gabion admin upgrade \
+        finish`")),
     setting("timing.suspect", Online),
     setting("timing.lost", Online),
-    setting("timing.token", Fixed("Deleted data is kept until all tokens for it have expired, and that time can \
-        only be calculated if the token lifetime never changes")),
+    setting("timing.token", Fixed("Deleted data is kept until all access tokens for it have expired. The masters can \
+        calculate when that happens only if the token lifetime never changes")),
     setting("timing.upload_lease", Fixed("Uploads in progress rely on the lease period that they started with")),
     setting("timing.session", Fixed("If the session lifetime changed, a retried command could run twice")),
     setting("timing.placement_wait", Online),

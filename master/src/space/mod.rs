@@ -225,7 +225,7 @@ impl Space {
                 needed,
                 dir = %self.dir.display(),
                 reserve = held,
-                "this master's disk is nearly full; free up space on it"
+                "this master's disk is nearly full; free up some space"
             ),
         }
         Ok(())

@@ -65,7 +65,7 @@ impl States {
             // RocksDB would create an empty one, and this master would have forgotten what it applied.
             return Err(StoreError::damaged(
                 current,
-                "the file CURRENT refers to this directory, but it is missing",
+                "this directory is missing, although the CURRENT file refers to it",
             ));
         }
         for name in durable::list(root)? {

@@ -64,10 +64,7 @@ impl RaftHandle {
             let Some(own) = own else { continue };
             // The leader may be unable to reach a client address that works for clients, as behind a NAT.
             let checked = if role == Role::Client && !own.is_advertised && report.raft.is_none() {
-                Err(
-                    "to change only the client address and not the raft address, you must set `client_advertise`"
-                        .to_owned(),
-                )
+                Err("to change the client address without changing the raft address, set `client_advertise`".to_owned())
             } else {
                 choice::check(own, address, |address| self.probe(report, role, address)).await
             };

@@ -171,7 +171,7 @@ impl BalanceInput {
             } else if load.bytes_total == 0 {
                 Some("it has not reported its disk capacity")
             } else if flows.unclear.contains(&server) {
-                Some("it is removing many replicas")
+                Some("it is busy removing replicas")
             } else {
                 self.aside(candidate)
             };

@@ -139,7 +139,7 @@ impl Master {
         let term = self.leading()?.term;
         let Ok(_alone) = self.memory.levels.rising.try_write() else {
             let message = format!(
-                "{} now: a server is joining, or the level is already being raised",
+                "{} right now: a server is joining, or the level is already being raised",
                 command.cannot()
             );
             return Err(WireError::new(ErrorCode::Busy, message));

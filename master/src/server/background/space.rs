@@ -79,7 +79,7 @@ impl Master {
             (WritePolicy::Open | WritePolicy::HandOver(_), _) => return Ok(()),
             (WritePolicy::HandOverFirst(heir), _) => {
                 let message = format!(
-                    "{} now: m{heir} is about to take over as leader from m{}",
+                    "{} right now: m{heir} is about to take over as leader from m{}",
                     cannot(),
                     self.id
                 );
@@ -126,7 +126,7 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
     }
     let low = low.join(", ");
     error
-        .why("too few masters have free space for new metadata; you can still read files and delete them permanently")
+        .why("too few masters have free space for new metadata; reads and permanent deletions still work")
         .help(format!(
             "free up disk space on {low}; the cluster then accepts writes again automatically"
         ))

@@ -98,7 +98,10 @@ impl Master {
             let message = format!("cannot register {name}: a copy of this chunkserver is running at {address}");
             let error = WireError::new(ErrorCode::StaleDirectory, message)
                 .action(Action::GiveUp)
-                .why("both processes use copies of the same directories, which happens when a machine is cloned")
+                .why(
+                    "one process is using a copy of the other's directories, for example because the machine was \
+                    cloned",
+                )
                 .help(
                     "run only the original; to keep the clone as a separate chunkserver, give it its own name and key, \
                      and empty its directories",

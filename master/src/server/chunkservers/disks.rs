@@ -63,8 +63,7 @@ impl Master {
         let name = hex(&disk);
         match self.memory.disks.state(server, disk) {
             None => {
-                let message =
-                    format!("chunkserver number {server} has not reported a disk {name} to the current leader");
+                let message = format!("chunkserver number {server} has not reported disk {name} to the current leader");
                 return refuse(
                     ErrorCode::NotFound,
                     message,

@@ -240,8 +240,8 @@ impl Master {
             Some(doubt) if doubt.accepted => return Ok(Response::Done),
             _ => {
                 let message = format!(
-                    "there is nothing to accept for chunkserver number {server}: it has no unknown replicas whose \
-                     removal is waiting for approval"
+                    "there is nothing to accept for chunkserver number {server}: none of its replicas are waiting for \
+                     approval to be removed"
                 );
                 let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
                 return Err(error
@@ -284,8 +284,8 @@ fn log_differences(server: ServerId, proven: &Differences, complete: bool) {
     if let Some((chunk, _)) = proven.forgotten.first() {
         tracing::error!(
             %server, forgotten, %chunk,
-            "a chunkserver holds chunks that these masters never allocated; this means that the masters were started \
-             from outdated copies of their directories, so the chunks will not be removed"
+            "a chunkserver holds chunks that these masters never allocated, so the masters must have been started from \
+             outdated copies of their directories; the chunks will not be removed"
         );
     }
 }

@@ -52,7 +52,7 @@ impl Master {
         if request == 0 {
             return Err(WireError::new(
                 ErrorCode::InvalidArgument,
-                "the request number of a scrub must not be 0",
+                "the scrub request number must not be 0",
             ));
         }
         let epoch = self.leading()?;

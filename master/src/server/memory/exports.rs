@@ -29,7 +29,7 @@ impl Drop for Export {
     fn drop(&mut self) {
         if let Err(error) = durable::remove_dir(&self.path) {
             // The next start removes it.
-            tracing::warn!(%error, "cannot remove the temporary metadata copy of a backup");
+            tracing::warn!(%error, "cannot remove the temporary copy of the metadata made for a backup");
         }
     }
 }

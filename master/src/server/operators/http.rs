@@ -25,7 +25,7 @@ impl Source for MasterSource {
         let master = &self.master;
         let raft = master.raft.metrics();
         if let Some(why) = raft.refused {
-            return Err(format!("the other masters reject this master: {why}"));
+            return Err(format!("the other masters have rejected this master: {why}"));
         }
         let lack = match master.recent_leader() {
             _ if master.stopping.is_cancelled() => "this master is shutting down",

@@ -79,7 +79,7 @@ impl Master {
         list.warnings
             .extend(peers.filter(|(_, settings)| settings.is_none()).map(|(id, _)| {
                 format!(
-                    "the configuration of m{id} was not compared, because that master has not responded or runs an \
+                    "the configuration of m{id} could not be checked, because that master has not responded or runs an \
                      older release"
                 )
             }));
@@ -111,7 +111,7 @@ impl Master {
             let cluster = self.refresh_settings(self.view().await?).await?;
             if cluster.set.values.get(&change.new.key) != wanted.as_ref() {
                 // The client repeats the request, which is then validated against the other change.
-                let message = format!("{cannot} now: another change was made at the same time");
+                let message = format!("{cannot} right now: another change was made at the same time");
                 return Err(WireError::new(ErrorCode::Busy, message));
             }
         }

@@ -41,7 +41,8 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
         };
         let Some(frame) = frame else { break };
         if frame.kind != Kind::MasterRequest {
-            tracing::warn!(peer = %connection.peer(), kind = ?frame.kind, "unexpected frame, connection closed");
+            tracing::warn!(peer = %connection.peer(), kind = ?frame.kind, "received an unexpected frame; closing the \
+                connection");
             connection.close();
             break;
         }

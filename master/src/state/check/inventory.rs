@@ -35,7 +35,7 @@ impl Loaded {
             });
             if matches!(state, Unknown::Kept { until } if next > until) {
                 report.find(format!(
-                    "chunk {chunk} on chunkserver number {server} is kept longer than it should be"
+                    "chunk {chunk} on chunkserver number {server} has been kept for too long"
                 ));
             }
         }

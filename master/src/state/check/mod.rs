@@ -174,7 +174,8 @@ impl Loaded {
         if !numbers.eq((expired..last).map(|before| (before + 1, before + 1))) {
             let count = self.stored(EventKey::ALL).count();
             report.find(format!(
-                "the {count} stored events are not numbered consecutively after {expired} up to {last}"
+                "the {count} stored events do not form a consecutive sequence that starts after {expired} and ends at \
+                 {last}"
             ));
         }
     }
@@ -221,7 +222,7 @@ impl Loaded {
             let is_trash = inode.parent.ino == Parent::NOWHERE && !is_upload(inode) && !self.is_being_built(*ino);
             if (self.trash.contains_key(ino) || self.unlinked.contains_key(ino)) != is_trash {
                 report.find(format!(
-                    "inode {ino} is deleted but still has a name, or has no name although it is not deleted"
+                    "inode {ino} is either deleted but still has a name, or live but has no name"
                 ));
             }
             if inode.is_directory() != self.has(&TotalKey(*ino)) {

@@ -38,8 +38,8 @@ impl Loaded {
             let is_alone = !self.trash.contains_key(ino) && rows.len() == 1;
             if !is_right || !is_alone || self.has(&TrashKey(*ino)) || self.has(&ReclaimProgressKey(*ino)) {
                 report.find(format!(
-                    "deleted inode {ino} with {bytes} bytes is kept for its readers, but its rows are inconsistent: \
-                     {unlinked:?}"
+                    "deleted inode {ino} with {bytes} bytes is being kept because it is still open, but its rows are \
+                     inconsistent: {unlinked:?}"
                 ));
             }
         }

@@ -252,15 +252,18 @@ impl Command {
                 format!("cannot record that chunk ids up to {highest} are already in use")
             }
             Self::MoveReplicas { .. } => "cannot move replicas".to_owned(),
-            Self::Merge(CompactionStep::Begin(plan)) => format!("cannot start compacting file {}", plan.file),
+            Self::Merge(CompactionStep::Begin(plan)) => format!("cannot start compacting inode {}", plan.file),
             Self::Merge(CompactionStep::Commit { seal }) => {
                 format!("cannot commit compacted chunk {}", seal.chunk)
             }
             Self::Merge(CompactionStep::Abort { chunk }) => format!("cannot abandon compacted chunk {chunk}"),
             Self::Merge(CompactionStep::MarkFileDone { file, .. }) => {
-                format!("cannot mark file {file} as compacted")
+                format!("cannot mark inode {file} as compacted")
             }
-            Self::ExtendUnlinked { file } => format!("cannot keep deleted file {file} for its readers"),
+            Self::ExtendUnlinked { file } => format!(
+                "cannot keep the deleted file (inode {file}) available to clients \
+                that have it open"
+            ),
             Self::ReclaimEarly { .. } => "cannot reclaim space early".to_owned(),
             Self::ChangeSetting { update, .. } => format!("cannot change {}", update.key),
         }

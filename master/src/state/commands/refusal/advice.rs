@@ -19,9 +19,9 @@ impl Refusal {
             Self::SourceChanged { .. } => "start the copy again",
             Self::NotSalvageable { .. } => "run the same command again",
             Self::ReplicaDiffers { .. } => {
-                "the replica is copied again automatically; check the disks of that chunkserver"
+                "the replica will be copied again automatically; check that chunkserver's disks"
             }
-            Self::FileGone { .. } => "open the path again to write to the file that is there now",
+            Self::FileGone { .. } => "reopen the path to write to the current file",
             Self::Leased { .. } => {
                 "try again later; the lease ends when that writer closes the file or stops renewing the lease"
             }

@@ -179,7 +179,7 @@ pub enum Refusal {
         server: ServerId,
     },
     /// Too few chunkservers hold the chunk to acknowledge its write.
-    #[error("chunk {chunk} is stored on too few chunkservers ({members} stored, {needed} required)")]
+    #[error("chunk {chunk} is stored on too few chunkservers (only {members} of the required {needed})")]
     TooFewMembers {
         /// The chunk.
         chunk: ChunkId,
@@ -384,13 +384,13 @@ pub enum Refusal {
         path: FsPath,
     },
     /// The file has no name any more: it was removed or replaced.
-    #[error("file {file} was deleted or replaced after it was opened")]
+    #[error("the file (inode {file}) was deleted or replaced after it was opened")]
     FileGone {
         /// The file.
         file: Ino,
     },
     /// The range has more extents than one command may change.
-    #[error("the range spans more than {limit} extents, which is too many for one operation")]
+    #[error("the range is too fragmented for one operation: it is stored in more than {limit} pieces")]
     TooManyPieces {
         /// How many it may change.
         limit: u64,
@@ -469,7 +469,7 @@ pub enum Refusal {
         needed: u64,
     },
     /// The quota limits neither bytes nor entries.
-    #[error("a quota needs a limit on bytes, entries or both")]
+    #[error("a quota must limit the number of bytes, the number of entries, or both")]
     NoLimit,
     /// The path leads over too many symlinks or names, perhaps in a circle.
     #[error(
@@ -489,7 +489,7 @@ pub enum Refusal {
     )]
     LinkTarget,
     /// The file has other extents than those that were to be compacted.
-    #[error("the extents of file {file} have changed since the compaction was planned")]
+    #[error("the file (inode {file}) changed after the compaction was planned")]
     ExtentsChanged {
         /// The file.
         file: Ino,
@@ -517,7 +517,10 @@ pub enum Refusal {
         path: FsPath,
     },
     /// A range cannot be copied by reference.
-    #[error("the range must be within one extent, or consist of whole extents that match its checksum")]
+    #[error(
+        "the range cannot be copied by reference: it must lie within one stored piece of the file, or cover whole \
+        pieces that match its checksum"
+    )]
     RangeNotShared,
     /// Salvage names a chunk that it may not use.
     #[error("chunk {chunk} was salvaged or removed in the meantime")]
