@@ -63,10 +63,10 @@ Run `gabion COMMAND --help` for the options of a command and more examples.
 Paths on the cluster are absolute. Most commands that read or remove files also accept wildcards: *
 matches any characters, ? matches one character, [0-9] matches one character in a range, and [!0-9]
 matches one outside it. Quote the path so that your shell does not expand it, and use \\ to escape a
-wildcard. If a file has exactly the name that you gave, only that file is used. Other brackets, as
-in report[1].csv, are part of the name.
+wildcard. If a file's name is exactly what you typed, only that file is used. Any other brackets, as
+in report[1].csv, are treated as part of the name.
 
-Each setting is taken from the first of these that has it: the command line, the environment,
+Settings are read from these sources, in order of precedence: the command line, the environment,
 ~/.config/gabion/config.toml, /etc/gabion/client.toml.
 
 Exit codes:
@@ -102,7 +102,7 @@ pub(crate) struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub(crate) struct Connection {
-    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
+    /// Addresses of the masters' client ports; one reachable master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(crate) masters: Vec<String>,
     /// File that contains your key [env: GABION_KEY_FILE]
@@ -186,7 +186,7 @@ pub(crate) enum Verb {
     Append(Append),
     /// Shrink or extend files to a given size
     Truncate(Truncate),
-    /// Set the number of replicas of files
+    /// Set the replica count of files
     Setrep(SetReplicas),
     /// Show the checksums of files
     Checksum(Checksum),
@@ -336,8 +336,8 @@ pub(crate) struct Move {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Removed files and directories stay in the trash for a day by default (the `cluster.trash` setting),
-and use disk space until then. `gabion trash list` shows them, and `gabion trash restore PATH`
-restores a file or a whole tree in one step.
+and still take up disk space during that time. `gabion trash list` shows them, and `gabion trash
+restore PATH` restores a file or a whole tree in one step.
 
 Examples:
   # Move a file to the trash
@@ -388,7 +388,7 @@ Examples:
   # Read the whole file and verify it
   gabion checksum --deep /backups/etc.tar")]
 pub(crate) struct Checksum {
-    /// Files whose checksums to show
+    /// Files to show checksums for
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
     /// Read each file in full and verify it, instead of only showing the recorded checksum
@@ -404,7 +404,7 @@ Examples:
   # Show where a file's replicas are stored
   gabion chunks /backups/etc.tar")]
 pub(crate) struct Chunks {
-    /// Files whose chunks to list
+    /// Files to list chunks for
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
     #[command(flatten)]

@@ -93,7 +93,7 @@ fn with_rest(failure: Failure, appender: &Appender, source: &Path, target: &FsPa
         let done = format!("{there} of {shown} had already been appended to {target}, and possibly more");
         return failure.in_part(
             done,
-            format!("check the end of {target} before you continue: `gabion tail -c 64KiB {target}`"),
+            format!("before you continue, run `gabion tail -c 64KiB {target}` to check the end of the file"),
         );
     }
     if bytes == 0 {

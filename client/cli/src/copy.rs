@@ -79,7 +79,7 @@ async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, target: &Targ
 async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: CopyOptions) -> Result<TreeSize, Failure> {
     let begun = context.client.begin_tree_copy(source, to, options).await;
     let mut copier = begun.map_err(|error| {
-        let help = "a copy cannot replace an existing directory; choose another name, or remove the target first";
+        let help = "a copy cannot replace an existing directory; choose another name, or remove the directory first";
         Failure::from(error).advise(ErrorCode::Exists, help)
     })?;
     let all = copier.progress();

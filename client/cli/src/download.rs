@@ -116,7 +116,7 @@ impl Source {
         let whole = argument.to_str().and_then(|text| text.strip_suffix("/."));
         let whole = whole.map(|directory| PathBuf::from(format!("{directory}/")));
         let path = whole.as_deref().unwrap_or(argument);
-        let path = args::remote_argument(path, "a source", "local target: gabion download SRC… DST")?;
+        let path = args::remote_argument(path, "a source", "local destination: gabion download SRC… DST")?;
         Ok(Self {
             contents_only: whole.is_some() || path.is_root(),
             path,
@@ -183,7 +183,7 @@ mod tests {
             refused
                 .report()
                 .unwrap()
-                .contains("the last argument is the local target")
+                .contains("the last argument is the local destination")
         );
     }
 }

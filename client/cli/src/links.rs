@@ -36,7 +36,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
         return Err(Failure::code(
             ErrorCode::NotDirectory,
             format!("cannot create symlinks in {path}: it is not a directory"),
-            "give a directory as the last argument, or give a single target followed by the path of the symlink",
+            "specify a directory as the last argument, or a single target followed by the path of the symlink",
         ));
     }
     let options = LinkOptions {
@@ -64,7 +64,7 @@ fn below(directory: &FsPath, target: &str) -> Result<FsPath, Failure> {
         Failure::code(
             ErrorCode::InvalidPath,
             format!("cannot derive a name for a symlink in {directory} from {target:?}: {error}"),
-            "give the full path of the symlink: gabion ln -s TARGET PATH",
+            "specify the full path of the symlink: gabion ln -s TARGET PATH",
         )
     })
 }

@@ -29,7 +29,7 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
                 )
                 .advise(
                     ErrorCode::Exists,
-                    "use --parents if an existing directory should not be an error",
+                    "use --parents to ignore directories that already exist",
                 )
         })
     })
@@ -244,7 +244,7 @@ async fn is_directory(context: &Context, verb: &str, target: &FsPath, required: 
         Some(_) => Err(Failure::code(
             ErrorCode::NotDirectory,
             format!("cannot {verb} into {target}: it is a file"),
-            "give a directory as the target",
+            "specify a directory as the destination",
         )),
     }
 }
@@ -408,7 +408,8 @@ inode     7
         };
         let days = [path("/mon/out"), path("/tue/out")];
         let refused = target(true).refuse_collisions("move", &days).unwrap_err();
-        let expected = "error[INVALID_ARGUMENT]: cannot move /tue/out: another source has the same target, /all/out\n  \
+        let expected = "error[INVALID_ARGUMENT]: cannot move /tue/out: another source has the same destination, \
+                        /all/out\n  \
                         help   move them to different directories";
         assert_eq!(refused.report().unwrap(), expected);
         target(true)

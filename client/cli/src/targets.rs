@@ -21,7 +21,7 @@ impl Targets {
         Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!(
-                "cannot {verb} {source}: another source has the same target, {}",
+                "cannot {verb} {source}: another source has the same destination, {}",
                 target.display()
             ),
             format!("{verb} them to different directories"),

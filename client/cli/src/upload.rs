@@ -45,7 +45,7 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
         context.client.require_change_options().await?;
     }
     let slash = target.as_os_str().as_bytes().ends_with(b"/");
-    let target = args::remote_argument(target, "the target", "remote target: gabion upload SRC… DST")?;
+    let target = args::remote_argument(target, "the destination", "remote destination: gabion upload SRC… DST")?;
     let found = context.find(&target).await?;
     let taking = Taking {
         is_recursive: upload.recursive,
@@ -116,7 +116,7 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Failure> {
                 ErrorCode::IsDirectory,
                 format!("cannot upload standard input to {target}: it is a directory, and standard input has no name"),
                 format!(
-                    "include a file name in the target, for example {}",
+                    "include a file name in the destination, for example {}",
                     target.join("NAME")?
                 ),
             ));
@@ -135,7 +135,7 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Failure> {
         return Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!("cannot upload {}: it is neither a file nor a pipe", source.display()),
-            "give a regular file, or - for standard input",
+            "specify a regular file, or - for standard input",
         ));
     };
     let name = source.file_name().filter(|_| !holds_contents_only(source));

@@ -190,7 +190,7 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
     let moves = text::count(record.copies, "replica");
     let what = format!(
         "move replicas to emptier chunkservers whenever a chunkserver's utilisation is more than {} % from the mean; \
-         at present this would move {moves} ({})",
+         this would currently move {moves} ({})",
         record.threshold_percent,
         text::size(record.bytes)
     );
@@ -200,7 +200,8 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
 pub(crate) async fn stop(context: &Context, arguments: args::BalanceSwitch) -> Result<(), Failure> {
     let record = PlanRecord::new(&context.operator.balance_plan().await?);
     let moves = text::count(record.moving_copies, "move");
-    let what = format!("stop rebalancing until you start it again; this finishes or cancels the {moves} in progress");
+    let what =
+        format!("stop rebalancing until you start it again; the {moves} in progress will be completed or cancelled");
     switch(context, (&what, false), arguments.apply, record.runs).await
 }
 

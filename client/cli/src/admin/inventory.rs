@@ -67,9 +67,9 @@ impl ServerRecord {
         let name = text::printable(&self.name);
         match self.state {
             "stopped" => Some(format!(
-                "{name} holds {} unknown to the masters. That is too many to delete automatically, so none will be \
-                 deleted. If you expected this, for example because you reattached an old disk, run `gabion admin \
-                 inventory accept {name}`",
+                "{name} holds {} that the masters have no record of. That is too many to delete automatically, so \
+                 none will be deleted. If you expected this, for example because you reattached an old disk, run \
+                 `gabion admin inventory accept {name}`",
                 text::count(self.unknown, "replica")
             )),
             "forgotten" => Some(format!(
@@ -127,12 +127,13 @@ pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Res
         return Err(Failure::code(
             ErrorCode::Conflict,
             format!("nothing to accept: the deletion of unknown replicas on {name} is not paused"),
-            "run `gabion admin inventory status`; deletion is paused on the chunkservers that it shows as `stopped`",
+            "to see where deletion is paused, run `gabion admin inventory status` and look for `stopped` in the STATE \
+             column",
         ));
     }
     context.say(&format!(
-        "plan: delete the replicas on {name} that are unknown to the masters, after the time set by \
-         `inventory.keep_unknown`; so far, {} of its {} replicas have been found to be unknown",
+        "plan: delete the replicas on {name} that are unknown to the masters, once the `inventory.keep_unknown` \
+         period has passed; found so far: {} of its {} replicas",
         server.unknown, server.copies
     ));
     if !arguments.apply {

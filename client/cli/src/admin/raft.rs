@@ -152,7 +152,7 @@ fn votes(status: &Status, added: usize, removed: Option<u64>) -> String {
     let now = voters.clone().count();
     let then = added + voters.filter(|master| Some(master.id.0) != removed).count();
     let spare = then.saturating_sub(1) / 2;
-    format!("      voters: {now} now, {then} after the change, of which {spare} can fail without an outage")
+    format!("      voters: {now} now, {then} after the change ({spare} can then fail without an outage)")
 }
 
 pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader) -> Result<(), Failure> {
@@ -170,7 +170,7 @@ pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader)
 
 pub(crate) async fn snapshot(context: &Context) -> Result<(), Failure> {
     context.client.admin(Admin::Snapshot).await?;
-    context.say("the leader is creating a Raft snapshot; check it with `gabion admin raft status`");
+    context.say("the leader is creating a Raft snapshot; to check on it, run `gabion admin raft status`");
     Ok(())
 }
 
@@ -211,7 +211,7 @@ mod tests {
         };
         assert_eq!(
             votes(&status, 0, Some(1)),
-            "      voters: 3 now, 2 after the change, of which 0 can fail without an outage"
+            "      voters: 3 now, 2 after the change (0 can then fail without an outage)"
         );
         assert!(
             votes(&status, 0, Some(4)).contains("3 after the change"),
@@ -219,7 +219,7 @@ mod tests {
         );
         assert_eq!(
             votes(&status, 1, Some(1)),
-            "      voters: 3 now, 3 after the change, of which 1 can fail without an outage"
+            "      voters: 3 now, 3 after the change (1 can then fail without an outage)"
         );
         assert_eq!(require_member(&status, 9).unwrap_err().exit_code(), 3);
     }

@@ -46,8 +46,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let report = context.until_stopped(collect(context)).await?;
     print_record(Format::Json, &report, &|_| Ok(()))?;
     context.say(
-        "the report contains no keys or file names, but it does name machines, disk directories and operators, so read \
-         it before you share it",
+        "the report contains no keys or file names, but it does include the names of machines, disk directories and \
+         operators, so read it before you share it",
     );
     if report.missing.is_empty() {
         return Ok(());

@@ -162,7 +162,7 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
         0 => "No files have missing chunks.".to_owned(),
         _ => format!(
             "Chunks are missing from {}. If all chunkservers are up, these files were deleted, changed or compacted \
-             after the backup. Salvage can recover the files that were changed or compacted.",
+             after the backup. `gabion admin salvage` can recover the files that were changed or compacted.",
             text::count(missing, "file")
         ),
     });
@@ -198,8 +198,8 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
     }
     context.say(&format!(
         "plan: resume deleting unused chunks. Uploads that were in progress at the time of the backup will be deleted \
-         immediately, and {} of unknown chunks will be deleted after the time set by `inventory.keep_unknown`. You \
-         cannot salvage them afterwards.",
+         immediately, and {} of unknown chunks will be deleted once the `inventory.keep_unknown` period has passed. \
+         You cannot salvage them afterwards.",
         text::count(status.unclaimed, "replica")
     ));
     if !arguments.apply {

@@ -36,7 +36,7 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
     };
     if !started.begun.is_empty() {
         context.say(&format!(
-            "started a scrub on {}; follow it with `gabion admin scrub status`",
+            "started a scrub on {}; to see its progress, run `gabion admin scrub status`",
             names(&started.begun)
         ));
     }
@@ -44,8 +44,8 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
         return Ok(());
     }
     note(format_args!(
-        "the scrub has not started yet on {}; the leader will keep retrying, unless another master becomes the leader \
-         first. Check the chunkservers with `gabion admin status`",
+        "the scrub has not started yet on {}; the leader will keep retrying for as long as it remains the leader. \
+         Check the chunkservers with `gabion admin status`",
         names(&started.waiting)
     ));
     Err(Failure::Told { exit_code: PARTIAL })

@@ -172,7 +172,7 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
     }
     if arguments.has_wait_time() && !arguments.cancel {
         context.say(
-            "warning: --wait with a time does not wait for the drain to finish; use --wait without a time for that",
+            "warning: `--wait TIME` does not wait for the drain to finish; to wait for it, use `--wait` on its own",
         );
     }
     let plan = plan(context, &arguments.server).await?;
@@ -225,8 +225,8 @@ pub(crate) async fn maintenance(context: &Context, arguments: ServerMaintenance)
         Some(time) => (
             AdminStateChange::Maintain { for_ms: time.millis() },
             format!(
-                "put {name} in maintenance for {}. It receives no new replicas, and its {} will not be re-replicated \
-                 if it goes offline; {} of them cannot be read while it is offline",
+                "put {name} in maintenance for {}. It will receive no new replicas, and its {} will not be \
+                 re-replicated if it goes offline; {} of them will be unreadable while it is offline",
                 text::span(time.0),
                 text::count(plan.chunks, "chunk"),
                 plan.last
@@ -234,7 +234,7 @@ pub(crate) async fn maintenance(context: &Context, arguments: ServerMaintenance)
         ),
         None => (
             AdminStateChange::Serve,
-            format!("end the maintenance of {name}, and return it to normal service"),
+            format!("take {name} out of maintenance and return it to normal service"),
         ),
     };
     let change = Change {
@@ -258,8 +258,8 @@ pub(crate) async fn remove(context: &Context, arguments: ServerRemove) -> Result
         force: false,
         apply: arguments.apply,
     };
-    let done = "the removal has started; the chunkserver disappears from `gabion admin server list` once the masters \
-                have deleted their records of its replicas";
+    let done = "the removal has started; the chunkserver will disappear from `gabion admin server list` once the \
+                masters have deleted their records of its replicas";
     change.run(context, &plan, &what, done).await
 }
 

@@ -15,7 +15,7 @@ pub(crate) enum Admin {
     Health(health::Health),
     /// Show the cluster's event log
     Events(health::Events),
-    /// Show and change the masters' Raft group
+    /// Inspect and manage the masters' Raft group
     #[command(subcommand)]
     Raft(Raft),
     /// List, drain and remove chunkservers, or put them into maintenance
@@ -30,7 +30,7 @@ pub(crate) enum Admin {
     /// Verify stored replicas against their checksums
     #[command(subcommand)]
     Scrub(Scrub),
-    /// Show, start and stop the rebalancing of chunkservers
+    /// Monitor, start and stop rebalancing between chunkservers
     #[command(subcommand)]
     Balance(balance::Balance),
     /// Compare the replicas on the chunkservers with the masters' metadata
@@ -62,7 +62,7 @@ Examples:
   # Save a report to attach to a request for help
   gabion admin report > report.json")]
     Report,
-    /// Show the masters' settings, and change them while the cluster runs
+    /// Show the masters' settings, and change them at runtime
     #[command(subcommand)]
     Config(config::Config),
 }
@@ -79,9 +79,9 @@ impl Admin {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scrub {
-    /// Start a scrub of all replicas, or scrub the files under a path
+    /// Start a scrub of all replicas, or scrub only the files under a path
     Start(ScrubStart),
-    /// Show each chunkserver's scrub progress and the damage that it found
+    /// Show each chunkserver's scrub progress and any damage found
     #[command(after_help = "\
 Examples:
   # Show the progress of the current scrub
@@ -92,8 +92,8 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A scrub reads replicas from disk and verifies their checksums. Without PATH, the command starts a
-scrub and returns, and the chunkservers read as fast as their settings allow. With PATH, it waits
-for the result, and exits with code 7 if any replica is damaged.
+background scrub, which runs as fast as the chunkservers' settings allow. With PATH, the command
+waits for the result, and exits with code 7 if any replica is damaged.
 
 Examples:
   # Scrub all chunkservers
@@ -119,7 +119,7 @@ Examples:
   # Refresh it every five seconds
   gabion admin status --watch 5s")]
 pub(crate) struct Status {
-    /// Refresh at this interval until interrupted; every 2s if you give no TIME
+    /// Refresh at this interval (2s if TIME is omitted) until interrupted
     #[arg(short, long, value_name = "TIME", num_args = 0..=1, default_missing_value = "2s")]
     pub(crate) watch: Option<Span>,
     #[command(flatten)]
@@ -171,7 +171,7 @@ pub(crate) struct RaftAdd {
     /// Address at which clients reach the new master
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) client: String,
-    /// Remove this master in the same membership change, for example 2 or m2
+    /// Existing master to remove in the same membership change, for example 2 or m2
     #[arg(long, value_name = "ID", value_parser = master_id)]
     pub(crate) replaces: Option<u64>,
     /// Make the change; without this option, only show the plan

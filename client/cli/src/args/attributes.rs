@@ -27,8 +27,9 @@ pub(crate) struct ChangeMode {
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 #[command(after_help = "\
-You can give the owner and group as names or as numbers. The cluster stores them but does not use
-them for access control. On a mount, the local kernel does check them.
+You can specify the owner and group as names or as numbers. The cluster stores them but does not use
+them for access control. On a mounted file system, however, the local kernel uses them for
+permission checks.
 
 Examples:
   # Change the owner and group of a tree
@@ -139,7 +140,7 @@ pub(crate) struct AttributeSet {
 #[command(disable_help_flag = true)]
 #[command(after_help = "\
 Examples:
-  # Create an empty file, or set an existing file's time to now
+  # Create an empty file, or update an existing file's modification time
   gabion touch /jobs/done
   # Set a specific modification time
   gabion touch -d 2026-11-22T13:04:06Z /reports/q3.pdf")]
@@ -156,7 +157,7 @@ pub(crate) struct Touch {
     /// Change the symlink itself, not its target; implies --no-create
     #[arg(short = 'h', long)]
     pub(crate) no_dereference: bool,
-    /// Time to set, for example 2026-11-22T13:04:06Z; UTC unless you give an offset [default: now]
+    /// Time to set, for example 2026-11-22T13:04:06Z; UTC unless you include an offset [default: now]
     #[arg(short, long, value_name = "TIME", value_parser = time)]
     pub(crate) date: Option<i64>,
     /// Print help

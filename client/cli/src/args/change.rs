@@ -14,10 +14,9 @@ use super::common::remote_path;
 #[command(after_help = "\
 SRC is a local file, or - for standard input. PATH is a file on the cluster.
 
-Several clients can append to the same file at the same time. Their data is interleaved in pieces:
-each piece is a whole chunk, or the data that arrived on standard input within one second. Use
---exclusive to prevent interleaving. Readers see appended data only after all replicas have been
-written to disk.
+Several clients can append to the same file at the same time. Their data may then be interleaved, in
+units of one chunk or, for standard input, up to one second's worth of data. Use --exclusive to
+prevent interleaving. Readers see appended data only after all replicas have been written to disk.
 
 If the command fails partway, it reports how much of SRC was appended and how to continue.
 
@@ -33,7 +32,7 @@ pub(crate) struct Append {
     /// Create the file if it does not exist; if PATH is a dangling symlink, create its target
     #[arg(short, long)]
     pub(crate) create: bool,
-    /// Lock out other writers while appending; fails if another client holds that lock
+    /// Lock the file against other writers while appending; fail if another client already holds the lock
     #[arg(long)]
     pub(crate) exclusive: bool,
 }
@@ -70,7 +69,7 @@ pub(crate) struct SetReplicas {
     /// Number of replicas of each chunk
     #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     pub(crate) replicas: u8,
-    /// Files to change, or directories if you give -R
+    /// Files to change, or directories (with -R)
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
     /// Change all files in the directories, recursively

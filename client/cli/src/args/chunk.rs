@@ -26,7 +26,7 @@ States:
 Examples:
   # List the under-replicated chunks
   gabion admin chunk list --state under
-  # List the chunks that cannot be read, as JSON
+  # List the unreadable chunks as JSON
   gabion admin chunk list --state missing -o jsonl")]
 pub(crate) struct ChunkList {
     /// Which chunks to list: under, damaged or missing

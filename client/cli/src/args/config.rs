@@ -24,8 +24,8 @@ Each value has one of these sources:
   file       it is set in the leader's configuration
   default    it is not set in the leader's configuration
 
-The command warns you about values in the masters' configurations that have no effect, or that
-differ between masters.
+The command warns you if a value in a master's configuration has no effect, or differs from one
+master to another.
 
 Examples:
   # List all settings
@@ -56,7 +56,7 @@ configuration until you reset it.
 Examples:
   # Wait ten minutes before treating an unresponsive chunkserver as lost
   gabion admin config set timing.lost 10m --apply
-  # Allow more repair data to be in flight from each chunkserver
+  # Let each chunkserver send more repair data at a time
   gabion admin config set repair.source 256MiB --apply
   # Keep removed files in the trash for a week
   gabion admin config set cluster.trash 7d --apply")]

@@ -6,14 +6,14 @@ use clap::Args;
 #[command(override_usage = "gabion cp [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 SRC and DST are both on the cluster. If DST is a directory, each SRC is copied into it and keeps its
-name. Symlinks are followed unless you give -P or -r.
+name. Symlinks are followed unless you use -P or -r.
 
-A copy shares its chunks with the original, so it uses no extra space until one of them changes.
-Changing one does not affect the other.
+A copy shares its chunks with the original, so it uses no extra space until one of the two files is
+modified. Changes to one file do not affect the other.
 
 A directory is copied as it was at a single point in time, even if other clients are writing to it.
-Its destination must not exist yet. The copy appears atomically, and an interrupted copy leaves
-nothing behind. You cannot remove the original while it is being copied.
+The destination directory must not already exist. The copy appears atomically, and an interrupted
+copy leaves nothing behind. You cannot remove the original while it is being copied.
 
 Examples:
   # Copy a file
@@ -51,7 +51,7 @@ pub(crate) struct Copy {
 #[command(after_help = "\
 SRC and DST are files on the cluster, and all sources must have the same number of replicas. DST
 appears atomically and shares its chunks with the sources. With --force, DST may also be one of the
-sources, and is then replaced by the joined file.
+sources, in which case the joined file replaces it.
 
 Examples:
   # Join two parts into a new file

@@ -20,7 +20,7 @@ replicas are copied to other chunkservers and then deleted. When `gabion admin d
 the disk is empty, you can remove it, or return it to service with --cancel.
 
 Examples:
-  # Drain a disk of chunkserver c1
+  # Drain a disk on chunkserver c1
   gabion admin disk drain c1 /disk2/gabion --apply
   # Return the disk to service
   gabion admin disk drain c1 /disk2/gabion --cancel --apply")]

@@ -7,7 +7,7 @@ use super::common::{Printing, remote_path};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-An entry is printed if it passes all the tests that you give. As in find(1), you can write these
+An entry is printed if it passes all the tests that you specify. As in find(1), you can write these
 options with a single dash: -name, -iname, -path, -type, -size, -mtime, -empty, -maxdepth, -mindepth
 and -print0.
 
@@ -26,10 +26,10 @@ Examples:
   # Find empty directories
   gabion find /projects --type d --empty")]
 pub(crate) struct Find {
-    /// Where to start searching; each PATH is itself tested too
+    /// Where to start searching; the tests also apply to PATH itself
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Match names against a pattern, which may contain * ? [a-z] [!a]
+    /// Match names against a pattern, which may contain the wildcards *, ?, [a-z] and [!a]
     #[arg(long, value_name = "PATTERN")]
     pub(crate) name: Option<String>,
     /// Like --name, but case-insensitive

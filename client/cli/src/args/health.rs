@@ -24,7 +24,7 @@ Examples:
 pub(crate) struct Health {
     #[command(subcommand)]
     pub(crate) muting: Option<Muting>,
-    /// List every affected master, chunkserver and disk, and show notes and muted findings in full
+    /// List every affected master, chunkserver and disk, and show muted findings and those of severity `note` in full
     #[arg(long)]
     pub(crate) detail: bool,
     /// Explain a finding and how to fix it, without contacting the cluster
@@ -57,7 +57,7 @@ Examples:
     /// Unmute a finding
     #[command(after_help = "\
 Examples:
-  # End a mute early
+  # Unmute a finding before its mute expires
   gabion admin health unmute SERVER_LOST")]
     Unmute {
         /// Code of the finding, for example SERVER_LOST
@@ -72,7 +72,7 @@ Events include leader elections, chunkserver restarts, health findings, and chan
 operators. Times are in UTC.
 
 Examples:
-  # Show the events of the last day
+  # Show events from the last 24 hours
   gabion admin events --since 1d
   # Follow new events as JSON
   gabion admin events -f -o jsonl")]
@@ -80,7 +80,7 @@ pub(crate) struct Events {
     /// Keep printing new events until interrupted
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Show all events from this period, for example 1d for the last day
+    /// Show all events newer than TIME, for example 1d
     #[arg(long, value_name = "TIME", conflicts_with = "lines")]
     pub(crate) since: Option<Span>,
     /// Show the N most recent events

@@ -19,10 +19,10 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A replica is unknown if the masters have no record of it. Unknown replicas are normally deleted
-after the time set in `inventory.keep_unknown`. As a safeguard, deletion is paused if a chunkserver
-has more than ten unknown replicas and they make up more than 1% of its replicas. This command
-resumes the deletion. Run it only if you know the cause, for example that an old disk was
-reconnected.
+once the `inventory.keep_unknown` period has passed. As a safeguard, deletion is paused if a
+chunkserver has more than ten unknown replicas and they make up more than 1% of its replicas. This
+command resumes the deletion. Run it only if you know where the replicas came from, such as an old
+disk that was reconnected.
 
 Examples:
   # Show how many replicas on c1 would be deleted

@@ -9,8 +9,8 @@ use super::common::{Printing, remote_path};
 #[command(override_usage = "gabion ln -s [OPTIONS] <TARGET>... <PATH>")]
 #[command(after_help = "\
 TARGET is stored exactly as you write it, and does not have to exist. A relative TARGET is resolved
-from the directory that contains the symlink. If PATH is a directory, a symlink to each TARGET is
-created in it, named after the last component of that TARGET.
+from the directory that contains the symlink. If PATH is a directory, the command creates a symlink
+in it for each TARGET, named after the target's last path component.
 
 Reads and writes follow a symlink to its target. The commands rm, mv, ln, readlink and stat act on
 the symlink itself.

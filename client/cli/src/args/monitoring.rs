@@ -19,7 +19,7 @@ pub(crate) struct Monitoring {
     /// Name of the Prometheus job, also used in the file names; use a different one for each cluster
     #[arg(long, value_name = "NAME", default_value = "gabion", value_parser = job)]
     pub(crate) job: String,
-    /// Path of the servers' HTTP token on the Prometheus machine; this command does not read the file
+    /// File on the Prometheus machine that contains the servers' HTTP token; this command does not read it
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// The masters' HTTP port [default: their client port plus 50]

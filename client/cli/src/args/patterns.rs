@@ -11,8 +11,8 @@ pub(crate) fn with_patterns(text: &str, examples: &str) -> String {
     format!(
         "{text}
 
---include and --exclude use rsync's pattern syntax. The first matching pattern decides, and a name
-that matches no pattern is included. Excluding a directory excludes everything in it.
+--include and --exclude use rsync's pattern syntax. The first matching pattern wins. Files that
+match no pattern are included. Excluding a directory excludes everything in it.
   *.o       matches at any depth
   /build    matches only at the top of the tree
   cache/    matches only directories

@@ -8,7 +8,7 @@ use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Quota {
-    /// Limit the total size or the number of entries of a directory tree
+    /// Limit a directory tree's total size or number of entries
     Set(QuotaSet),
     /// Show the quotas that apply to a directory, and how much of each is left
     Get(QuotaGet),
@@ -19,11 +19,11 @@ pub(crate) enum Quota {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limit").required(true).multiple(true))]
 #[command(after_help = "\
-You need an operator key. If you give only one of the two limits, the other stays unchanged.
+You need an operator key. If you specify only one of the two limits, the other stays unchanged.
 
 A write, copy, move or restore that would exceed the quota fails and leaves nothing behind. Each
-file counts once with its full size, however many replicas it has and even if it shares chunks with
-other files. Files that exist only in the trash or in a snapshot do not count.
+file counts once, at its full size, regardless of how many replicas it has or whether it shares
+chunks with other files. Files that exist only in the trash or in a snapshot do not count.
 
 If the directory already exceeds the new quota, nothing is removed, but the directory cannot grow.
 
@@ -46,15 +46,15 @@ pub(crate) struct QuotaSet {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The quotas of parent directories also apply, and the one with the least remaining is the effective
-limit. The RESERVED column shows the amount set aside for writes in progress. A reservation is
+The quotas of parent directories also apply, so the effective limit is whichever quota has the least
+room left. The RESERVED column shows the amount set aside for writes in progress. A reservation is
 released when the write ends, or when its client has been unresponsive for a minute.
 
 Examples:
   # Show how much more a directory can store
   gabion quota get /photos/2026")]
 pub(crate) struct QuotaGet {
-    /// Directory whose quotas to show
+    /// Directory to show quotas for
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) path: FsPath,
     #[command(flatten)]
@@ -69,7 +69,7 @@ Examples:
   # Remove a directory's quota
   gabion quota clear /photos")]
 pub(crate) struct QuotaClear {
-    /// Directories whose quotas to remove
+    /// Directories to remove quotas from
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
 }

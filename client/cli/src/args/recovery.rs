@@ -9,7 +9,7 @@ use super::common::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Back up the masters' metadata to a local directory while the cluster runs
+    /// Back up the masters' metadata to a local directory while the cluster is running
     #[command(after_help = "\
 A backup contains the namespace and the locations of chunks, but not the contents of files. Backups
 in the same directory share their database files, so each backup copies only the files that are new.

@@ -29,7 +29,8 @@ pub(crate) struct Salvage {
     /// Continue even if some chunkservers or disks are unavailable; chunks stored only there will be missing
     #[arg(long)]
     pub(crate) force: bool,
-    /// Approximate memory limit for the list of lost chunks; a longer list is processed in several passes
+    /// Approximate memory limit for the list of lost chunks; if the list does not fit, it is processed in several
+    /// passes
     #[arg(long, value_name = "SIZE", default_value = "256MiB")]
     pub(crate) memory: Size,
     #[command(flatten)]

@@ -18,7 +18,7 @@ Examples:
     Show(ServerShow),
     /// Move all replicas off a chunkserver (dry run without --apply)
     Drain(ServerDrain),
-    /// Put a chunkserver into maintenance, so that stopping it triggers no repair (dry run without --apply)
+    /// Put a chunkserver into maintenance, so that stopping it does not trigger repairs (dry run without --apply)
     Maintenance(ServerMaintenance),
     /// Permanently remove a drained or lost chunkserver (dry run without --apply)
     Remove(ServerRemove),
@@ -44,7 +44,7 @@ deleted; clients can read them until then. When the chunkserver is empty, remove
 service with --cancel.
 
 With --wait, the command shows the progress and returns when the chunkserver is empty. If the drain
-is blocked for 30s (or the time in GABION_WAIT), the command fails and gives the reason. The drain
+is blocked for 30s (or the time in GABION_WAIT), the command fails and reports the reason. The drain
 continues if you interrupt the command.
 
 Examples:
@@ -61,14 +61,14 @@ pub(crate) struct ServerDrain {
     /// Cancel the drain and return the chunkserver to service
     #[arg(long, conflicts_with = "force")]
     pub(crate) cancel: bool,
-    /// Start the drain even if the other chunkservers are too few or too full
+    /// Start the drain even if the other chunkservers are too full, or there are too few of them
     #[arg(long)]
     pub(crate) force: bool,
     /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
-    /// Wait until the chunkserver is empty. With a TIME, do not wait for the drain, but keep retrying for that long
-    /// while the cluster is unavailable
+    /// On its own, `--wait` waits until the chunkserver is empty. `--wait TIME` does not wait for the drain; it only
+    /// sets how long to keep retrying while the cluster is unavailable
     // It replaces the common option of this name, whose meaning with a value is released.
     #[arg(long, value_name = "TIME")]
     wait: Option<Option<Span>>,

@@ -29,18 +29,18 @@ pub(crate) enum Snapshot {
     Diff(SnapshotDiff),
     /// Restore a directory from a snapshot, without copying any data
     Restore(SnapshotRestore),
-    /// Delete snapshots and reclaim the space that only they used
+    /// Delete snapshots and reclaim the space used only by them
     #[command(visible_alias = "remove")]
     Rm(SnapshotRemove),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A snapshot is created instantly, and uses no extra space until the directory changes. Any command
-that reads files can read it at PATH/.snapshot/NAME. Use `gabion cp` to recover individual files
-from there, or `gabion snapshot restore` to recover all of them.
+A snapshot is created instantly, and uses no extra space until the directory changes. Its contents
+are available at PATH/.snapshot/NAME to any command that reads files. Use `gabion cp` to recover
+individual files from there, or `gabion snapshot restore` to recover all of them.
 
-You can rename a directory that has snapshots, but you cannot remove it.
+A directory that has snapshots can be renamed but not removed.
 
 Examples:
   # Take a snapshot of /photos named monday
@@ -59,7 +59,7 @@ Examples:
   # List the snapshots of one directory
   gabion snapshot list /photos")]
 pub(crate) struct SnapshotList {
-    /// Directory whose snapshots to list [default: all directories]
+    /// Directory to list snapshots for [default: all directories]
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: Option<FsPath>,
     #[command(flatten)]
@@ -83,7 +83,7 @@ Missing and modified files are restored one at a time, each atomically. If the c
 interrupted, run it again. The current version of each modified file is moved to the trash.
 
 Entries that were added after the snapshot are kept. They are moved to the trash only if they are in
-the way of a restored entry, or if you give --delete.
+the way of a restored entry, or if you use --delete.
 
 Examples:
   # Show what would be restored

@@ -16,8 +16,8 @@ pub(crate) struct Moving {
     /// Follow symlinks and transfer their targets, instead of the symlinks themselves
     #[arg(short = 'L', long)]
     pub(crate) dereference: bool,
-    /// Preserve the mode, owner, group, times and user.* extended attributes of files and directories. If any cannot be
-    /// preserved, report it and exit with code 8
+    /// Preserve the mode, owner, group, times and user.* extended attributes of files and directories. If any of these
+    /// cannot be preserved, the command reports it and exits with code 8
     #[arg(long)]
     pub(crate) preserve: bool,
     /// Limit the bandwidth to RATE bytes per second, for example 10M or 500k
@@ -28,7 +28,7 @@ pub(crate) struct Moving {
 /// How many files are on their way.
 #[derive(Debug, Args)]
 pub(crate) struct Parallel {
-    /// Number of files to process in parallel [default: 64 files of up to 128 KiB, or 8 larger files]
+    /// Number of files to process in parallel [default: 64 for files of up to 128 KiB, 8 for larger files]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub(crate) jobs: Option<u8>,
 }
@@ -41,7 +41,7 @@ If DST is a directory or ends in a slash, each SRC is uploaded into it and keeps
 only the contents of a directory, write DIR/. as the source.
 
 Each file appears atomically when its upload is complete. If DST is a symlink, --force replaces the
-symlink's target. A symlink that you name as SRC is followed. Symlinks inside a directory are
+symlink's target. If SRC itself is a symlink, it is followed. Symlinks inside a directory are
 uploaded as symlinks, after all other files.
 
 With --resume, data that was already uploaded is verified by checksum instead of being sent again.
@@ -69,7 +69,7 @@ pub(crate) struct Upload {
     /// PRECONDITION_FAILED (exit code 4)
     #[arg(long, conflicts_with_all = ["force", "recursive", "resume", "if_version"])]
     pub(crate) if_absent: bool,
-    /// Replace a single file only if it still has this version, as shown by `gabion stat`; otherwise fail with
+    /// Replace a single file only if its version, as shown by `gabion stat`, is still VERSION; otherwise fail with
     /// PRECONDITION_FAILED (exit code 4)
     #[arg(long, value_name = "VERSION", conflicts_with_all = ["force", "recursive", "resume"])]
     pub(crate) if_version: Option<gabion_client::FileVersion>,
@@ -112,7 +112,7 @@ To download only the contents of a directory, write DIR/. as the source.
 A file gets its final name only when it is complete and verified. If DST is a symlink, --force
 replaces the symlink's target. If DST is a pipe or a device, data is written to it as it arrives.
 Symlinks inside a directory are downloaded as symlinks, after all other files. The command never
-writes through a symlink below DST.
+follows symlinks inside DST when it writes files.
 
 With --resume, data that was already downloaded is verified instead of being transferred again. If a
 download with --resume fails, the partial file is kept for the next attempt.", "\
@@ -155,15 +155,15 @@ pub(crate) struct Download {
 #[derive(Debug, Args)]
 #[command(mut_arg("preserve", |preserve| preserve.short('p')))]
 #[command(after_help = with_patterns("\
-SRC and DST are directories. One of them must be on the cluster, and is written as gabion:/path. The
-contents of SRC are copied directly into DST, not into a subdirectory of it.
+SRC and DST are directories. Exactly one of them must be on the cluster; write that one as
+gabion:/path. The contents of SRC are copied directly into DST, not into a subdirectory of it.
 
 Only files that differ in size or checksum are transferred. To compare them, the command reads the
 local file and asks the masters for the remote file's checksum. When a file on the cluster is
 replaced, its old version does not go to the trash. Symlinks are copied as symlinks. Devices, pipes
 and excluded files are never transferred, compared or removed.
 
-With --delete, entries that are not in SRC are removed from DST. On the cluster they go to the
+With --delete, entries that are not in SRC are removed from DST. Entries on the cluster go to the
 trash, but local entries are deleted permanently. If any file could not be listed, compared or
 transferred, nothing is removed.", "\
 Examples:
@@ -171,7 +171,7 @@ Examples:
   gabion sync photos gabion:/photos
   # Download new and changed files
   gabion sync gabion:/photos photos
-  # Show what it would take to make the cluster's copy an exact mirror
+  # Preview the changes that would make the cluster's copy an exact mirror
   gabion sync --delete --dry-run photos gabion:/photos"))]
 pub(crate) struct Sync {
     /// Source: a local directory, or gabion:/path

@@ -8,7 +8,7 @@ use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Trash {
-    /// List the contents of the trash, soonest to expire first
+    /// List the contents of the trash in order of expiry
     #[command(visible_alias = "ls")]
     List(TrashList),
     /// Restore files and directories from the trash
@@ -25,7 +25,7 @@ Examples:
   # Include the removal and expiry times
   gabion trash list -l")]
 pub(crate) struct TrashList {
-    /// Also show each entry's number of files, when it was removed and when it expires
+    /// Also show each entry's file count, removal time and expiry time
     #[arg(short, long)]
     pub(crate) long: bool,
     #[command(flatten)]
@@ -37,8 +37,9 @@ pub(crate) struct TrashList {
 WHAT is a number from `gabion trash list`, or the path from which the entry was removed. If the same
 path was removed several times, the most recent entry is restored.
 
-A directory that was removed with `gabion rm -r` is restored in one step. Programs that remove a
-directory through a mount do so file by file, so you need -r to restore it.
+A directory that was removed with `gabion rm -r` is restored in one step. On a mounted file system,
+programs remove a directory one file at a time, so use -r to restore a directory that was removed
+that way.
 
 Examples:
   # Restore a file or directory to its original path

@@ -17,9 +17,9 @@ pub(crate) enum Upgrade {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Servers of the old and the new release work together, so you can upgrade them one at a time. During
-the upgrade the cluster keeps its feature level, and you can roll any server back. When all masters
-and chunkservers run the new release, raise the level with `gabion admin upgrade finish`.
+Servers running the old and new releases are compatible, so you can upgrade them one at a time.
+During the upgrade the cluster keeps its feature level, and you can roll any server back. When all
+masters and chunkservers run the new release, raise the level with `gabion admin upgrade finish`.
 
 A new cluster raises its level automatically, up to the limit in the `cluster.level` setting.
 
@@ -33,9 +33,9 @@ pub(crate) struct UpgradeStatus {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run this command from the new release, follow the instructions that it prints, and repeat. The
-command itself changes nothing. It names the followers first, then the leader, then the
-chunkservers, and finally tells you to run `gabion admin upgrade finish`.
+Run this command with the new release of `gabion`, follow the instructions that it prints, and
+repeat. The command itself changes nothing. It has you upgrade the followers first, then the leader,
+then the chunkservers, and finally tells you to run `gabion admin upgrade finish`.
 
 It exits with code 5 while a server is down or catching up, or while replicas are missing. With
 --wait TIME, it first waits up to that long for the next step to become safe.

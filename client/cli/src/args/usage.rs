@@ -43,8 +43,8 @@ The figures are raw disk space, so every replica counts. They come from each chu
 heartbeat and exclude the space that the chunkserver keeps in reserve. Chunkservers that are not
 sending heartbeats are not included.
 
-The space of deleted and replaced files is reclaimed within a minute, or within seconds if space is
-low. Until then it counts as used, and a separate line shows the amount.
+The space used by deleted and replaced files is reclaimed within a minute, or within seconds if
+space is low. Until then it counts as used, and is also shown on a separate line.
 
 Examples:
   # Show the totals for the cluster

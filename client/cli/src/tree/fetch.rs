@@ -56,7 +56,7 @@ pub(super) async fn fetch(
         return Err(Failure::code(
             ErrorCode::IsDirectory,
             format!("cannot write {}: it is a directory", named.display()),
-            "move it out of the way, or choose another target",
+            "move the directory out of the way, or choose another destination",
         ));
     }
     // A symlink takes the name even if it leads to nothing.

@@ -105,7 +105,7 @@ fn mistake(line: &str) -> Option<String> {
         .into_iter()
         .any(is_quoted)
     {
-        r"the pattern is quoted; remove the quotes, or escape the first with \ if they are part of the name"
+        r"the pattern is quoted; remove the quotes, or escape the opening quote with \ if they are part of the name"
     } else if prefixed.is_some() {
         return None;
     } else if line.starts_with('!') && line != "!" {

@@ -25,7 +25,7 @@ impl Listing {
             return Err(Failure::code(
                 ErrorCode::InvalidArgument,
                 format!("cannot list {}: it is neither a file nor a directory", root.display()),
-                "give a regular file or a directory",
+                "specify a regular file or a directory",
             ));
         }
         // The root itself may be a symlink, because the user named it.

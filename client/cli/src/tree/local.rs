@@ -79,14 +79,14 @@ fn refuse_link(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let what = if found.is_symlink() {
-        "a symlink, and following it could write files outside the target"
+        "a symlink, and following it could write files outside the destination"
     } else {
         "not a directory"
     };
     Err(Failure::code(
         ErrorCode::NotDirectory,
         format!("cannot download into {}: it is {what}", path.display()),
-        "move it out of the way, or choose another target",
+        "move it out of the way, or choose another destination",
     ))
 }
 
@@ -123,7 +123,7 @@ pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), 
                 "cannot create the symlink {}: a directory with that name exists",
                 path.display()
             ),
-            "move it out of the way, or choose another target",
+            "move the directory out of the way, or choose another destination",
         ));
     }
     if !replace {

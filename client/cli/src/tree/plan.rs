@@ -241,11 +241,12 @@ impl Plan {
             let failure = Failure::code(
                 ErrorCode::Exists,
                 format!(
-                    "{name} is a {} in the source but a {} in the target",
+                    "{name} is a {} in the source but a {} in the destination",
                     records::kind(&source.kind),
                     records::kind(&target.kind)
                 ),
-                blocked.unwrap_or_else(|| "remove it from the target, or run `gabion sync` with --delete".to_owned()),
+                blocked
+                    .unwrap_or_else(|| "remove it from the destination, or run `gabion sync` with --delete".to_owned()),
             );
             self.decided.insert(name.clone(), Decision::Kept);
             self.failures.push((name, failure));

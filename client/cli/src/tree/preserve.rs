@@ -70,10 +70,7 @@ impl SkippedMetadata {
             note(format_args!("warning: {what}"));
         }
         if self.more > 0 {
-            note(format_args!(
-                "warning: {} more similar warnings were omitted",
-                self.more
-            ));
+            note(format_args!("warning: {} similar warnings were omitted", self.more));
         }
         Err(Failure::Told {
             exit_code: failure::PARTIAL,

@@ -59,7 +59,7 @@ impl Sources {
             return Err(Failure::code(
                 ErrorCode::NotDirectory,
                 format!("cannot {} into {target}: it is not a directory", sources.verb()),
-                "give a directory as the target",
+                "specify a directory as the destination",
             ));
         }
         if is_directory.is_none() && must_be_directory {
@@ -141,7 +141,7 @@ impl Sources {
                     self.verb()
                 ),
                 format!(
-                    "change the pattern, or give only the directory's contents as the source: {}",
+                    "change the pattern, or use the directory's contents as the source: {}",
                     label(source, ".")
                 ),
             ));

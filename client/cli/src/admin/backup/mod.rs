@@ -83,11 +83,11 @@ async fn check_outside_cluster(context: &Context, directory: &Path) -> Result<()
     }
     Err(Failure::usage(
         format!(
-            "{} is in a mount of the cluster that is being backed up",
+            "{} is on a mount of the cluster that you are backing up",
             directory.display()
         ),
-        "choose a directory outside this cluster; if you lose the masters, you cannot read a backup that is stored in \
-         the cluster",
+        "choose a directory outside this cluster; a backup that is stored in the cluster becomes unreadable if you \
+         lose the masters",
     ))
 }
 

@@ -61,7 +61,7 @@ impl BackupWriter {
         // Pruning deletes in `files`, and a server's directory has a lock file of its own.
         let is_server = ["identity", "disk.id"].iter().any(|name| path.join(name).exists());
         if is_server || (directory.files().exists() && !directory.manifests().exists()) {
-            let message = format!("{} is in use for something other than backups", path.display());
+            let message = format!("{} contains files that are not backups", path.display());
             return Err(Failure::usage(message, "choose a new or empty directory"));
         }
         create_directory(path)?;

@@ -75,7 +75,7 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
         let files = text::count(report.totals.waiting_files, "file");
         let message =
             format!("{files} cannot be salvaged yet, because the masters still consider the upload to be in progress");
-        let help = "run the same command again after the upload's lease has expired, which takes a minute by default";
+        let help = "run the same command again once the upload's lease has expired (after a minute, by default)";
         return Err(Failure::code(ErrorCode::Conflict, message, help));
     }
     match has_files && !arguments.apply {

@@ -48,7 +48,7 @@ impl Note {
             ),
             Self::Edited => (
                 "edited",
-                "some writes overlap, and were applied in the order of the writers' timestamps",
+                "overlapping writes were applied in timestamp order, using the writers' clocks",
             ),
             Self::Appended => ("appended", "appended records may be out of order or appear twice"),
             Self::FromBackup => (

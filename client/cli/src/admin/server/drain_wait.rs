@@ -165,7 +165,7 @@ fn obstacle_in_findings(plan: &ServerPlan, findings: &[Finding]) -> Option<Obsta
     if plan.needed == 0 {
         return find(RESTORE_OPEN.code).map(|_| Obstacle {
             code: ErrorCode::Conflict,
-            reason: "the masters delete no replicas until the restore is finished".to_owned(),
+            reason: "the masters will not delete any replicas until the restore is finished".to_owned(),
             help: "check `gabion admin restore status`, then run `gabion admin restore finish --apply`",
         });
     }

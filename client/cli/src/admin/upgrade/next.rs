@@ -252,7 +252,7 @@ fn advice(obstacle: Obstacle<'_>) -> String {
     const WAIT: &str = "gabion admin upgrade next --wait 10m";
     match obstacle {
         Obstacle::Server(Server { state: State::Down, .. }) => format!(
-            "if the server is starting, wait for it with `{WAIT}`. Otherwise start it, or remove it if it is \
+            "if the server is starting, run `{WAIT}` to wait for it. Otherwise start it, or remove it if it is \
              permanently gone ({})",
             super::REMOVE
         ),
@@ -265,14 +265,14 @@ fn advice(obstacle: Obstacle<'_>) -> String {
         Obstacle::Server(Server {
             state: State::Unreachable,
             ..
-        }) => "open the chunkserver's port to the masters, or \
+        }) => "allow the masters to connect to the chunkserver's port, or \
                correct its `advertise` setting (see `gabion admin health --detail`). If your network does not allow \
                these connections, set `health.probe_addresses = false` on the masters"
             .to_owned(),
         Obstacle::Repair(_) => {
-            format!("wait for the repair with `{WAIT}`. If it does not finish, check `gabion admin health`")
+            format!("run `{WAIT}` to wait for the repair. If it does not finish, check `gabion admin health`")
         }
-        Obstacle::Server(_) | Obstacle::Counting => format!("wait until the cluster is ready with `{WAIT}`"),
+        Obstacle::Server(_) | Obstacle::Counting => format!("run `{WAIT}` to wait until the cluster is ready"),
     }
 }
 
