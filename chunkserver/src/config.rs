@@ -175,7 +175,8 @@ impl Config {
         if let Some((inner, outer)) = storage::nested_in_own_files(&self.dirs) {
             let (inner, outer) = (inner.display(), outer.display());
             let why = format!(
-                "lists {inner}, which the data directory {outer} uses for its own files; choose another directory"
+                "lists {inner}, which is reserved for the internal files of the data directory {outer}; choose another \
+                 directory"
             );
             return wrong("dirs", why);
         }

@@ -338,7 +338,7 @@ async fn read(
 fn refusal(pipeline: &Pipeline, grant: &Grant, error: &DiskError) -> WireError {
     if matches!(error, DiskError::Missing { .. }) && pipeline.store.was_dropped(grant.chunk, grant.replica) {
         let message = format!(
-            "cannot read chunk {}: this replica was deleted on the masters' instruction",
+            "cannot read chunk {}: this replica was deleted at the masters' request",
             grant.chunk
         );
         return WireError::new(ErrorCode::BadToken, message).help("ask a master for the chunk's current location");

@@ -163,7 +163,7 @@ impl ChunkserverSource {
                     "Number of failed writes, failed syncs and index failures",
                 )
                 .with(&labels, disk.counters.errors.load(Relaxed));
-            let help = "Time taken to make a change to the disk's index durable";
+            let help = "Time taken to durably commit a change to the disk's index";
             scrape.histogram(
                 "gabion_disk_sync_duration_seconds",
                 help,

@@ -41,12 +41,11 @@ struct Arguments {
     /// Print the effective configuration and exit
     #[arg(long)]
     print_config: bool,
-    /// Check whether the running chunkserver with this configuration is ready. Exit with 0 if it is, and with 1 if it
-    /// is not
+    /// Check whether the chunkserver that uses this configuration is ready (exit status 0 if it is, 1 if not)
     #[arg(long)]
     probe: bool,
-    /// Initialise the empty directory DIR as a new disk, even though one of this chunkserver's disks is missing, and
-    /// exit. DIR must be listed in the `dirs` setting, and the chunkserver must be stopped. Use this only if the
+    /// Initialise the empty directory DIR as a new disk and exit, even if one of this chunkserver's disks is missing.
+    /// DIR must be listed in the `dirs` setting, and the chunkserver must be stopped. Use this only if the
     /// missing disk is permanently lost; if it is just not mounted, mount it instead
     #[arg(long, value_name = "DIR")]
     adopt_disk: Option<PathBuf>,

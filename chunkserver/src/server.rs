@@ -250,7 +250,7 @@ fn admit(masters: &Masters, hello: &Hello) -> Result<Key, WireError> {
         return refuse("it did not present an access ticket");
     };
     if ticket.bearer != *who || ticket.server != server {
-        return refuse("its access ticket was issued to someone else or for another chunkserver");
+        return refuse("its access ticket was issued to a different peer or for a different chunkserver");
     }
     if ticket.expires <= now {
         return refuse("its access ticket has expired");

@@ -421,7 +421,7 @@ impl KeyFile {
                 .parse()
                 .map_err(|e: crate::ids::IdParseError| e.to_string())?,
             holder,
-            key: Key::from_bytes(unhex(&text.key).ok_or("the key is not 64 hexadecimal digits")?),
+            key: Key::from_bytes(unhex(&text.key).ok_or("the key must consist of 64 hexadecimal digits")?),
         })
     }
 

@@ -151,11 +151,10 @@ impl Masters {
     pub fn standing(&self) -> Result<(ServerId, StateTime), WireError> {
         match (self.server(), self.0.clock.now()) {
             (Some(server), Some(now)) => Ok((server, now)),
-            _ => Err(WireError::new(
-                ErrorCode::Busy,
-                "this chunkserver has not made contact with the leader yet",
-            )
-            .help("try again shortly; if the error persists, check that a majority of the masters are running")),
+            _ => Err(
+                WireError::new(ErrorCode::Busy, "this chunkserver has not reached the leader yet")
+                    .help("try again shortly; if the error persists, check that a majority of the masters are running"),
+            ),
         }
     }
 

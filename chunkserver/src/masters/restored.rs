@@ -21,8 +21,7 @@ impl Masters {
             );
             self.register_at(address).await?;
         } else if leader.timeline() < known {
-            let message =
-                format!("the master at {address} is outdated: the cluster has since been restored and has new masters");
+            let message = format!("the master at {address} is outdated: it was replaced when the cluster was restored");
             let error = WireError::new(ErrorCode::Fenced, message).action(Action::GiveUp);
             return Err(
                 error.help("stop that master, and remove its address from this chunkserver's `masters` setting")

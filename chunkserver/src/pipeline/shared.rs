@@ -158,7 +158,7 @@ fn fail_records(group: Vec<Record>, error: &WireError) {
         let answer = match position {
             0 => error.clone(),
             _ => unsettled(&format!(
-                "it shared a chunk with another writer's records, and that chunk could not be written: {error}"
+                "it was batched with another writer's records, and writing the batch failed: {error}"
             )),
         };
         let _ = record.reply.send(Err(answer));

@@ -108,9 +108,9 @@ impl Pipeline {
         });
         if chunks.len() > PUT_CHUNKS_MAX || length != payload.len() as u64 || !is_one_chain {
             let message = format!(
-                "invalid batch of {} chunks with a total length of {length} bytes and a payload of {} bytes: the two \
-                 sizes must match, and a batch can hold at most {PUT_CHUNKS_MAX} chunks, all with the same \
-                 replication chain",
+                "invalid batch ({} chunks, total length {length} bytes, payload {} bytes): the total length must equal \
+                 the payload size, and a batch can hold at most {PUT_CHUNKS_MAX} chunks, all with the same replication \
+                 chain",
                 chunks.len(),
                 payload.len()
             );

@@ -125,7 +125,7 @@ impl Pieces<'_> {
         if self.read.len() == piece.length {
             if piece.crc.is_some_and(|crc| crc != self.read.crc()) {
                 return Err(Failure::Wrong(format!(
-                    "a part of chunk {} has checksum {:08x}, which differs from the checksum in the masters' metadata",
+                    "a part of chunk {} has checksum {:08x}, which does not match the masters' metadata",
                     piece.chunk,
                     self.read.crc()
                 )));

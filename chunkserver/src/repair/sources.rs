@@ -25,7 +25,7 @@ const VERIFY: Duration = Duration::from_secs(120);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     /// The masters have ordered the replica dropped.
-    #[error("the replica was deleted on the masters' instruction")]
+    #[error("the replica was deleted at the masters' request")]
     Dropped,
     /// This server cannot store the replica.
     #[error(transparent)]
@@ -62,7 +62,8 @@ pub(super) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc)
         return Ok(());
     }
     Err(Failure::Wrong(format!(
-        "its index records {length} bytes with checksum {crc:08x}, but the masters expect {known_length} bytes with \
+        "its index entry specifies {length} bytes with checksum {crc:08x}, but the masters expect {known_length} bytes \
+         with \
          checksum {known_crc:08x}"
     )))
 }

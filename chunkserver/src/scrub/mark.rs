@@ -100,7 +100,7 @@ impl ScrubCursor {
         let kind = match body.get_u8() {
             1 => Kind::Regular,
             2 => Kind::Asked,
-            other => return Err(format!("the saved scrub position has the unknown pass type {other}")),
+            other => return Err(format!("the saved scrub position has an unknown pass type: {other}")),
         };
         let flags = body.get_u8();
         let _reserved = body.get_u8();

@@ -223,8 +223,8 @@ impl Scrub {
                 if !masters_are_credible(self.differing, pass.mark().chunks) {
                     tracing::error!(
                         %chunk, what, differing = self.differing,
-                        "not quarantining replica: too many otherwise intact replicas do not match the checksums \
-                         that the masters expect, which suggests that the masters' metadata is outdated; check \
+                        "not quarantining replica: too many replicas pass their local checksums but do not match the \
+                         masters' metadata, so the metadata may be outdated; check \
                          whether the masters were started from old copies of their directories"
                     );
                     return Ok(false);

@@ -230,7 +230,7 @@ impl DiskError {
             ),
             Self::Adopt { .. } => (
                 ErrorCode::InvalidArgument,
-                "pass an empty directory, spelled exactly as in the `dirs` setting, and make sure that the \
+                "specify an empty directory exactly as it appears in the `dirs` setting, and make sure that the \
                  chunkserver's other disks are mounted",
             ),
             Self::Index { .. } | Self::Failed { .. } | Self::Timeout | Self::NoDisk | Self::Io { .. } => (

@@ -26,7 +26,7 @@ pub(crate) struct Sizes {
     /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 5)]
     pub(crate) rounds: usize,
-    /// Directory for the baseline's files; choose one on the same disk as the chunkservers
+    /// Directory for the baseline test's files; it should be on the disk that the chunkservers use
     #[arg(long, default_value = ".")]
     pub(crate) dir: PathBuf,
     /// Read from disk instead of the page cache

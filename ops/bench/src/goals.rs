@@ -282,7 +282,9 @@ fn stalls(what: &str, [half, longest]: [f64; 2], said: &str) -> Result<StepResul
 
 fn files(said: &str) -> Result<StepResult> {
     let filled: Filled = report::read(said)?;
-    let (resident, disk) = filled.largest_master().context("no master was measured")?;
+    let (resident, disk) = filled
+        .largest_master()
+        .context("the results do not include any masters")?;
     let per_file = disk as f64 / filled.files.max(1) as f64;
     Ok(StepResult::new(fill::show(Format::Table, &filled))
         .at_most("a million files: restart, seconds", filled.restart_seconds, 2.0)
@@ -303,7 +305,10 @@ fn appends(said: &str) -> Result<StepResult> {
 /// Repair must start within two seconds after the default `timing.lost`, and run at half the speed of a plain copy or more.
 fn repair(said: &str) -> Result<StepResult> {
     let result: RepairResult = report::read(said)?;
-    let idle = result.phases.first().context("no repair was measured")?;
+    let idle = result
+        .phases
+        .first()
+        .context("the results do not include any repairs")?;
     Ok(StepResult::new(heal::show(Format::Table, &result))
         .at_most(
             "chunkserver killed: seconds until repair starts",
@@ -316,7 +321,10 @@ fn repair(said: &str) -> Result<StepResult> {
 /// Chunks with one replica left must not wait for `timing.lost`.
 fn urgent_repair(said: &str) -> Result<StepResult> {
     let result: RepairResult = report::read(said)?;
-    let idle = result.phases.first().context("no repair was measured")?;
+    let idle = result
+        .phases
+        .first()
+        .context("the results do not include any repairs")?;
     let what = "one replica left: seconds until repair starts";
     Ok(StepResult::new(heal::show(Format::Table, &result)).at_most(what, idle.first_copy_seconds, 10.0))
 }
@@ -324,7 +332,9 @@ fn urgent_repair(said: &str) -> Result<StepResult> {
 /// The removal of a tree must be answered in 10 ms, and its space must be free within a minute.
 fn reclaimed(said: &str) -> Result<StepResult> {
     let result: Reclaimed = report::read(said)?;
-    let free_after = result.seconds_until_free().context("no step was measured")?;
+    let free_after = result
+        .seconds_until_free()
+        .context("the results do not include the time taken to free the space")?;
     Ok(StepResult::new(reclaim::show(Format::Table, &result))
         .at_most("tree removed: ms until the answer", result.answer_ms, 10.0)
         .at_most("tree removed: seconds until its space is free", free_after, 60.0))

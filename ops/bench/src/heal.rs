@@ -82,7 +82,8 @@ pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &P
     let servers = client.operator().status().await?.servers.len();
     ensure!(
         servers > 3,
-        "this benchmark needs at least four chunkservers, so that it has a spare one to repair to; try --local \
+        "this benchmark needs at least four chunkservers, so that a spare one can receive the new replicas; try \
+         --local \
          3x4"
     );
     let top = FsPath::parse(&format!("/gabion-bench/heal-{}", std::process::id()))?;
@@ -209,7 +210,7 @@ async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
     while !is_so().await? {
         ensure!(
             Instant::now() < deadline,
-            "the repair did not reach its next stage within 30 minutes"
+            "timed out after 30 minutes waiting for the repair"
         );
         tokio::time::sleep(LOOK).await;
     }

@@ -101,8 +101,8 @@ struct Arguments {
 enum Benchmark {
     /// Run the standard benchmarks, each on its own temporary cluster, and compare the results with their targets
     All(goals::All),
-    /// Measure this machine's baseline without Gabion: writes through three relays that use O_DIRECT and fdatasync, and
-    /// reads with sendfile
+    /// Measure this machine's baseline throughput without Gabion. Writes pass through a chain of three TCP relays that
+    /// use O_DIRECT and fdatasync; reads use sendfile
     Roofline(data::Sizes),
     /// Measure upload throughput (three replicas, synced) against the baseline
     #[command(after_help = "\
@@ -138,14 +138,14 @@ Examples:
     Mount(mount::Mount),
     /// Compare the S3 gateway with the client library for large objects, small objects and listings
     S3(s3::S3),
-    /// Measure how long a writer and a reader of 4 KiB files stall when the leader or a chunkserver is killed, paused
+    /// Measure how long reads and writes of 4 KiB files stall when the leader or a chunkserver is killed, paused
     /// or cut off from the network
     #[command(after_help = "\
 Examples:
   # Pause a chunkserver nine times
   gabion-bench --local 3x3 failover --victim chunkserver --fault stop --kills 9")]
     Failover(failover::Failover),
-    /// Create many files, then measure the masters' memory and disk usage and the time it takes to restart all of them
+    /// Create many files, then measure the masters' memory usage, disk usage and restart time
     Fill(fill::Fill),
     /// Kill a chunkserver, and measure the speed of the repair and its effect on clients (needs at least four
     /// chunkservers)
@@ -154,7 +154,7 @@ Examples:
   # Use a temporary cluster with four chunkservers
   gabion-bench --local 3x4 heal --size 1GiB")]
     Heal(heal::RepairArguments),
-    /// Delete a tree of small files, and measure how fast its space is reclaimed and the effect on clients
+    /// Delete a tree of small files, and measure how fast the space is reclaimed and how clients are affected
     Reclaim(reclaim::Reclaim),
     /// Show the CPU and memory usage of each node in a local cluster
     Usage(UsageArguments),

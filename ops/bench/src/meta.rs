@@ -22,10 +22,10 @@ pub(crate) struct Meta {
     /// Number of sessions to spread the clients over; each session has its own connections
     #[arg(long, default_value_t = 4)]
     sessions: usize,
-    /// Number of files to create in each run; a run with a single client creates a tenth as many
+    /// Number of files to create in each run (divided by 10 for single-client runs)
     #[arg(long, default_value_t = 20_000)]
     count: u64,
-    /// Directory in which to measure fdatasync latency; choose one on the same disk as the masters
+    /// Directory for measuring fdatasync latency; it should be on the disk that the masters use
     #[arg(long, default_value = ".")]
     dir: std::path::PathBuf,
 }

@@ -41,7 +41,7 @@ pub(crate) struct Random {
     /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Directory for the baseline's file; choose one on the same disk as the chunkservers
+    /// Directory for the baseline test's file; it should be on the disk that the chunkservers use
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }

@@ -75,8 +75,8 @@ pub(crate) async fn run(client: &Client, arguments: &Reclaim) -> Result<Reclaime
     ensure!(arguments.clients > 0, "--clients must be at least 1");
     ensure!(
         arguments.files >= FILES_MIN,
-        "--files must be at least {FILES_MIN}; a smaller tree cannot be distinguished from the files that the clients \
-         write during the benchmark"
+        "--files must be at least {FILES_MIN}; with fewer files, the clients' background writes would distort the \
+         measurement"
     );
     let top = FsPath::parse(&format!("/gabion-bench/reclaim-{}", std::process::id()))?;
     let reclaimed = measure(client, arguments, &top).await;

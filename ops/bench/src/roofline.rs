@@ -130,7 +130,7 @@ pub(crate) fn read(dir: &Path, stream: usize, to: &Path, crc: Crc) -> Result<()>
         let (mut at, len) = (0, file.metadata()?.len());
         while at < len {
             let sent = rustix::fs::sendfile(&socket, &file, Some(&mut at), PACKET_BYTES)?;
-            ensure!(sent > 0, "the baseline's file is shorter than expected");
+            ensure!(sent > 0, "the baseline test's file is shorter than expected");
         }
         Ok(())
     });

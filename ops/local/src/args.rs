@@ -95,13 +95,13 @@ pub(crate) struct Shape {
     /// Number of replicas for new files [default: 3, or the number of chunkservers if there are fewer]
     #[arg(long, global = true, value_name = "N", value_parser = value_parser!(u16).range(1..=10))]
     pub(crate) replicas: Option<u16>,
-    /// Start of the cluster's port range [default: the first of 7000, 8000, … whose range is free]
+    /// Start of the cluster's port range [default: the first free range, trying 7000, 8000, …]
     #[arg(long, global = true, value_name = "P", value_parser = value_parser!(u16).range(..=65_000))]
     pub(crate) base_port: Option<u16>,
     /// Give a node an address other than 127.0.0.1 (can be repeated)
     #[arg(long = "address", global = true, value_name = "NODE=IP", value_parser = address)]
     pub(crate) addresses: Vec<(String, Ipv4Addr)>,
-    /// Add an S3 gateway, as the node s3; this also works for an existing cluster
+    /// Add an S3 gateway (a node named `s3`) to a new or existing cluster
     #[arg(long, global = true)]
     pub(crate) s3: bool,
 }
@@ -111,7 +111,7 @@ pub(crate) enum Verb {
     /// Start the cluster in the background, and wait until it is ready
     #[command(after_help = UP_HELP)]
     Up,
-    /// Stop all nodes, and keep their data
+    /// Stop all nodes without deleting their data
     Down,
     /// Print shell commands that point the Gabion tools at the cluster; add --s3 to include S3 clients
     #[command(after_help = ENV_HELP)]
@@ -135,7 +135,7 @@ Examples:
   # Start chunkserver c2
   gabion-local start c2")]
     Start(NodeName),
-    /// Stop a node gracefully; the leader hands over leadership first
+    /// Stop a node gracefully; if it is the leader, it transfers leadership first
     #[command(after_help = "\
 Examples:
   # Stop chunkserver c2
@@ -149,7 +149,7 @@ Examples:
     Kill(NodeName),
     /// Create the cluster's keys and configuration files without starting it
     Create,
-    /// Stop the cluster, and permanently delete it and all files stored in it
+    /// Stop the cluster and permanently delete it, including all its files
     #[command(after_help = REMOVE_HELP)]
     Remove {
         /// Delete the cluster; without this option, the command only shows what it would do

@@ -300,7 +300,7 @@ pub(crate) fn program(name: &str) -> Result<PathBuf, Failure> {
     candidates.find(|program| program.is_file()).ok_or_else(|| {
         Failure::code(
             ErrorCode::NotFound,
-            format!("cannot find the program {name} in the directory of gabion-local or on PATH"),
+            format!("cannot find the program {name} next to gabion-local or on PATH"),
             "install it, or set GABION_BIN to the directory that contains it",
         )
     })

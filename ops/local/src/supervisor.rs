@@ -120,7 +120,7 @@ pub(crate) async fn run(node: &Node<'_>, restarts: bool) -> Result<(), Failure> 
         }
         record(node, &format!("died ({status}); restarting in {}", text::span(delay)));
         if tokio::time::timeout(delay, requests.next()).await.is_ok() {
-            break format!("died ({status}), and a stop was requested before it could be restarted");
+            break format!("died ({status}); not restarting because a stop was requested");
         }
     };
     record(node, &last_event);

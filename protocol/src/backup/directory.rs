@@ -22,7 +22,7 @@ pub enum BackupError {
     #[error("{0} contains no complete backup")]
     NoBackup(PathBuf),
     /// The directory has no backup with this number.
-    #[error("{directory} contains no backup number {number}")]
+    #[error("{directory} does not contain backup {number}")]
     NoSuchBackup {
         /// The directory.
         directory: PathBuf,

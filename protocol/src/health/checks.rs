@@ -61,9 +61,9 @@ checks! {
          or a restore has replaced them. They refuse all changes, and nothing is deleted.",
         "Stop these masters, and start the masters that have the newest directories. If those directories are lost, \
          run `gabion-master restore` on one of the old copies. Do not do that if a restored cluster is already \
-         running. If the master that you have just restored reports this finding itself, a wrong clock made its \
-         restore look older than an earlier one. In that case, restore again with `--after-timeline` and the number \
-         that the finding shows. See docs/disaster-recovery.md for the steps.";
+         running. If the master that you have just restored reports this finding itself, an incorrect system clock has \
+         made the restore appear older than a previous restore. In that case, restore again, and pass the number shown \
+         in the finding to `--after-timeline`. See docs/disaster-recovery.md for the steps.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
         "A chunk has no good replica, or its only good replicas are on lost chunkservers.",
         "Parts of some files cannot be read.",
@@ -74,7 +74,7 @@ checks! {
         "Chunkservers hold chunks that these masters never allocated.",
         "The masters are running on old copies of their directories. Files written after those copies were made are \
          missing, but their chunks are kept.",
-        "Stop the masters, and start them on their newest directories. If those directories are lost, run \
+        "Restart the masters with the most recent copies of their directories. If those directories are lost, run \
          `gabion-master restore` on one of the old copies. See docs/disaster-recovery.md for the steps.";
     MASTERS_SPLIT: Error, exit 7, grace 0,
         "A master listed in a server's configuration belongs to a separate cluster that uses the same key.",
@@ -96,9 +96,9 @@ checks! {
         "Uploads fail.",
         "Start or add chunkservers, cancel a drain, or take a chunkserver out of maintenance.";
     MASTER_REFUSED: Error, exit 5, grace 0,
-        "The other masters refuse a master because its directory does not match their records.",
-        "A master cannot vote. Its directory was emptied, was replaced by an older copy, or is in use by two \
-         processes.",
+        "A master is rejected by its peers because its directory does not match their records.",
+        "That master cannot vote. Its directory has been emptied or replaced by an older copy, or two processes are \
+         using it.",
         "If the master's disk is not mounted, mount it and restart the master. Otherwise, replace the master by \
          running `gabion admin raft add` with `--replaces`.";
     ADDRESS_UNREACHABLE: Error, exit 5, grace 0,
@@ -119,11 +119,12 @@ checks! {
         "Add the master with `gabion admin raft add`, or stop it.";
     MASTER_DOWN: Warning, exit EXIT_WARNING, grace 30,
         "A master is not responding.",
-        "The cluster needs a majority of its masters. A cluster of three masters cannot tolerate another failure.",
+        "The cluster needs a majority of its masters to be running. If it has three masters, it cannot tolerate \
+         another failure.",
         "Start the master. If its directory is lost and the cluster still has a leader, replace the master by \
          running `gabion admin raft add` with `--replaces`.";
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
-        "A chunkserver has not sent a heartbeat for `timing.lost`, and is not in maintenance.",
+        "A chunkserver has not sent a heartbeat for longer than `timing.lost`, and is not in maintenance.",
         "The chunkserver's replicas are unavailable. Its chunks are re-replicated if there are enough other \
          chunkservers.",
         "Start the chunkserver. If it is permanently gone and no chunks are missing, remove it with `gabion admin \
@@ -139,7 +140,7 @@ checks! {
          system, set `allow_shared_disks = true`.";
     CHUNKS_LAST_REPLICA: Warning, exit EXIT_WARNING, grace 60,
         "A chunk that should have several replicas has only one left.",
-        "One more failure could cause data loss. These chunks are repaired first.",
+        "One more failure could cause data loss. Such chunks are repaired first.",
         "Start the chunkservers that are down, and do not stop any others.";
     REPAIR_STUCK: Warning, exit EXIT_WARNING, grace 0,
         "Chunks are waiting to be repaired or drained, but no replica has been created for 10 minutes.",
@@ -161,9 +162,8 @@ checks! {
          created.",
         "Free up space on the disk that holds the master's directory.";
     SPACE_LOW: Warning, exit EXIT_WARNING, grace 0,
-        "Space is running low in one of three ways: free space is below `health.free_percent`; the cluster will be \
-         full in less than 7 days at last week's growth rate; or new chunks get too few replicas because \
-         chunkservers are full.",
+        "Free space is below `health.free_percent`, the cluster will be full in less than 7 days at last week's growth \
+         rate, or so many chunkservers are full that new chunks are under-replicated.",
         "If space runs out, repairs will fail first, and then uploads.",
         "Add disks or chunkservers, or remove files and snapshots and then empty the trash.";
     INVENTORY_STOPPED: Warning, exit EXIT_WARNING, grace 0,
@@ -171,7 +171,7 @@ checks! {
         "These replicas are not deleted, because the masters' metadata may be out of date.",
         "Find out where the replicas came from. If they are safe to delete, run `gabion admin inventory accept`.";
     RESTORE_OPEN: Warning, exit EXIT_WARNING, grace 0,
-        "The masters were restored, and the restore has not been finished.",
+        "The masters were restored, but `gabion admin restore finish` has not been run yet.",
         "The cluster is working, but it does not delete any chunks, so removing files does not free space.",
         "Check for missing files, salvage the files that were written after the backup, and then run `gabion admin \
          restore finish`.";
@@ -188,7 +188,7 @@ checks! {
         "The features of the new release are not available yet.",
         "Install the new release on all masters and chunkservers, and then run `gabion admin upgrade finish`.";
     SERVER_SUSPECT: Note, exit 0, grace 0,
-        "A chunkserver has not sent a heartbeat for `timing.suspect`, and is not in maintenance.",
+        "A chunkserver has not sent a heartbeat for longer than `timing.suspect`, and is not in maintenance.",
         "The chunkserver gets no new chunks. Its replicas still count as available.",
         "No action is needed if the chunkserver is restarting. Otherwise, check its process and its network \
          connection.";

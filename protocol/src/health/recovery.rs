@@ -49,8 +49,8 @@ pub fn describe_overruled(own: u64, theirs: u64) -> String {
     let timeline = Timeline::of_number(theirs);
     if timeline > Timeline::of_number(own) {
         format!(
-            "a restore has replaced these masters, and the chunkservers follow the restored masters (that restore's \
-             timeline number, for `--after-timeline`, is {timeline})"
+            "a restore has replaced these masters, and the chunkservers follow the restored masters (the value for \
+             `--after-timeline` is {timeline})"
         )
     } else {
         format!(

@@ -283,7 +283,7 @@ fn of_servers(overview: &Overview, thresholds: &Thresholds) -> [Option<Finding>;
     let stopped = servers(overview, |server| {
         server
             .is_inventory_stopped
-            .then(|| "its unknown replicas are kept until you accept their removal".to_owned())
+            .then(|| "its unknown replicas are kept until you approve their deletion".to_owned())
     });
     let late = servers(overview, |server| {
         let age = server.scrub_age_ms.filter(|_| server.info.health != Health::Lost)?;
@@ -433,9 +433,11 @@ fn lacking(overview: &Overview) -> Option<String> {
     let (serving, with_space) = takers(overview);
     let servers = count(needed, "chunkserver");
     if serving < needed {
-        return Some(format!("repair needs {servers} in service but has {serving}"));
+        return Some(format!(
+            "repair needs {servers} in service, but the cluster has {serving}"
+        ));
     }
-    (with_space < needed).then(|| format!("repair needs {servers} with free space but has {with_space}"))
+    (with_space < needed).then(|| format!("repair needs {servers} with free space, but the cluster has {with_space}"))
 }
 
 /// Returns how many chunkservers must take a new chunk for its write to be acknowledged.
@@ -536,8 +538,8 @@ fn switched_off(overview: &Overview, observations: &Observations) -> Option<Find
     }
     for (name, number) in &observations.retired {
         let what = format!(
-            "the former {name} (number {number}) is not removed yet; check that the disks of the current {name} are \
-             mounted before you remove number {number}"
+            "the former {name} (number {number}) has not been removed yet; before you remove it, check that the disks \
+             of the current {name} are mounted"
         );
         all.push((what, "admin server list"));
     }

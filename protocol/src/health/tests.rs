@@ -269,17 +269,21 @@ fn stuck_repair_says_what_it_lacks() {
         overview.findings.remove(0).summary
     };
     assert!(
-        summary(|o| o.servers[0].admin_state = AdminState::Draining).ends_with("3 chunkservers in service but has 2")
+        summary(|o| o.servers[0].admin_state = AdminState::Draining)
+            .ends_with("3 chunkservers in service, but the cluster has 2")
     );
     assert!(
         summary(|o| o.servers[0].disks = vec![disk(DiskState::Draining)])
-            .ends_with("4 chunkservers in service but has 3")
+            .ends_with("4 chunkservers in service, but the cluster has 3")
     );
     let full = summary(|overview| {
         with_replicas(overview, 2);
         overview.servers[0].info.load.bytes_free = 0;
     });
-    assert!(full.ends_with("3 chunkservers with free space but has 2"), "{full}");
+    assert!(
+        full.ends_with("3 chunkservers with free space, but the cluster has 2"),
+        "{full}"
+    );
 }
 
 #[test]

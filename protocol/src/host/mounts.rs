@@ -19,7 +19,7 @@ pub const MISSING_MOUNT_HELP: &str = "mount the disk and start the server again;
 
 /// A directory that belongs on a file system which is not mounted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot use {dir}: /etc/fstab lists a file system for {mount_point}, but it is not mounted")]
+#[error("cannot use {dir}: {mount_point} is listed in /etc/fstab but is not mounted")]
 pub struct MissingMount {
     /// The directory.
     pub dir: PathBuf,

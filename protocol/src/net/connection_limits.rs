@@ -122,7 +122,7 @@ const REFUSALS: [&str; 2] = ["limit", "handshake"];
 
 /// The right to have one connection, which ends when this is dropped.
 #[derive(Debug)]
-#[must_use = "a dropped seat is free"]
+#[must_use = "dropping the permit releases the connection slot"]
 pub struct ConnectionPermit {
     _permit: OwnedSemaphorePermit,
 }
@@ -168,8 +168,8 @@ impl ConnectionLimiter {
             Err(_) => Err(WireError::new(
                 ErrorCode::Busy,
                 format!(
-                    "too many connections: the server refused {identity} because it has reached its limit of {} \
-                     {role} connections",
+                    "too many connections: the server has reached its limit of {} {role} connections and refused \
+                     {identity}",
                     self.counts.of(role)
                 ),
             )

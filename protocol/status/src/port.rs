@@ -52,13 +52,13 @@ impl HttpPort {
         let Some(address) = settings.address() else {
             return Ok(port);
         };
-        let help = "set `http` to an address with a free port on this machine, or to \"\" to disable the HTTP port";
+        let help = "set `http` to a local address with an unused port, or to \"\" to disable the HTTP port";
         match TcpListener::bind(&address).await {
             Ok(listener) => {
                 tracing::info!("serving the status page and metrics at http://{address}/");
                 if !is_loopback(&address) {
                     tracing::warn!(
-                        "the HTTP port is not encrypted, so anyone who can watch the network can read the access \
+                        "the HTTP port is not encrypted, so anyone who can capture network traffic can read the access \
                          token"
                     );
                 }

@@ -38,7 +38,7 @@ fn readiness(settings: &HttpSettings<'_>) -> Result<String, WireError> {
     let silent = |why: &dyn std::fmt::Display| {
         WireError::new(
             ErrorCode::Unreachable,
-            format!("{name} does not answer at {address}: {why}"),
+            format!("{name} is not responding at {address}: {why}"),
         )
         .help("start the server; if it is already running, check its log")
     };

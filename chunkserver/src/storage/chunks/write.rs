@@ -94,7 +94,7 @@ impl NewChunk {
         let fenced = |why: String| Err(DiskError::Fenced { chunk: self.chunk, why });
         if stored.replica != self.replica {
             return fenced(format!(
-                "this chunkserver has replica {} of the chunk, not replica {}",
+                "replica ID mismatch: this chunkserver has replica {}, but the request is for replica {}",
                 stored.replica, self.replica
             ));
         }

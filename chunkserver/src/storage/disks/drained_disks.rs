@@ -43,8 +43,8 @@ impl Store {
             if let Err(error) = disk.writes.run(move || forgetting.forget_disks(&gone)).await {
                 tracing::warn!(
                     dir = %disk.dir.display(), %error,
-                    "cannot remove drained disks from this chunkserver's saved list of disks; if you take the \
-                     drained disks out, they will be reported as missing"
+                    "cannot remove drained disks from this chunkserver's saved list of disks; they will be reported as \
+                     missing if you unmount them"
                 );
             }
         }

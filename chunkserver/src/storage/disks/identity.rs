@@ -78,8 +78,8 @@ impl DiskIdentity {
             match format.and_then(|format| format.parse::<u32>().ok()) {
                 Some(format) if format > FORMAT => {
                     format!(
-                        "it appears to have format {format}, which requires a newer release of Gabion; run that \
-                         release instead"
+                        "it appears to use format {format}, which requires a newer release of Gabion; upgrade this \
+                         chunkserver"
                     )
                 }
                 _ => format!("it is not a valid disk identity file (format {FORMAT})"),

@@ -90,7 +90,7 @@ pub(super) fn open_to_write(
     let rows = Rows::new(disk_dir, open_db(disk_dir, make)?, false);
     let flushed = match rows.position()? {
         Some(position) => position,
-        None if !make => return Err(failed("the index does not contain its log position".to_owned())),
+        None if !make => return Err(failed("the log position is missing from the index".to_owned())),
         None => {
             let first = log.begin()?;
             rows.write(WriteBatch::default(), first).map_err(failed)?;

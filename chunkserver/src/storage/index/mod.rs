@@ -290,7 +290,7 @@ impl Index {
             return Ok(Epoch::default());
         };
         let (Some(term), Some(leader), 16) = (u64_at(&value, 0), u64_at(&value, 8), value.len()) else {
-            return Err(self.failed("cannot decode the stored Raft term and id of the last known leader"));
+            return Err(self.failed("cannot decode the saved Raft term and ID of the last known leader"));
         };
         Ok(Epoch {
             term,

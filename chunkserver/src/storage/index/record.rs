@@ -158,12 +158,12 @@ impl Record {
             1 => State::Open,
             2 => State::Sealed,
             3 => State::SetAside,
-            other => return Err(format!("the index record has the unknown state {other}")),
+            other => return Err(format!("the index record has an unknown state: {other}")),
         };
         let place = match body.get_u8() {
             1 => Place::Blob,
             2 => Place::File,
-            other => return Err(format!("the index record has the unknown storage type {other}")),
+            other => return Err(format!("the index record has an unknown storage type: {other}")),
         };
         let _reserved = body.get_u8();
         let mut record = Self {

@@ -153,7 +153,10 @@ fn not_mounted(dir: &Path, missing: &BTreeSet<DiskId>) -> DiskError {
     let why = match (missing.first(), missing.len()) {
         (None, _) => "another data directory is inaccessible".to_owned(),
         (Some(one), 1) => format!("this chunkserver's disk {one} is missing"),
-        (Some(first), all) => format!("this chunkserver's disk {first} and {} more are missing", all - 1),
+        (Some(first), all) => format!(
+            "several of this chunkserver's disks are missing ({first} and {} more)",
+            all - 1
+        ),
     };
     DiskError::NotMounted {
         dir: dir.to_owned(),

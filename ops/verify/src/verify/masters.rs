@@ -65,7 +65,7 @@ impl Answers {
         let total = self.masters.len() as u64;
         let index = self.index;
         match (self.equal, answered) {
-            (_, 0) => format!("no master reported a hash of its metadata at log index {index}"),
+            (_, 0) => format!("no master reported a metadata hash for log index {index}"),
             (true, _) => format!(
                 "{answered} of {} have the same state at log index {index}",
                 text::count(total, "master")

@@ -142,8 +142,8 @@ impl ServerPlan {
                 refuse(
                     ErrorCode::Conflict,
                     message,
-                    "wait until these chunks are re-replicated, or use --force if you accept that their files are \
-                     unreadable while the server is down",
+                    "wait until these chunks are re-replicated, or use --force if you accept that the affected files \
+                     will be unreadable while the server is down",
                 )
             }
             (AdminStateChange::Maintain { .. }, _) => Ok(()),

@@ -30,7 +30,7 @@ pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
         ),
         (
             "gabion_capacity_bytes",
-            "Total disk capacity of the chunkservers that are not lost, in bytes",
+            "Total disk capacity in bytes, excluding lost chunkservers",
             fleet.bytes_total,
         ),
         (

@@ -149,7 +149,7 @@ fn replicas(overview: &Overview) -> Markup {
                 @else { "Fully replicated" }
             }
             @for group in short { p { (line(group)) } }
-            @if whole > 0 { p { (state(Tone::Ok, &format!("{} with all replicas", count(whole, "chunk")))) } }
+            @if whole > 0 { p { (state(Tone::Ok, &format!("{} fully replicated", count(whole, "chunk")))) } }
             @if work.repairs > 0 {
                 p {
                     "Repairing " (count(work.repairs, "replica"))
