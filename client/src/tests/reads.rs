@@ -314,7 +314,7 @@ async fn waiting_in_vain_for_a_server_is_not_repeated_for_every_file() {
         assert_eq!(error.exit_code(), 5, "{}", error.report());
         let report = error.report();
         assert_eq!(
-            report.contains("did not respond to this request or to a recent one"),
+            report.contains("unresponsive (this request or a recent one timed out)"),
             is_given_up,
             "{report}"
         );

@@ -208,7 +208,7 @@ fn only_usable_backups_count_as_kept_and_other_directories_are_refused() {
     std::fs::create_dir_all(shared.join("files")).unwrap();
     for directory in [&shared, &cluster.node("m1").dir, &cluster.node("c1").dir] {
         let create = cluster.operator().args(["admin", "backup", "create"]).arg(directory);
-        create.run().fails(2, &["something other than backups"]);
+        create.run().fails(2, &["contains files that are not backups"]);
     }
 }
 
@@ -221,7 +221,7 @@ fn a_backup_may_be_stored_in_a_mount_of_another_cluster_but_not_of_its_own() {
     let mount = mount::Mount::start(&cluster, &[]);
     let directory = mount.path().join("backups/masters");
     let create = |of: &Cluster| of.operator().args(["admin", "backup", "create"]).arg(&directory).run();
-    create(&cluster).fails(2, &["mount of the cluster that is being backed up"]);
+    create(&cluster).fails(2, &["mount of the cluster that you are backing up"]);
     assert_eq!(names(&mount.path()), BTreeSet::new());
     create(&other).ok();
     verify(&other, &directory).run().ok();

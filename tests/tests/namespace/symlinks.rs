@@ -277,7 +277,7 @@ fn trees_keep_their_links_both_ways() {
             .arg("gabion:/t")
             .run()
     };
-    sync(&[]).fails(8, &["dangling", "a link in the target"]);
+    sync(&[]).fails(8, &["dangling", "a link in the destination"]);
     assert_eq!(shell.says(&["readlink", "/t/l"]), "d/up\n");
     sync(&["--delete"]).ok();
     check().ok();
@@ -322,7 +322,7 @@ fn a_tree_that_changes_between_downloads_writes_nothing_outside() {
     refused.fails(8, &["out/a", "it is a symlink"]);
     untouched("downloaded over the link of an earlier run");
     let sync = |more: &[&str]| shell.0.gabion().arg("sync").args(more).arg("gabion:/t").arg(&out).run();
-    sync(&["--preserve"]).fails(8, &["a is a directory in the source but a link in the target"]);
+    sync(&["--preserve"]).fails(8, &["a is a directory in the source but a link in the destination"]);
     untouched("synced over the link");
     sync(&["--delete"]).ok();
     untouched("synced, and the link removed");

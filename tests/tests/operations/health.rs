@@ -74,7 +74,11 @@ fn lost_chunkservers_are_found_and_their_findings_end() {
     await_well(&cluster);
     cluster.kill("c3");
     await_event(&cluster, "SERVER_LOST", "c3");
-    await_event(&cluster, "REPAIR_STUCK", "needs 3 chunkservers in service but has 2");
+    await_event(
+        &cluster,
+        "REPAIR_STUCK",
+        "needs 3 chunkservers in service, but the cluster has 2",
+    );
     assert_eq!(cluster.await_finding("CHUNKS_UNDER", 8)["count"], 1);
     // The exit code is another one while a healthy server is suspected by accident.
     let waited = until("the worst finding is a warning", DEADLINE, || {

@@ -301,7 +301,7 @@ fn what_is_excluded_is_not_removed() {
     // A directory in the place of which the source has a file: what is excluded in it would go with it.
     write(&source.join("old"), "a file");
     let refused = sync().arg(&source).arg("gabion:/target").run();
-    refused.fails(8, &["old is a file in the source but a directory in the target"]);
+    refused.fails(8, &["old is a file in the source but a directory in the destination"]);
     assert!(cluster.stat("/target/old/deep/kept.log").is_some());
 }
 

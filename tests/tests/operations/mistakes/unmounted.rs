@@ -95,7 +95,7 @@ fn what_one_server_writes_beneath_its_mount_point_has_other_replicas() {
     for path in &paths {
         assert_readable(&cluster, path);
     }
-    let note = format!("the former c1 (number {hidden}) is not removed yet");
+    let note = format!("the former c1 (number {hidden}) has not been removed yet");
     assert!(admin(&cluster, "health").ok().text().contains(&note));
     admin(&cluster, &format!("server remove {hidden} --apply")).ok();
     cluster.await_no_finding("SWITCHED_OFF");

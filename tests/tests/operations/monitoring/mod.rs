@@ -65,7 +65,7 @@ fn probes_and_pages_follow_the_cluster() {
     let mut cluster = quick_to_warn().prepare();
     let probe = |cluster: &Cluster, name| cluster.server_tool(name).arg("--probe").run();
     for (name, lack) in [("m1", "does not belong to a cluster"), ("c1", "has not registered")] {
-        let _ = probe(&cluster, name).fails(1, &["does not answer"]);
+        let _ = probe(&cluster, name).fails(1, &["is not responding at"]);
         cluster.start(name);
         shows(&cluster, name, "/ready", 503, &[lack]);
         shows(&cluster, name, "/live", 200, &[]);
@@ -84,7 +84,7 @@ fn probes_and_pages_follow_the_cluster() {
     let uploaded = upload(&cluster, "/salaries");
     assert!([0, 8].contains(&uploaded.code()), "{uploaded}");
     let follower = cluster.follower();
-    let page = shows(&cluster, &follower, "/", 200, &["2.0 MiB", "with all replicas"]);
+    let page = shows(&cluster, &follower, "/", 200, &["2.0 MiB", " fully replicated"]);
     assert!(page.head.contains("refresh: 10") && page.head.contains("default-src 'none'"));
     assert!(!shows(&cluster, &follower, "/?still", 200, &[]).head.contains("refresh"));
     let disk = cluster.node("c1").dir.display().to_string();
