@@ -141,13 +141,13 @@ impl Config {
             .ok_or_else(|| {
                 missing(
                     "no masters are configured",
-                    "set GABION_MASTERS=host:port,host:port, or pass --masters",
+                    "set `GABION_MASTERS=host:port,host:port`, or pass --masters",
                 )
             })?;
         if let Some(wrong) = masters.iter().find(|address| !is_address(address)) {
             return Err(missing(
                 &format!("{wrong:?} is not an address of the form host:port"),
-                "list the masters as host:port, separated by commas; write an IPv6 address as [address]:port",
+                "list the masters as `host:port`, separated by commas; write an IPv6 address as `[address]:port`",
             ));
         }
         let key_file = settings

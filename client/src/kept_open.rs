@@ -31,7 +31,9 @@ impl KeptOpen {
                     Ok(_) => {}
                     // The next write says so.
                     Err(error) if error.code == ErrorCode::NotFound => return,
-                    Err(error) => tracing::warn!(%error, "failed to keep a deleted file open"),
+                    Err(error) => {
+                        tracing::warn!(%error, "failed to tell the masters that a deleted file is still open");
+                    }
                 }
             }
             // Best effort: without renewals the file goes by itself.

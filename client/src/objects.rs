@@ -99,7 +99,7 @@ pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
                     "it is empty, begins with a slash, or contains consecutive slashes".to_owned(),
                 ));
             }
-            SNAPSHOT_DIRECTORY => return Err(refuse(format!("the name {name} is reserved for snapshots"))),
+            SNAPSHOT_DIRECTORY => return Err(refuse(format!("the name `{name}` is reserved for snapshots"))),
             _ => {}
         }
     }

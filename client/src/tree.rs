@@ -15,7 +15,7 @@ use crate::{Client, CopyOptions, Error};
 /// that, the copy is given up. If the whole client is gone, the masters reclaim what was built when the copy's lease
 /// ends.
 #[derive(Debug)]
-#[must_use = "the copy does not appear until it is finished"]
+#[must_use = "the copy is not visible until it is complete"]
 pub struct TreeCopier {
     inner: Arc<Inner>,
     session: Arc<Session>,

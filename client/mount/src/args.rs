@@ -128,7 +128,7 @@ impl Arguments {
 
 fn memory(text: &str) -> Result<u64, String> {
     match text.parse()? {
-        Size(..MEMORY_BYTES_MIN) => Err(format!("a mount needs at least {}", Size(MEMORY_BYTES_MIN))),
+        Size(..MEMORY_BYTES_MIN) => Err(format!("a mount needs at least {} of memory", Size(MEMORY_BYTES_MIN))),
         Size(bytes) => Ok(bytes),
     }
 }

@@ -85,8 +85,8 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
             _ => {
                 return Err(Failure::usage(
                     format!("cannot mount: unknown option {option:?}"),
-                    "use the options from `gabion mount --help` without the leading dashes, and separate master \
-                     addresses with +",
+                    "use the options listed by `gabion mount --help`, without the leading dashes; join multiple \
+                     master addresses with `+`, as in `masters=m1:7001+m2:7001`",
                 ));
             }
         };

@@ -43,7 +43,7 @@ impl Kernel {
     fn notify(&self, send: impl FnOnce(&Notifier) -> io::Result<()>) {
         // It fails if the kernel has forgotten the node or the mount, and then nothing is cached.
         if let Some(Err(error)) = self.0.get().map(send) {
-            tracing::debug!(%error, "the kernel rejected a cache invalidation");
+            tracing::debug!(%error, "failed to invalidate the kernel's cache");
         }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn paginated(prefix: Option<&str>, options: PaginatedListOptions) -> 
         .as_ref()
         .is_some_and(|delimiter| delimiter != DELIMITER)
     {
-        return Err(convert::not_supported("Gabion supports only / as a delimiter"));
+        return Err(convert::not_supported("Gabion supports only `/` as a delimiter"));
     }
     Ok(KeyQuery {
         prefix: prefix.unwrap_or_default().to_owned(),

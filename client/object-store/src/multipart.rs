@@ -31,7 +31,7 @@ impl GabionStore {
     fn uploads(&self) -> Result<FsPath> {
         let no_outside = || {
             convert::not_supported(
-                "a store rooted at / does not support multipart uploads, because uploaded parts must be kept outside \
+                "a store rooted at `/` does not support multipart uploads, because uploaded parts must be kept outside \
                  the store's root directory",
             )
         };

@@ -39,7 +39,7 @@ pub(crate) struct Serve {
     /// Address to listen on
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
     pub(crate) listen: String,
-    /// Domain for virtual-hosted-style requests, in which the host name is BUCKET.NAME
+    /// Base domain for virtual-hosted-style requests (BUCKET.NAME)
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     pub(crate) domain: String,
     /// Total memory limit for all connections and transfers
@@ -217,7 +217,10 @@ fn endpoint(text: &str) -> Result<String, &'static str> {
 
 fn memory_size(text: &str) -> Result<Size, String> {
     match text.parse::<Size>()? {
-        size if size.0 < memory::BYTES_MIN => Err(format!("a gateway needs at least {}", Size(memory::BYTES_MIN))),
+        size if size.0 < memory::BYTES_MIN => Err(format!(
+            "a gateway needs at least {} of memory",
+            Size(memory::BYTES_MIN)
+        )),
         size => Ok(size),
     }
 }

@@ -113,7 +113,7 @@ async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, rem
     {
         return Err(s3_error!(
             NotImplemented,
-            "Deletes that specify a version ID, size or modification time are not supported."
+            "Specifying a version ID, size or modification time in a delete request is not supported."
         ));
     }
     if named.key.is_empty() {

@@ -115,7 +115,7 @@ impl<'a> Destination<'a> {
         if moved.is_err()
             && let Err(error) = store::optional(names.delete(staged, ChangeOptions::default()).await)
         {
-            tracing::warn!(%error, "failed to delete a staged object");
+            tracing::warn!(%error, "cannot delete the temporary file of a failed upload");
         }
         moved
     }
@@ -184,7 +184,7 @@ impl<'a> Destination<'a> {
             }
             Err(s3_error!(
                 SlowDown,
-                "Concurrent requests keep changing the parent directories of this key. Try again."
+                "The key's parent directories are being changed by concurrent requests. Try again."
             ))
         };
         let published = Box::pin(attempts).await;
@@ -256,6 +256,6 @@ async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<P
 pub(crate) fn directory_with_bytes() -> S3Error {
     s3_error!(
         InvalidArgument,
-        "A key that ends with a slash is a directory, and cannot contain data."
+        "A key that ends with a slash represents a directory and cannot contain data."
     )
 }

@@ -53,7 +53,7 @@ pub(crate) async fn remove(
         match store::optional(names.delete(path, change).await) {
             Err(error) if error.code() == ErrorCode::NotEmpty => {
                 return Ok(Some(format!(
-                    "the directory {:?} contains entries or has snapshots",
+                    "the directory {:?} is not empty or has snapshots",
                     path.as_str()
                 )));
             }

@@ -8,8 +8,8 @@ use s3s::{HttpResponse, S3Error, S3ErrorCode, StdError, s3_error};
 
 pub(crate) const BUCKET_NAME_RULE: &str = "A bucket name must consist of 3 to 63 lowercase letters, digits, dots and \
                                            hyphens, and must begin and end with a letter or digit.";
-pub(crate) const KEY_RULE: &str =
-    "Objects are stored as files, so the keys a and a/b cannot both exist, and a key's path cannot contain a symlink.";
+pub(crate) const KEY_RULE: &str = "Objects are stored as files, so the keys 'a' and 'a/b' cannot both exist, \
+    and a key's path cannot contain a symlink.";
 
 /// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only what may pass
 /// has one.

@@ -42,7 +42,10 @@ impl Selection {
         encoding: Option<&EncodingType>,
     ) -> S3Result<Self> {
         if encoding.is_some_and(|encoding| encoding.as_str() != EncodingType::URL) {
-            return Err(s3_error!(InvalidArgument, "The only supported encoding-type is url."));
+            return Err(s3_error!(
+                InvalidArgument,
+                "The only supported value for encoding-type is 'url'."
+            ));
         }
         Ok(Self {
             prefix: prefix.unwrap_or_default(),

@@ -96,7 +96,8 @@ pub(crate) async fn copy_part(
         Some(_) => {
             return Err(s3_error!(
                 InvalidArgument,
-                "The range must have the form bytes=FIRST-LAST, and must be within the source object's {length} bytes."
+                "The range must have the form 'bytes=FIRST-LAST', and must lie within the source object, \
+                 which is {length} bytes long."
             ));
         }
     };

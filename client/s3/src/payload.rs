@@ -62,7 +62,7 @@ impl Payload {
         if payload.length.is_none() && !request.headers.contains_key(TRANSFER_ENCODING) {
             return Err(s3_error!(
                 MissingContentLength,
-                "The request must have a Content-Length header or use Transfer-Encoding: chunked."
+                "The request must have a Content-Length header or use chunked transfer encoding."
             ));
         }
         payload.limit(BYTES_MAX, too_large)?;

@@ -122,7 +122,7 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
     scope.ok_or_else(|| {
         s3_error!(
             InvalidRequest,
-            "The request must specify Credential and SignedHeaders exactly once each."
+            "Credential and SignedHeaders must each appear exactly once in the request."
         )
     })
 }

@@ -377,7 +377,10 @@ async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
         let bucket = &store.bucket(&found.entry.name)?;
         if found.entry.name.starts_with(STAGED_PREFIX) {
             if idle_time(&found) > STAGED_TIME_MAX {
-                tracing::info!(name = found.entry.name, "removing an abandoned staged object");
+                tracing::info!(
+                    name = found.entry.name,
+                    "removing the temporary file of an abandoned upload"
+                );
                 bucket.delete_tree(&store::child(&all, &found.entry.name)?).await?;
             }
             continue;

@@ -77,7 +77,9 @@ fn value<'a>(element: &[u8], text: &'a str) -> S3Result<&'a str> {
         b"Quiet" if trimmed == "1" || trimmed.eq_ignore_ascii_case("true") => Ok("true"),
         b"Quiet" if trimmed == "0" || trimmed.eq_ignore_ascii_case("false") => Ok("false"),
         // s3s would read the digits at the beginning and ignore the rest.
-        b"PartNumber" if trimmed.parse::<i32>().is_err() => Err(malformed("a PartNumber is not a number")),
+        b"PartNumber" if trimmed.parse::<i32>().is_err() => {
+            Err(malformed("a PartNumber element does not contain a valid integer"))
+        }
         b"PartNumber" | b"ETag" | b"LocationConstraint" => Ok(trimmed),
         _ if element.starts_with(b"Checksum") => Ok(trimmed),
         _ => Ok(text),

@@ -212,7 +212,7 @@ impl Operator {
             if silent >= SILENT_PROBES {
                 return Err(WireError::new(
                     ErrorCode::Timeout,
-                    "the chunkserver accepted the request, but then stopped responding, even to liveness checks",
+                    "the chunkserver accepted the request, but then stopped responding to liveness checks",
                 ));
             }
         }

@@ -50,7 +50,7 @@ impl StateExport {
     pub async fn release(self) {
         let request = BackupRequest::Release { export: self.number };
         if let Err(error) = self.operator.ask_about_export(self.master, request).await {
-            tracing::debug!(%error, "failed to release a master's metadata export");
+            tracing::debug!(%error, "failed to remove the temporary metadata export on a master");
         }
     }
 }

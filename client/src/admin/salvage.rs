@@ -61,7 +61,7 @@ impl Operator {
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn look_up_chunks(&self, chunks: Vec<(ChunkId, Ino)>) -> Result<Vec<ChunkLookup>, Error> {
         let answer = self.inner.masters.admin(Admin::LookUpChunks { chunks }).await;
-        unpack!(answer, Response::ChunkLookups(found) => found).context(|| "cannot search for lost chunks")
+        unpack!(answer, Response::ChunkLookups(found) => found).context(|| "cannot search for orphaned chunks")
     }
 
     /// Returns the path of an inode, and its extents from the offset `from` on; `None` if it has no path.

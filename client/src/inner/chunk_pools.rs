@@ -230,7 +230,7 @@ impl Drop for ChunkPool {
         };
         runtime.spawn(async move {
             if let Err(error) = masters.command_in(&session, op).await {
-                tracing::debug!(%error, "failed to return unused chunks from the chunk pool");
+                tracing::debug!(%error, "failed to return unused preallocated chunks to the masters");
             }
         });
     }

@@ -46,7 +46,7 @@ impl Leases {
                     uploads: uploads.to_vec(),
                 };
                 if let Err(error) = masters.command_in(&session, op).await {
-                    tracing::warn!(%error, "failed to renew the leases of open uploads");
+                    tracing::warn!(%error, "failed to renew the leases for uploads in progress");
                 }
             }
         }

@@ -94,7 +94,7 @@ fn why_not(server: &ServerInfo, chunk_bytes: u64) -> Option<(String, bool)> {
         Health::Alive if server.load.bytes_free < chunk_bytes => {
             let free = server.load.bytes_free;
             Some((
-                format!("full: {free} bytes are free, but a chunk needs up to {chunk_bytes}"),
+                format!("full: {free} bytes are free, but a chunk needs up to {chunk_bytes} bytes"),
                 true,
             ))
         }

@@ -477,6 +477,6 @@ impl AsyncSeek for FileStream {
 fn too_long(length: u64) -> Error {
     Error::new(
         ErrorCode::InvalidArgument,
-        format!("{length} bytes do not fit in memory"),
+        format!("the data ({length} bytes) does not fit in memory"),
     )
 }

@@ -69,7 +69,7 @@ impl ReadyChunks {
             match ready.fetch(&inner, replicas).await {
                 Ok(items) => ready.add(items),
                 // The task that needs a chunk requests it again, and reports the error.
-                Err(error) => tracing::debug!(%error, "failed to refill the chunk pool"),
+                Err(error) => tracing::debug!(%error, "failed to refill the pool of preallocated chunks"),
             }
         });
     }

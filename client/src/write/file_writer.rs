@@ -35,7 +35,7 @@ use crate::memory::{GrowingChunk, OWN_BYTES, OpenFile};
 ///
 /// The same happens if the future of a [`FileWriter::write`] is dropped before it is ready: some of its bytes may be
 /// lost, and the file must not appear without them.
-#[must_use = "the file does not appear until it is finished"]
+#[must_use = "the file is not visible until you call `finish`"]
 pub struct FileWriter {
     pub(super) inner: Arc<Inner>,
     pub(super) memory: OpenFile,

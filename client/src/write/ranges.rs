@@ -45,7 +45,7 @@ impl Target {
             let may_be_split = options.precondition.is_none();
             if left.len() > 1 && !may_be_split {
                 let message =
-                    "a write with a precondition must be atomic, but this one is too large to apply atomically";
+                    "the write is too large to apply atomically, which is required when it has a precondition";
                 return Err(Error::new(ErrorCode::LimitExceeded, message));
             }
             let (last, plain, mut to_cut) = (Ending { length, options }, Ending::default(), length);

@@ -28,7 +28,7 @@ impl std::fmt::Debug for WriteStream {
 
 impl FileWriter {
     /// Converts the writer into an [`AsyncWrite`].
-    #[must_use = "the file does not appear until it is finished"]
+    #[must_use = "the file is not visible until the upload is finished"]
     pub fn into_stream(self) -> WriteStream {
         WriteStream(State::Idle(Box::new(self)))
     }
