@@ -236,7 +236,7 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
                 WireError::new(ErrorCode::StaleDirectory, message).help(REPLACED_HELP)
             } else if says_newer(&why) {
                 WireError::new(ErrorCode::WrongVersion, message)
-                    .help("start this master with the release that the other masters run; its directory is unchanged")
+                    .help("run the same release on this master as on the others; its directory has not been modified")
             } else {
                 WireError::new(ErrorCode::Internal, message).help(
                     "if the disk is healthy, restart this master; otherwise replace it with a new master that has an \

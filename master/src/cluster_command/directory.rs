@@ -152,7 +152,7 @@ impl Directory {
         let [settings, key] = [CHUNKSERVER_SETTINGS, CHUNKSERVER_KEY].map(|name| self.machine(host).join(name));
         let (message, help) = if settings.exists() {
             let message = format!("{host} already has a chunkserver: {} exists", settings.display());
-            (message, format!("to install it again, run {DEPLOY} {host}"))
+            (message, format!("to reinstall that chunkserver, run `{DEPLOY} {host}`"))
         } else if key.exists() {
             let message = format!(
                 "{} exists, but that chunkserver's configuration file is missing",

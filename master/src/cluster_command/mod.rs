@@ -210,7 +210,7 @@ fn parse_disks(lists: &[String]) -> Result<Vec<PathBuf>, WireError> {
     for text in items(lists) {
         let disk: PathBuf = Path::new(text).components().collect();
         let problem = if !disk.is_absolute() || disk.components().any(|part| part == Component::ParentDir) {
-            "is not an absolute path without `..`".to_owned()
+            "is a relative path or contains `..`".to_owned()
         } else if text.contains(|char: char| char.is_control() || "\"\\".contains(char)) {
             // install.sh reads the directories from the settings, and does not know TOML's escapes.
             "contains a double quote, a backslash or a control character".to_owned()

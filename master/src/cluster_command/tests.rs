@@ -124,7 +124,7 @@ fn mistakes_are_named_before_anything_is_written() {
         ("--masters localhost", "loopback"),
         ("--masters a --chunkservers d=r1", "have a rack"),
         ("--masters a --replicas 2", "needs 2 chunkservers"),
-        ("--masters a --disks data", "not an absolute path"),
+        ("--masters a --disks data", "is a relative path"),
         ("--masters a --disks /d,/d/", "overlaps with /d"),
         ("--masters a --disks /", "overlaps with /var/lib/gabion-master"),
         ("--masters a --disks /home/ann/data", "is under /home"),

@@ -76,7 +76,7 @@ pub enum CheckError {
         id: u64,
     },
     /// The list and the settings disagree.
-    #[error("the members list has the address {listed:?} for master {id}, but {key} = {own:?}")]
+    #[error("the members list gives {listed:?} as the address of master {id}, but {key} is set to {own:?}")]
     OtherAddress {
         /// Its id.
         id: u64,

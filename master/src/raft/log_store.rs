@@ -146,7 +146,7 @@ impl LogStore {
                 };
                 tracing::warn!(
                     ?cut,
-                    "truncated trailing zeros in the raft log, probably left by a power failure; reopening the log"
+                    "removed trailing zeros from the raft log, probably left by a power failure; reopening the log"
                 );
                 DB::open(options, path)
             }
@@ -349,7 +349,8 @@ impl Shared {
             return;
         };
         if let Err(error) = self.db.put(log_keys::COMMITTED, value) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot store the committed log id");
+            tracing::warn!(%error, path = %self.path.display(), "cannot save the position of the last committed raft \
+                 log entry");
         }
     }
 

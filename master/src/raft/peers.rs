@@ -142,8 +142,8 @@ fn judge(state: &State, from: &PeerInfo) -> Result<u64, WireError> {
             Err(WireError::new(
                 ErrorCode::StaleDirectory,
                 format!(
-                    "the directory of master {id} is stale: it is not the copy that the other masters last saw (start \
-                     count: {} in the directory, {boot} last seen)",
+                    "the directory of master {id} is stale: it is not the copy that the other masters last saw (its \
+                     start counter is {}, and the last value they saw was {boot})",
                     from.boot
                 ),
             )

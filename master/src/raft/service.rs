@@ -255,7 +255,7 @@ impl Service {
                 let response = self.raft.append_entries(request).await.map_err(stopped)?;
                 if response.is_conflict() && previous.is_none() {
                     return Err(malformed(
-                        "an append request without a previous entry cannot conflict with the log",
+                        "raft reported a log conflict for an append request that names no previous entry",
                     ));
                 }
                 let result: StreamAppendResult<TypeConfig> = response.into_stream_result(previous, last);

@@ -120,8 +120,8 @@ impl SnapshotReceiver {
         let length = open.metadata().map_err(disk)?.len();
         if offset != length || part.len() as u64 > file.bytes.saturating_sub(offset) {
             return Err(refused(format!(
-                "received {} bytes at offset {offset} of {}, but expected offset {length} and no data past the end of \
-                 the file",
+                "received {} bytes at offset {offset} of {}, but the data must start at offset {length} and must not \
+                 extend past the end of the file",
                 part.len(),
                 file.name
             )));

@@ -38,7 +38,7 @@ impl StateHashes {
                             hashes.pop_first();
                         }
                     }
-                    Err(error) => tracing::error!(index, %error, "cannot compute the state hash"),
+                    Err(error) => tracing::error!(index, %error, "cannot compute the state hash of the metadata"),
                 }
             }
         };
@@ -60,11 +60,15 @@ impl StateHashes {
             Err(TrySendError::Full(_)) => {
                 tracing::warn!(
                     index,
-                    "skipped a state hash because earlier hashes are still being computed"
+                    "skipped computing a state hash of the metadata because earlier hashes are still in progress"
                 );
             }
             Err(TrySendError::Disconnected(_)) => {
-                tracing::error!(index, "skipped a state hash because the hashing thread has stopped")
+                tracing::error!(
+                    index,
+                    "skipped computing a state hash of the metadata because the hashing thread has \
+                     stopped"
+                )
             }
         }
     }

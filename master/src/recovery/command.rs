@@ -129,8 +129,8 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         output::note(format_args!(
             "Warning: this machine's clock may be wrong. Each restore gets a timeline number, which is normally \
              derived from the clock. The number must be higher than the previous one ({after}), but the current time \
-             is too early for that. If the clock is wrong, correct it. Otherwise, pass --after-timeline {timeline} if \
-             you later restore this cluster on another machine."
+             does not give a higher number. If the clock is wrong, correct it. Otherwise, pass --after-timeline \
+             {timeline} if you later restore this cluster on another machine."
         ));
     }
     let aside = format!("before-restore-{timeline}");

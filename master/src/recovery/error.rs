@@ -24,7 +24,7 @@ impl From<StartError> for Failed {
         );
         let (code, help) = match &error {
             StartError::Directory(DirectoryError::InUse { path, pid }) => {
-                let message = format!("a master is running on {} as process {pid}", path.display());
+                let message = format!("a master is running (process {pid}) and has locked {}", path.display());
                 return Self(WireError::new(ErrorCode::Conflict, message).help("stop all masters first"));
             }
             _ if is_full(&error) => (

@@ -83,7 +83,7 @@ impl Source {
     pub(super) fn survivor(path: &Path, is_locked: bool, memory: &Memory) -> Result<Self, Failed> {
         let lock = File::open(path.join("lock")).ok().filter(|_| !is_locked);
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
-            let message = format!("a master is running on {}", path.display());
+            let message = format!("a master is running and has locked {}", path.display());
             return Err(WireError::new(ErrorCode::Conflict, message)
                 .help("stop all masters first")
                 .into());

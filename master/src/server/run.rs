@@ -98,7 +98,7 @@ impl StartError {
                 error(ErrorCode::StaleDirectory)
             }
             Self::Raft(cause) if says_newer(&cause.to_string()) => error(ErrorCode::WrongVersion)
-                .help("start this master with the release that the other masters run; its directory is unchanged"),
+                .help("run the same release on this master as on the others; its directory has not been modified"),
             Self::Raft(cause) if cause.is_damage() => error(ErrorCode::Corrupt),
             Self::Raft(raft::StartError::Tuning(_)) => error(ErrorCode::InvalidArgument),
             Self::Raft(_) => error(ErrorCode::DiskFailed),

@@ -228,7 +228,7 @@ impl Master {
                 "at least {} of the {masters} masters must respond",
                 masters / 2 + 1
             ))
-            .help("start the masters that are down; no data is lost while they are down")
+            .help("start the masters that are down; no data is lost in the meantime")
         } else if masters == 0 {
             WireError::new(
                 ErrorCode::NoLeader,
@@ -282,8 +282,8 @@ impl Master {
             ProposeError::TooLarge { .. } => WireError::new(ErrorCode::LimitExceeded, format!("{cannot}: {error}")),
             ProposeError::OutcomeUnknown(why) => WireError::new(ErrorCode::Timeout, format!("{cannot} yet: {why}"))
                 .why(
-                    "the command may or may not have been applied; retrying it with the same request id is safe and \
-                     returns the outcome",
+                    "the command may or may not have been applied; retrying it with the same request id is safe, and \
+                     the response will show the outcome",
                 ),
             ProposeError::Fatal(why) => {
                 WireError::new(ErrorCode::Unreachable, format!("m{} is shutting down: {why}", self.id))

@@ -35,7 +35,8 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
         };
         warnings.push(format!(
             "this master's {kind} address is {configured} in its configuration, but the cluster has recorded \
-             {recorded}. The leader will record {configured} once it can reach this master there{condition}"
+             {recorded}. The leader will record the new address once it can reach this master at \
+             {configured}{condition}"
         ));
     }
     for member in config.members.iter().filter(|member| member.id != config.id) {
@@ -50,9 +51,9 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
                  Remove the entry, or add the master with: gabion admin raft add"
             )),
             Some(node) if *node != listed => warnings.push(format!(
-                "the members list has m{id} at ({listed}), but the cluster has recorded ({node}). The cluster takes \
-                 these addresses from m{id}'s own configuration, not from this entry. Correct the entry, unless you \
-                 are about to move m{id} to the listed addresses"
+                "the members list gives the addresses of m{id} as ({listed}), but the cluster has recorded ({node}). \
+                 The cluster takes these addresses from m{id}'s own configuration, not from this entry. Correct the \
+                 entry, unless you are about to move m{id} to the listed addresses"
             )),
             Some(_) => {}
         }

@@ -239,7 +239,8 @@ impl Space {
         let lack = quota::lack(&self.dir, self.marks.needed(false));
         if lack == Some(rustix::io::Errno::DQUOT) {
             looks.refused = Some(Instant::now());
-            tracing::warn!(dir = %self.dir.display(), "cannot create the reserve file because of a disk quota");
+            tracing::warn!(dir = %self.dir.display(), "cannot create the file that reserves emergency disk space, \
+                 because a disk quota would be exceeded");
         } else {
             looks.refused = None;
             self.reserve.make();

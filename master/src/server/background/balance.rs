@@ -91,7 +91,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
         pause = if look.busy { MOVING } else { LOOK };
         rest = rest_after(began);
         if let Err(error) = master.begin_moves(term, look.moves).await {
-            tracing::debug!(%error, "cannot commit a rebalancing move");
+            tracing::debug!(%error, "cannot start moving replicas for rebalancing");
         }
     }
 }

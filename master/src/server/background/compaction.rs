@@ -77,7 +77,7 @@ pub(super) async fn run_while_leading(master: &Master, term: u64) {
         };
         rest = LOOK_MIN.max(rest_after(began));
         if let Err(error) = master.propose_compactions(term, look, &mut memory).await {
-            tracing::debug!(%error, "cannot commit a compaction step");
+            tracing::debug!(%error, "cannot record the progress of a compaction in the metadata");
         }
     }
 }

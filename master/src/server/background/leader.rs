@@ -123,7 +123,7 @@ async fn tick(master: &Master, term: u64, advance: Duration) -> Result<(), WireE
     // A master whose machine was suspended gives no orders until a majority has confirmed it, and perhaps no client's request
     // causes that.
     let proven = master.raft.prove_after_sleep().await;
-    proven.map_err(|error| master.propose_error("cannot advance the clock", error))?;
+    proven.map_err(|error| master.propose_error("cannot advance the cluster clock", error))?;
     let mut advance_ms = Span(advance).millis();
     let began = monotonic();
     loop {

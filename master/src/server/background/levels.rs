@@ -81,8 +81,8 @@ impl Master {
                 Ok(()) => break,
                 Err(_) if began.elapsed() < FIRST_RISE_WAIT => tokio::time::sleep(ASK / 10).await,
                 Err(error) => {
-                    tracing::warn!(%error, "the new cluster is starting at a lower feature level; run `gabion admin \
-                        upgrade status` to see why");
+                    tracing::warn!(%error, "the new cluster is starting at a lower feature level than this release \
+                         supports; run `gabion admin upgrade status` to see why");
                     break;
                 }
             }

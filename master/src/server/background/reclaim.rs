@@ -59,7 +59,7 @@ impl Master {
         tracing::info!(
             bytes,
             with_readers,
-            "chunkservers are low on space; reclaiming deleted data early"
+            "chunkservers are low on space; reclaiming space from deleted files ahead of schedule"
         );
         for _ in 0..COMMANDS_MAX {
             let command = Command::ReclaimEarly { bytes, with_readers };
@@ -98,7 +98,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
             () = master.memory.reclaims.changed.notified() => {}
         }
         if let Err(error) = master.reclaim_early(term).await {
-            tracing::debug!(%error, "cannot reclaim space early");
+            tracing::debug!(%error, "cannot reclaim space from deleted files ahead of schedule");
         }
     }
 }

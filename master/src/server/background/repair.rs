@@ -90,7 +90,7 @@ pub(super) async fn lead(master: &Master, term: u64) {
             Duration::ZERO
         };
         if let Err(error) = master.carry_out(term, look.plan).await {
-            tracing::debug!(%error, "cannot commit a repair");
+            tracing::debug!(%error, "cannot record planned chunk repairs in the metadata");
         }
     }
 }
@@ -213,7 +213,7 @@ impl Master {
 pub(in crate::server) fn log_refused(outcome: &Outcome) {
     if let Outcome::Repaired { refused } = outcome {
         for (chunk, refusal) in refused {
-            tracing::info!(%chunk, %refusal, "a planned repair was rejected and will be planned again");
+            tracing::info!(%chunk, %refusal, "a planned chunk repair was rejected; the leader will plan a new one");
         }
     }
 }

@@ -99,8 +99,8 @@ impl Master {
             let error = WireError::new(ErrorCode::StaleDirectory, message)
                 .action(Action::GiveUp)
                 .why(
-                    "one process is using a copy of the other's directories, for example because the machine was \
-                    cloned",
+                    "one of the two chunkservers is using a copy of the other's directories, for example because the \
+                     machine was cloned",
                 )
                 .help(
                     "run only the original; to keep the clone as a separate chunkserver, give it its own name and key, \

@@ -225,7 +225,7 @@ fn check_program(peer: &PeerInfo, level: u32) -> Result<(), WireError> {
         peer.identity, peer.level
     );
     Err(WireError::new(ErrorCode::WrongVersion, message)
-        .help("install the newer release on this chunkserver and restart it; its data is unchanged"))
+        .help("install the newer release on this chunkserver and restart it; its data has not been modified"))
 }
 
 /// Checks that a heartbeat or report comes from the directory that is registered as `server`.

@@ -116,7 +116,8 @@ impl Master {
             let began = monotonic();
             match ledger.walk(&walk, &view) {
                 Ok(()) => {
-                    tracing::debug!(%server, took = ?monotonic().saturating_sub(began), "replica digests are ready")
+                    tracing::debug!(%server, took = ?monotonic().saturating_sub(began), "computed the checksums of a \
+                         chunkserver's replica list")
                 }
                 Err(error) => tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver"),
             }
@@ -240,8 +241,8 @@ impl Master {
             Some(doubt) if doubt.accepted => return Ok(Response::Done),
             _ => {
                 let message = format!(
-                    "there is nothing to accept for chunkserver number {server}: none of its replicas are waiting for \
-                     approval to be removed"
+                    "there is nothing to accept for chunkserver number {server}: no replica removals are waiting for \
+                     approval"
                 );
                 let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
                 return Err(error

@@ -51,7 +51,7 @@ impl SuspectReplicas {
         last.pacer.end(began, monotonic());
         match sorted {
             Ok(found) => last.found = Arc::new(found),
-            Err(error) => tracing::error!(%error, "cannot read the damage reports"),
+            Err(error) => tracing::error!(%error, "cannot read the reports of damaged replicas"),
         }
     }
 }

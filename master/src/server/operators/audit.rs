@@ -85,7 +85,7 @@ impl Master {
             {
                 self.log_note(
                     CODE,
-                    &format!("asked the leader m{id} to leave the cluster"),
+                    &format!("asked the leader (m{id}) to leave the cluster"),
                     Some(operator),
                 )
                 .await;

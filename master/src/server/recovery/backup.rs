@@ -69,7 +69,7 @@ impl Master {
 
     fn export_is_gone(&self) -> WireError {
         let message = format!(
-            "m{} no longer has the metadata copy that this backup was reading",
+            "m{} no longer has the temporary copy of the metadata that this backup was reading",
             self.id
         );
         WireError::new(ErrorCode::Unreachable, message)

@@ -79,7 +79,7 @@ async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
         .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
         .await
     {
-        tracing::debug!(peer = %connection.peer(), %error, "cannot send a busy response");
+        tracing::debug!(peer = %connection.peer(), %error, "cannot tell a client that this master is busy");
     }
 }
 

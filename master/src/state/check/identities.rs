@@ -10,7 +10,7 @@ impl Loaded {
     pub(super) fn check_sessions(&self, report: &mut Report) {
         let due: BTreeSet<_> = self.all::<SessionDueKey>().map(|(due, _)| due.session).collect();
         if due != self.all().map(|(SessionKey(id), _)| id).collect() {
-            report.find("the sessions do not match their expiry rows".to_owned());
+            report.find("the client sessions do not match the rows that record when they expire".to_owned());
         }
         for (ReplyKey { session, slot }, Answered { sequence, .. }) in self.all() {
             if !self.has(&SessionKey(session)) {
@@ -31,8 +31,8 @@ impl Loaded {
             let named = self.get(&ServerNameKey(name.clone())) == Some(Named { server: id });
             if named == retired {
                 report.find(format!(
-                    "chunkserver number {id} is either retired but still owns the name {name:?}, or active but does \
-                     not own it"
+                    "chunkserver number {id} is retired but still owns the name {name:?}, or is active but does not \
+                     own it"
                 ));
             }
         }

@@ -222,12 +222,12 @@ impl Loaded {
             let is_trash = inode.parent.ino == Parent::NOWHERE && !is_upload(inode) && !self.is_being_built(*ino);
             if (self.trash.contains_key(ino) || self.unlinked.contains_key(ino)) != is_trash {
                 report.find(format!(
-                    "inode {ino} is either deleted but still has a name, or live but has no name"
+                    "inode {ino} is deleted but still has a name, or is live but has no name"
                 ));
             }
             if inode.is_directory() != self.has(&TotalKey(*ino)) {
                 report.find(format!(
-                    "inode {ino} is either a directory without totals, or has totals but is not a directory"
+                    "inode {ino} is a directory but has no usage totals, or has usage totals but is not a directory"
                 ));
             }
         }
@@ -339,7 +339,7 @@ impl Loaded {
             let chunk = self.chunks.get(&id);
             if !chunk.is_some_and(|chunk| balance::is_under_way(chunk, &row)) {
                 report.find(format!(
-                    "chunk {id} still has a row for a move that has ended: {row:?}, {chunk:?}"
+                    "chunk {id} still has a metadata row for a replica move that has ended: {row:?}, {chunk:?}"
                 ));
             }
         }

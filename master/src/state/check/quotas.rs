@@ -77,8 +77,8 @@ impl Loaded {
             let is_copy = matches!(&inode.body, Body::Upload(upload) if upload.is_tree_copy());
             if is_copy != self.has(&TreeCopyKey(*ino)) {
                 report.find(format!(
-                    "inode {ino} is either a directory copy without a copy row, or has a copy row but is not a \
-                     directory copy"
+                    "inode {ino} is an unfinished directory copy but has no progress row, or has a progress row but is \
+                     not such a copy"
                 ));
             }
         }

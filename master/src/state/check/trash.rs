@@ -121,7 +121,7 @@ impl Loaded {
             };
             if self.stored(&prefix).next().is_some_and(|(first, _)| *first <= last) {
                 report.find(format!(
-                    "inode {ino} has rows that reclamation has skipped and will never delete"
+                    "inode {ino} has leftover rows that were skipped when it was reclaimed and will never be deleted"
                 ));
             }
         }

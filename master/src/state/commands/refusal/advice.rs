@@ -23,7 +23,7 @@ impl Refusal {
             }
             Self::FileGone { .. } => "reopen the path to write to the current file",
             Self::Leased { .. } => {
-                "try again later; the lease ends when that writer closes the file or stops renewing the lease"
+                "try again later; the lease ends when its holder closes the file or stops renewing the lease"
             }
             Self::LeaseLost { .. } => "check the contents of the file, then open it again",
             Self::TooManyPieces { .. } => "split the write into smaller writes",
@@ -70,7 +70,7 @@ impl Refusal {
         let text = match self.code() {
             ErrorCode::Exists => "choose another name, or use the option that replaces an existing file",
             ErrorCode::NotEmpty => "empty the directory first, or remove it recursively",
-            ErrorCode::OutcomeUnknown => "check whether the change was made before you try again",
+            ErrorCode::OutcomeUnknown => "before you try again, check whether the change took effect",
             ErrorCode::Fenced => "start the upload again",
             ErrorCode::ChecksumMismatch => {
                 "upload the file again; if the error persists, check the client machine for faulty memory"

@@ -139,7 +139,7 @@ pub enum Refusal {
         generation: UploadGeneration,
     },
     /// The chunk is not open, or was not granted to this upload.
-    #[error("chunk {chunk} is not an open chunk of this upload")]
+    #[error("chunk {chunk} is not open for writing, or does not belong to this upload")]
     ChunkNotOpen {
         /// The chunk.
         chunk: ChunkId,
@@ -396,7 +396,7 @@ pub enum Refusal {
         limit: u64,
     },
     /// Another client holds the write lease of the file, so that no other client may change it.
-    #[error("{holder} holds a lease on the file for exclusive writing")]
+    #[error("{holder} holds an exclusive write lease on the file")]
     Leased {
         /// Name of the holder, as it gave it.
         holder: String,
@@ -444,7 +444,7 @@ pub enum Refusal {
     },
     /// The name of the snapshot breaks a rule.
     #[error(
-        "a snapshot name must be a valid file name, must not contain @, and must not be {}",
+        "a snapshot name must be a valid file name other than `{}`, and must not contain `@`",
         limits::SNAPSHOT_DIRECTORY
     )]
     SnapshotName,
@@ -506,8 +506,8 @@ pub enum Refusal {
     },
     /// The ranges of a write break a rule.
     #[error(
-        "the ranges must be in ascending order, must not overlap, must end within the file, and must add up to the \
-         length of their chunk"
+        "the ranges must be in ascending order, must not overlap, must not extend past the end of the file, and must \
+         add up to the length of their chunk"
     )]
     Ranges,
     /// The path leads over a symlink, which the client has forbidden.
@@ -518,12 +518,12 @@ pub enum Refusal {
     },
     /// A range cannot be copied by reference.
     #[error(
-        "the range cannot be copied by reference: it must lie within one stored piece of the file, or cover whole \
-        pieces that match its checksum"
+        "the range cannot be copied by reference: the file is stored in pieces, and the range must either lie within \
+         one piece, or consist of whole pieces and have a matching checksum"
     )]
     RangeNotShared,
     /// Salvage names a chunk that it may not use.
-    #[error("chunk {chunk} was salvaged or removed in the meantime")]
+    #[error("chunk {chunk} has already been salvaged or removed")]
     NotSalvageable {
         /// The chunk.
         chunk: ChunkId,
