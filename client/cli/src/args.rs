@@ -60,11 +60,11 @@ pub(crate) use usage::{Space, Usage};
 const AFTER_HELP: &str = "\
 Run `gabion COMMAND --help` for the options of a command and more examples.
 
-Paths on the cluster are absolute. Most commands that read or remove files also accept wildcards: *
-matches any characters, ? matches one character, [0-9] matches one character in a range, and [!0-9]
-matches one outside it. Quote the path so that your shell does not expand it, and use \\ to escape a
-wildcard. If a file's name is exactly what you typed, only that file is used. Any other brackets, as
-in report[1].csv, are treated as part of the name.
+Paths on the cluster are absolute. Most commands that read or remove files also accept wildcards:
+`*` matches any sequence of characters, `?` matches one character, `[0-9]` matches one character in
+a range, and `[!0-9]` matches one outside it. Other brackets, as in `report[1].csv`, are
+treated as part of the name. Quote the path so that your shell does not expand it, and use `\\` to
+escape a wildcard. If a file's name is exactly what you typed, the wildcards are not expanded.
 
 Settings are read from these sources, in order of precedence: the command line, the environment,
 ~/.config/gabion/config.toml, /etc/gabion/client.toml.
@@ -570,7 +570,7 @@ mod tests {
             ("gabion quota set /a --bytes much", "invalid value"),
             (
                 "gabion admin chunk list --state bad",
-                "expected under, damaged or missing",
+                "expected `under`, `damaged` or `missing`",
             ),
             ("gabion admin scrub start /a --server 1", "cannot be used with"),
             ("gabion admin chunk show x", "invalid value"),

@@ -128,7 +128,7 @@ pub(crate) async fn concat(context: &Context, concat: Concat) -> Result<(), Fail
     let entry = copied.map_err(|error| advised(error, options.replace))?;
     let files = text::count(sources.len() as u64, "file");
     context.say(&format!(
-        "created {} from {files}, {}, without duplicating data",
+        "created {} from {files} ({}) without duplicating data",
         text::printable(target.path.as_str()),
         text::size(entry.length)
     ));

@@ -99,7 +99,7 @@ impl<'a> Trees<'a> {
             (None, None) => {
                 return Err(Failure::usage(
                     "neither SRC nor DST is on the cluster",
-                    "prefix the remote path with gabion:, as in `gabion sync photos gabion:/photos`",
+                    "prefix the remote path with `gabion:`, as in `gabion sync photos gabion:/photos`",
                 ));
             }
             (Some(_), Some(_)) => {

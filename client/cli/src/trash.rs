@@ -233,7 +233,7 @@ fn ask(chosen: &[TrashEntry]) -> Result<(), Failure> {
         _ => Err(Failure::code(
             ErrorCode::Interrupted,
             "cancelled; nothing was deleted",
-            "run the command again and answer y, or use --force",
+            "run the command again and answer `y`, or use --force",
         )),
     }
 }

@@ -135,7 +135,7 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Failure> {
         return Err(Failure::code(
             ErrorCode::InvalidArgument,
             format!("cannot upload {}: it is neither a file nor a pipe", source.display()),
-            "specify a regular file, or - for standard input",
+            "specify a regular file, or `-` for standard input",
         ));
     };
     let name = source.file_name().filter(|_| !holds_contents_only(source));

@@ -190,7 +190,7 @@ pub(crate) async fn start(context: &Context, arguments: args::BalanceSwitch) -> 
     let moves = text::count(record.copies, "replica");
     let what = format!(
         "move replicas to emptier chunkservers whenever a chunkserver's utilisation is more than {} % from the mean; \
-         this would currently move {moves} ({})",
+         at present, this would move {moves} ({})",
         record.threshold_percent,
         text::size(record.bytes)
     );

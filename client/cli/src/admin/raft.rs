@@ -152,7 +152,7 @@ fn votes(status: &Status, added: usize, removed: Option<u64>) -> String {
     let now = voters.clone().count();
     let then = added + voters.filter(|master| Some(master.id.0) != removed).count();
     let spare = then.saturating_sub(1) / 2;
-    format!("      voters: {now} now, {then} after the change ({spare} can then fail without an outage)")
+    format!("      voters: {now} now, {then} after the change (enough to tolerate the failure of {spare})")
 }
 
 pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader) -> Result<(), Failure> {
@@ -211,7 +211,7 @@ mod tests {
         };
         assert_eq!(
             votes(&status, 0, Some(1)),
-            "      voters: 3 now, 2 after the change (0 can then fail without an outage)"
+            "      voters: 3 now, 2 after the change (enough to tolerate the failure of 0)"
         );
         assert!(
             votes(&status, 0, Some(4)).contains("3 after the change"),
@@ -219,7 +219,7 @@ mod tests {
         );
         assert_eq!(
             votes(&status, 1, Some(1)),
-            "      voters: 3 now, 3 after the change (1 can then fail without an outage)"
+            "      voters: 3 now, 3 after the change (enough to tolerate the failure of 1)"
         );
         assert_eq!(require_member(&status, 9).unwrap_err().exit_code(), 3);
     }

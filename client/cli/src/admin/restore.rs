@@ -154,7 +154,7 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
         .map(|ms| format!("their state as of {}", text::rfc3339(ms)));
     let state = state.unwrap_or_else(|| "an empty state".to_owned());
     let mut lines = vec![format!(
-        "The masters were restored at {} to {state}.",
+        "At {}, the masters were restored to {state}.",
         text::rfc3339(status.restored_ms)
     )];
     lines.extend(doubts(status));
@@ -185,7 +185,7 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
 pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Result<(), Failure> {
     let status = last_restore(context).await?;
     if !status.is_open {
-        context.say("the restore has already been finished");
+        context.say("the restore is already finished");
         return Ok(());
     }
     let doubts = doubts(&status);

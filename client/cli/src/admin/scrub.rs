@@ -44,7 +44,7 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
         return Ok(());
     }
     note(format_args!(
-        "the scrub has not started yet on {}; the leader will keep retrying for as long as it remains the leader. \
+        "the scrub has not started yet on {}; the leader will keep retrying unless leadership changes. \
          Check the chunkservers with `gabion admin status`",
         names(&started.waiting)
     ));
@@ -86,7 +86,7 @@ async fn read_again(context: &Context, path: &FsPath) -> Result<(), Failure> {
     }
     context.check_stopped()?;
     context.say(&format!(
-        "verified {} of {}, {} in {}: {} damaged",
+        "verified {} of {} ({}) in {}: {} damaged",
         text::count(found.copies, "replica"),
         text::count(found.files, "file"),
         text::size(found.bytes),

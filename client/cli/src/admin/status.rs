@@ -298,10 +298,10 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
             }
             if asked.copying > 0 {
                 let copies = text::count(asked.copying, "replica");
-                output.line(&format!("\nrepair    {copies} in progress"))?;
+                output.line(&format!("\nrepair    {copies} being copied"))?;
             }
             if asked.merges != CompactionStatus::default() {
-                output.line(&format!("\ncompaction {}", merges(asked.merges)))?;
+                output.line(&format!("\ncompaction: {}", merges(asked.merges)))?;
             }
             Ok(())
         }
@@ -312,7 +312,7 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
 fn merges(merges: CompactionStatus) -> String {
     let waiting = text::count(merges.waiting, "file");
     format!(
-        "{} in progress, {waiting} waiting, {} done",
+        "{} running, {} completed; {waiting} waiting",
         merges.under_way, merges.done
     )
 }

@@ -59,7 +59,7 @@ The command also works when there is no leader. Exit code 8 means that some sect
 collected; the report contains the others.
 
 Examples:
-  # Save a report to attach to a request for help
+  # Save a report to attach to a support request
   gabion admin report > report.json")]
     Report,
     /// Show the masters' settings, and change them at runtime

@@ -28,7 +28,7 @@ Examples:
 #[command(after_help = "\
 A chunkserver's utilisation is its used space divided by its capacity. Rebalancing starts
 automatically when a chunkserver's utilisation differs from the cluster's mean by more than the
-`balance.threshold` setting. It stops when all chunkservers are within half of that threshold.
+`balance.threshold` setting. It stops when every difference is within half of that threshold.
 
 Rebalancing skips chunkservers that are draining, in maintenance or unresponsive, and those with a
 failed disk.

@@ -14,8 +14,8 @@ use super::common::remote_path;
 #[command(after_help = "\
 SRC is a local file, or - for standard input. PATH is a file on the cluster.
 
-Several clients can append to the same file at the same time. Their data may then be interleaved, in
-units of one chunk or, for standard input, up to one second's worth of data. Use --exclusive to
+Several clients can append to the same file at the same time. Their data may then be interleaved in
+pieces of up to one chunk (for standard input, up to one second's worth of data). Use --exclusive to
 prevent interleaving. Readers see appended data only after all replicas have been written to disk.
 
 If the command fails partway, it reports how much of SRC was appended and how to continue.

@@ -29,7 +29,7 @@ Examples:
   # List the unreadable chunks as JSON
   gabion admin chunk list --state missing -o jsonl")]
 pub(crate) struct ChunkList {
-    /// Which chunks to list: under, damaged or missing
+    /// Which chunks to list: `under` (under-replicated), `damaged` or `missing`
     #[arg(long, value_name = "STATE", value_parser = trouble)]
     pub(crate) state: ChunkProblem,
     #[command(flatten)]
@@ -74,6 +74,6 @@ fn trouble(text: &str) -> Result<ChunkProblem, String> {
         "under" => Ok(ChunkProblem::Under),
         "damaged" => Ok(ChunkProblem::Damaged),
         "missing" => Ok(ChunkProblem::Missing),
-        _ => Err("expected under, damaged or missing".to_owned()),
+        _ => Err("expected `under`, `damaged` or `missing`".to_owned()),
     }
 }

@@ -76,7 +76,7 @@ pub(crate) struct ConfigSet {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-After a reset, the value from the masters' configurations applies again. A cluster.* setting returns
+After a reset, the value in the masters' configuration applies again. A `cluster.*` setting reverts
 to the value that the cluster was created with.
 
 Examples:

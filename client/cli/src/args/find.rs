@@ -26,16 +26,16 @@ Examples:
   # Find empty directories
   gabion find /projects --type d --empty")]
 pub(crate) struct Find {
-    /// Where to start searching; the tests also apply to PATH itself
+    /// Where to start searching; PATH itself is also listed if it matches
     #[arg(value_name = "PATH", default_value = "/", value_parser = remote_path)]
     pub(crate) paths: Vec<FsPath>,
-    /// Match names against a pattern, which may contain the wildcards *, ?, [a-z] and [!a]
+    /// Match names against a pattern, which may contain the wildcards `*`, `?`, `[a-z]` and `[!a]`
     #[arg(long, value_name = "PATTERN")]
     pub(crate) name: Option<String>,
     /// Like --name, but case-insensitive
     #[arg(long, value_name = "PATTERN")]
     pub(crate) iname: Option<String>,
-    /// Match whole paths against a pattern; here * also matches slashes
+    /// Match whole paths against a pattern; in this pattern, `*` also matches slashes
     #[arg(long, value_name = "PATTERN")]
     pub(crate) path: Option<String>,
     /// Match empty files and empty directories

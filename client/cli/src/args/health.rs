@@ -24,7 +24,7 @@ Examples:
 pub(crate) struct Health {
     #[command(subcommand)]
     pub(crate) muting: Option<Muting>,
-    /// List every affected master, chunkserver and disk, and show muted findings and those of severity `note` in full
+    /// List every affected master, chunkserver and disk; also show full details of muted findings and notes
     #[arg(long)]
     pub(crate) detail: bool,
     /// Explain a finding and how to fix it, without contacting the cluster
@@ -80,7 +80,7 @@ pub(crate) struct Events {
     /// Keep printing new events until interrupted
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Show all events newer than TIME, for example 1d
+    /// Show all events that are less than TIME old, for example 1d
     #[arg(long, value_name = "TIME", conflicts_with = "lines")]
     pub(crate) since: Option<Span>,
     /// Show the N most recent events

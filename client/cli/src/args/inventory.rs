@@ -12,7 +12,7 @@ Examples:
   # Check for missing or unknown replicas
   gabion admin inventory status")]
     Status(Printing),
-    /// Allow a large number of unknown replicas to be deleted from a chunkserver (dry run without --apply)
+    /// Approve deleting many replicas that the masters have no record of (dry run without --apply)
     Accept(InventoryAccept),
 }
 

@@ -17,8 +17,8 @@ match no pattern are included. Excluding a directory excludes everything in it.
   /build    matches only at the top of the tree
   cache/    matches only directories
   doc/***   matches a directory and its contents
-The wildcards * and ? do not match a slash, but ** does. In an --exclude-from file, lines that start
-with # or ; are comments, and a line of the form `+ PATTERN` includes the matching files.
+The wildcards `*` and `?` do not match a slash, but `**` does. In an --exclude-from file, lines that
+start with `#` or `;` are comments, and a line of the form `+ PATTERN` includes the matching files.
 
 {examples}"
     )

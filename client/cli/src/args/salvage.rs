@@ -9,8 +9,8 @@ use super::common::{PrintingSizes, remote_path};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Run this command after you have restored the masters, and before you finish the restore. It does not
-copy data, change existing files or delete replicas. If it is interrupted, run it again. With -o
-json, it prints only the totals.
+copy data, change existing files or delete replicas. If it is interrupted, run it again. With
+`-o json`, it prints only the totals.
 
 Examples:
   # List the files that can be recovered
@@ -29,7 +29,7 @@ pub(crate) struct Salvage {
     /// Continue even if some chunkservers or disks are unavailable; chunks stored only there will be missing
     #[arg(long)]
     pub(crate) force: bool,
-    /// Approximate memory limit for the list of lost chunks; if the list does not fit, it is processed in several
+    /// Approximate memory limit for the list of orphaned chunks (chunks with no metadata); a larger list takes several
     /// passes
     #[arg(long, value_name = "SIZE", default_value = "256MiB")]
     pub(crate) memory: Size,

@@ -38,7 +38,7 @@ pub(crate) struct Parallel {
 #[command(after_help = with_patterns("\
 SRC is a local file, a directory (with -r), or - for standard input. DST is a path on the cluster.
 If DST is a directory or ends in a slash, each SRC is uploaded into it and keeps its name. To upload
-only the contents of a directory, write DIR/. as the source.
+only the contents of a directory, use `DIR/.` as the source.
 
 Each file appears atomically when its upload is complete. If DST is a symlink, --force replaces the
 symlink's target. If SRC itself is a symlink, it is followed. Symlinks inside a directory are
@@ -107,7 +107,7 @@ pub(crate) struct Upload {
 #[command(after_help = with_patterns("\
 SRC is a file on the cluster, or a directory (with -r). DST is a local path, or - for standard
 output. If DST is a directory or ends in a slash, each SRC is downloaded into it and keeps its name.
-To download only the contents of a directory, write DIR/. as the source.
+To download only the contents of a directory, use `DIR/.` as the source.
 
 A file gets its final name only when it is complete and verified. If DST is a symlink, --force
 replaces the symlink's target. If DST is a pipe or a device, data is written to it as it arrives.

@@ -58,7 +58,7 @@ pub(crate) struct TrashRestore {
     /// Create missing parent directories
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Restore everything that was removed at or below the path, using the newest entry for each name; implies
+    /// Restore the path and everything removed from below it, choosing the most recently removed versions; implies
     /// --parents
     #[arg(short, long, conflicts_with = "to")]
     pub(crate) recursive: bool,

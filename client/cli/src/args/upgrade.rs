@@ -34,8 +34,8 @@ pub(crate) struct UpgradeStatus {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Run this command with the new release of `gabion`, follow the instructions that it prints, and
-repeat. The command itself changes nothing. It has you upgrade the followers first, then the leader,
-then the chunkservers, and finally tells you to run `gabion admin upgrade finish`.
+repeat. The command itself changes nothing. It guides you through upgrading the followers, the
+leader and the chunkservers in that order, then tells you to run `gabion admin upgrade finish`.
 
 It exits with code 5 while a server is down or catching up, or while replicas are missing. With
 --wait TIME, it first waits up to that long for the next step to become safe.

@@ -128,7 +128,7 @@ fn socket(named: &Path) -> Failure {
             "cannot write {}: it is a socket, which cannot be opened as a file",
             named.display()
         ),
-        "use - as the destination to write to standard output, and pipe the data to a program that connects to the \
+        "use `-` as the destination to write to standard output, and pipe the data to a program that connects to the \
          socket",
     )
 }

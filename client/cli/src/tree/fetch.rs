@@ -107,7 +107,8 @@ async fn fetch_bytes(
     let resumed = reader.resume_file(target, how, progress).await?;
     if resumed.source_changed {
         context.say(&format!(
-            "{source} has changed since the partial download, so it was downloaded again from the beginning"
+            "{source} has changed since the earlier download was interrupted, so it was downloaded again from the \
+             beginning"
         ));
     }
     Ok(resumed.kept)

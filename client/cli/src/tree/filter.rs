@@ -118,7 +118,7 @@ fn readings(pattern: &str) -> Result<Vec<Wildcard>, String> {
     }
     let mut after_backslashes = pattern.split(r"\\").flat_map(|part| part.split('\\').skip(1));
     if after_backslashes.any(|rest| rest.starts_with(|c: char| c.is_alphanumeric() || matches!(c, '.' | '_'))) {
-        return Err(r"a backslash does not separate directories; use / instead, or \\ to match a backslash".to_owned());
+        return Err(r"a backslash does not separate directories; use `/`, or `\\` to match a backslash".to_owned());
     }
     Ok(vec![escaped, Wildcard::literal(pattern)])
 }

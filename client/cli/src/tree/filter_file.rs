@@ -98,22 +98,22 @@ fn mistake(line: &str) -> Option<String> {
             u32::from(c)
         ));
     } else if pattern.starts_with(char::is_whitespace) {
-        r"the pattern begins with whitespace; remove it, or escape it with \ if it is part of the name"
+        r"the pattern begins with whitespace; remove it, or escape it with a backslash if it is part of the name"
     } else if [" # ", "  #", "\t#", " ; "].iter().any(|mark| pattern.contains(mark)) {
-        r"a comment must be on its own line; if the # or ; is part of the name, escape it with a backslash"
+        r"a comment must be on its own line; if the `#` or `;` is part of the name, escape it with a backslash"
     } else if [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')]
         .into_iter()
         .any(is_quoted)
     {
-        r"the pattern is quoted; remove the quotes, or escape the opening quote with \ if they are part of the name"
+        r"the pattern is quoted; remove the quotes or, if they are part of the name, put a backslash before the first"
     } else if prefixed.is_some() {
         return None;
     } else if line.starts_with('!') && line != "!" {
-        "a leading ! does not negate a pattern; to include a file, put + PATTERN before the patterns that exclude it"
+        "a leading `!` does not negate a pattern; to include a file, put `+ PATTERN` above any rule that excludes it"
     } else if matches!(line, "+" | "-") || line.starts_with("--exclude") || line.starts_with("--include") {
-        "write PATTERN or - PATTERN to exclude, and + PATTERN to include"
+        "invalid rule; use `PATTERN` or `- PATTERN` to exclude files, and `+ PATTERN` to include them"
     } else if is_filter_rule(line) {
-        "rsync's --filter rules are not supported; write - PATTERN to exclude, and + PATTERN to include"
+        "rsync's --filter rules are not supported; use `- PATTERN` to exclude files, and `+ PATTERN` to include them"
     } else {
         return None;
     };

@@ -79,7 +79,7 @@ fn refuse_link(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let what = if found.is_symlink() {
-        "a symlink, and following it could write files outside the destination"
+        "a symlink, and following it could place files outside the destination"
     } else {
         "not a directory"
     };

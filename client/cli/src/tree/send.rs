@@ -137,7 +137,7 @@ async fn send_bytes(
     let (entry, resumed) = stored.map_err(with_advice)?;
     if resumed.source_changed {
         context.say(&format!(
-            "{} has changed since the partial upload, so it was uploaded again from the beginning",
+            "{} has changed since the earlier upload was interrupted, so it was uploaded again from the beginning",
             source.display()
         ));
     }

@@ -37,7 +37,7 @@ impl Wildcard {
                 [] => return Ok(Self(tokens)),
                 [b'\\'] => {
                     return Err(
-                        r"it ends with a backslash; separate directories with /, and use \\ to match a backslash"
+                        r"it ends with a backslash; use `/` to separate directories, or `\\` to match a backslash"
                             .to_owned(),
                     );
                 }
@@ -135,11 +135,11 @@ fn set(mut text: &[u8], is_negated: bool) -> Result<(Token, &[u8]), String> {
 /// Splits the next member of a set from `text`.
 fn member(text: &[u8]) -> Result<(u8, &[u8]), String> {
     match text.strip_prefix(b"\\").unwrap_or(text).split_first() {
-        None => Err(r"it has an unclosed [; use \[ to match a literal bracket".to_owned()),
+        None => Err(r"it has a `[` with no closing `]`; use `\[` to match a literal bracket".to_owned()),
         Some((byte, rest)) if byte.is_ascii() => Ok((*byte, rest)),
-        Some(_) => {
-            Err(r"[…] can contain only ASCII characters; use separate patterns, or \[ for a literal bracket".to_owned())
-        }
+        Some(_) => Err(
+            r"`[…]` can contain only ASCII characters; use separate patterns, or `\[` for a literal bracket".to_owned(),
+        ),
     }
 }
 
@@ -167,7 +167,7 @@ fn class(name: &[u8]) -> Result<u128, String> {
         b"xdigit" => u8::is_ascii_hexdigit,
         _ => {
             return Err(format!(
-                "[:{}:] is not a character class",
+                "`[:{}:]` is not a character class",
                 String::from_utf8_lossy(name)
             ));
         }

@@ -100,7 +100,8 @@ async fn check_state_is_complete(context: &Context) -> Result<(), Failure> {
         Some(finding) => Err(Failure::code(
             ErrorCode::Conflict,
             format!(
-                "refusing to create a backup, because it could displace earlier backups that you may still need: {}",
+                "refusing to create a backup, because it could cause the deletion of earlier backups that you may \
+                 still need: {}",
                 text::printable(&finding.summary)
             ),
             "complete the recovery first (see `gabion admin health`), or back up to an empty directory",

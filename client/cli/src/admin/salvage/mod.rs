@@ -2,7 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `scan`, `found` | finding the lost chunks, and grouping them by file |
+//! | `scan`, `found` | finding the orphaned chunks, and grouping them by file |
 //! | `layout`, `notes` | where in its file each chunk belongs, and what is uncertain about that |
 //! | `plan` | the paths of the new files, and the commands that create them |
 //! | `rebuild` | salvaging one file |

@@ -36,7 +36,10 @@ impl Note {
                 "extra",
                 "the file is a concatenation of chunks whose original positions are unknown",
             ),
-            Self::Incomplete => ("incomplete", "the write did not finish, or its last chunks are lost"),
+            Self::Incomplete => (
+                "incomplete",
+                "the write did not finish, or the file's last chunks are missing",
+            ),
             Self::Damaged => ("damaged", "a chunk was left out because all its replicas are damaged"),
             Self::Gaps => (
                 "gaps",
@@ -53,7 +56,7 @@ impl Note {
             Self::Appended => ("appended", "appended records may be out of order or appear twice"),
             Self::FromBackup => (
                 "from-backup",
-                "the file includes data from the version that the masters still have",
+                "the file includes data from an earlier version that the masters still know about",
             ),
             Self::EndUnknown => (
                 "end-unknown",

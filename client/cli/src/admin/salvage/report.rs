@@ -39,7 +39,7 @@ pub(super) struct Totals {
     complete_files: u64,
     /// Files for which no name was found.
     unnamed_files: u64,
-    /// The lost chunks that are adopted, and their bytes.
+    /// The orphaned chunks that are adopted, and their bytes.
     chunks: u64,
     bytes: u64,
     /// The number of files with each note.
@@ -123,7 +123,7 @@ impl<'a> Report<'a> {
                 "{} {} from {} ({}) on {servers}: {} complete, {} without a name",
                 if totals.applied { "salvaged" } else { "would salvage" },
                 files(totals.files),
-                text::count(totals.chunks, "lost chunk"),
+                text::count(totals.chunks, "orphaned chunk"),
                 text::size_or_bytes(totals.bytes, self.printing.bytes),
                 totals.complete_files,
                 totals.unnamed_files
