@@ -189,7 +189,7 @@ impl Config {
             (Some(_), true) => {
                 return wrong(
                     "insecure",
-                    "cannot be combined with key_file; remove one of the two settings",
+                    "cannot be combined with `key_file`; remove one of the two settings",
                 );
             }
             (None, true) if !is_loopback(&self.listen) => {

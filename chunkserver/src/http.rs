@@ -160,7 +160,7 @@ impl ChunkserverSource {
             scrape
                 .counter(
                     "gabion_disk_errors",
-                    "Number of failed writes, failed syncs and index failures",
+                    "Number of write, sync and index errors on the disk",
                 )
                 .with(&labels, disk.counters.errors.load(Relaxed));
             let help = "Time taken to durably commit a change to the disk's index";

@@ -176,7 +176,7 @@ fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), Di
                 None,
                 None,
                 Some(path),
-                "unexpected file that does not belong to any chunk",
+                "unexpected file; it does not belong to any chunk",
             ),
             Some(chunk) if matches!(index.record(chunk), Ok(None)) => {
                 let kind = FindingKind::FileWithoutRecord;
@@ -185,7 +185,7 @@ fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), Di
                     Some(chunk),
                     None,
                     Some(path),
-                    "chunk file that is not in the index",
+                    "the chunk file is not listed in the index",
                 );
             }
             Some(_) => {}

@@ -185,7 +185,7 @@ impl Server {
         self.listen(&stop, &connections, &tasks).await;
         tasks.close();
         if tokio::time::timeout(STOP, tasks.wait()).await.is_err() {
-            tracing::warn!("stopping with writes still in progress; their chunks remain unsealed");
+            tracing::warn!("shutting down with writes still in progress; their chunks will be left unsealed");
         }
         connections.cancel();
         silent.cancel();

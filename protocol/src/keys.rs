@@ -262,7 +262,7 @@ pub enum KeyFileError {
         source: std::io::Error,
     },
     /// Group or others may access the file.
-    #[error("key file {path} is accessible to other users (mode {mode:o}); run chmod 600 {path}")]
+    #[error("key file {path} is accessible to other users (mode {mode:o}); run `chmod 600 {path}`")]
     TooOpen {
         /// The file.
         path: String,
@@ -400,8 +400,8 @@ impl KeyFile {
 
     fn parse(text: &str) -> Result<Self, String> {
         // A parse error of toml quotes the line, which may be the key: so the error does not contain it.
-        let text: KeyFileText =
-            toml::from_str(text).map_err(|_| "expected TOML with the fields cluster, role, id and key".to_owned())?;
+        let text: KeyFileText = toml::from_str(text)
+            .map_err(|_| "expected TOML with the fields `cluster`, `role`, `id` and `key`".to_owned())?;
         let holder = match text.role.as_str() {
             "root" => KeyOwner::Root,
             role => KeyOwner::One(Identity {

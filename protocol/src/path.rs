@@ -20,7 +20,7 @@ pub enum PathError {
     #[error("a path must not contain a NUL byte")]
     Nul,
     /// It contains a component `.` or `..`.
-    #[error("a path must not contain a . or .. component")]
+    #[error("a path must not contain a `.` or `..` component")]
     Dots,
     /// It is longer than [`PATH_BYTES_MAX`].
     #[error("a path can be at most {PATH_BYTES_MAX} bytes long")]

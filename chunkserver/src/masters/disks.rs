@@ -78,7 +78,7 @@ impl Masters {
     async fn obey_about_disks(&self, orders: Vec<DiskOrder>) {
         for order in orders.into_iter().take(DISKS_MAX) {
             if let Err(error) = self.0.store.set_draining(order.disk, order.drain).await {
-                tracing::error!(%error, drain = order.drain, "cannot start or cancel disk drain");
+                tracing::error!(%error, drain = order.drain, "cannot start or stop draining a disk");
             }
         }
     }

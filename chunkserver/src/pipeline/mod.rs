@@ -123,7 +123,7 @@ impl Pipeline {
             Arc::clone(from).try_acquire_many_owned(units).map_err(|_| {
                 WireError::new(
                     ErrorCode::Busy,
-                    format!("cannot accept more writes at the moment: the write memory{whose} is exhausted"),
+                    format!("cannot accept more writes at the moment: the write buffer memory{whose} is exhausted"),
                 )
                 .help("try again when other writes have finished, or use another chunkserver")
             })

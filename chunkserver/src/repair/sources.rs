@@ -62,7 +62,7 @@ pub(super) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc)
         return Ok(());
     }
     Err(Failure::Wrong(format!(
-        "its index entry specifies {length} bytes with checksum {crc:08x}, but the masters expect {known_length} bytes \
+        "its index entry records {length} bytes with checksum {crc:08x}, but the masters expect {known_length} bytes \
          with \
          checksum {known_crc:08x}"
     )))
@@ -117,7 +117,10 @@ impl<'a> Attempts<'a> {
         match failure {
             Failure::Source(error) => self.peers.drop_timed_out(server, &connection, &error),
             Failure::Wrong(what) => {
-                tracing::warn!(chunk = %self.chunk, from = %server, what, "replication source returned incorrect data");
+                tracing::warn!(
+                    chunk = %self.chunk, from = %server, what,
+                    "received incorrect data while copying a replica"
+                );
                 self.suspects.push(SuspectSource {
                     connection,
                     source,
@@ -164,11 +167,11 @@ impl SuspectSource {
                 })
             }
             Ok((answer, _)) => {
-                tracing::info!(%chunk, %server, ?answer, "replication source finished verifying its replica");
+                tracing::info!(%chunk, %server, ?answer, "the source chunkserver finished verifying its replica");
                 None
             }
             Err(error) => {
-                tracing::debug!(%chunk, %server, %error, "cannot ask the replication source to verify its replica");
+                tracing::debug!(%chunk, %server, %error, "cannot ask the source chunkserver to verify its replica");
                 None
             }
         }

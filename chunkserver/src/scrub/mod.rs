@@ -110,7 +110,7 @@ impl Scrub {
                 Ok(()) => {}
                 Err(DiskError::Stopping) => return,
                 Err(error) => {
-                    tracing::debug!(%error, dir = %self.disk.dir.display(), "scrub step failed; retrying");
+                    tracing::debug!(%error, dir = %self.disk.dir.display(), "error while scrubbing the disk; retrying");
                     sleep(AGAIN).await;
                 }
             }

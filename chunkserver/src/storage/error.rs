@@ -64,7 +64,7 @@ pub enum DiskError {
         why: String,
     },
     /// The index cannot be read or written. The disk is out of service until a restart.
-    #[error("index failure in {dir}: {why}")]
+    #[error("cannot read or write the index in {dir}: {why}")]
     Index {
         /// The disk's directory.
         dir: PathBuf,

@@ -24,7 +24,7 @@ pub(crate) struct Append {
     /// and batches its writers' records
     #[arg(long, default_value_t = 1)]
     sessions: usize,
-    /// Directory for measuring fdatasync latency; it should be on the disk that the servers use
+    /// Directory in which to measure fdatasync latency; it should be on the disk that the servers use
     #[arg(long, default_value = ".")]
     dir: std::path::PathBuf,
 }

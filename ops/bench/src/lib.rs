@@ -116,7 +116,7 @@ Examples:
   # Read from disk, on a temporary cluster
   gabion-bench --local 3x3 read --size 1GiB --cold")]
     Read(data::Sizes),
-    /// Compare download throughput with 1, 2, 4, 8 and 16 reads in flight
+    /// Measure download throughput with 1, 2, 4, 8 and 16 reads in flight
     InFlight(data::Sizes),
     /// Measure how many small files per second can be written (three replicas, synced) and read back
     #[command(after_help = "\
@@ -134,9 +134,9 @@ Examples:
   # Run once with one client and once with 256
   gabion-bench meta --clients 1,256")]
     Meta(meta::Meta),
-    /// Compare a mount with the client library for large files, small files and metadata operations
+    /// Compare the speed of a FUSE mount and the client library on large files, small files and metadata operations
     Mount(mount::Mount),
-    /// Compare the S3 gateway with the client library for large objects, small objects and listings
+    /// Compare the speed of the S3 gateway and the client library on large objects, small objects and listings
     S3(s3::S3),
     /// Measure how long reads and writes of 4 KiB files stall when the leader or a chunkserver is killed, paused
     /// or cut off from the network

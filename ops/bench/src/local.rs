@@ -54,7 +54,7 @@ impl std::str::FromStr for Shape {
             .split_once('x')
             .and_then(|(masters, chunkservers)| Some((masters.parse().ok()?, chunkservers.parse().ok()?)));
         let Some((masters, chunkservers)) = numbers else {
-            bail!("expected the number of masters and chunkservers, such as 3x3, but got \"{text}\"");
+            bail!("expected the number of masters and chunkservers, such as `3x3`, but got \"{text}\"");
         };
         Ok(Self { masters, chunkservers })
     }

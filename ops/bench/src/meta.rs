@@ -25,7 +25,7 @@ pub(crate) struct Meta {
     /// Number of files to create in each run (divided by 10 for single-client runs)
     #[arg(long, default_value_t = 20_000)]
     count: u64,
-    /// Directory for measuring fdatasync latency; it should be on the disk that the masters use
+    /// Directory in which to measure fdatasync latency; it should be on the disk that the masters use
     #[arg(long, default_value = ".")]
     dir: std::path::PathBuf,
 }

@@ -18,7 +18,7 @@ use crate::{data, rates};
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Reclaim {
-    /// Number of 4 KiB files in the tree
+    /// Number of 4 KiB files in the directory tree to delete
     #[arg(long, default_value_t = 100_000)]
     files: u64,
     /// Number of concurrent clients that create the files

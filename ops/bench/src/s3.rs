@@ -38,7 +38,7 @@ pub(crate) struct S3 {
     /// Number of 4 KiB objects
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Number of concurrent clients for the 4 KiB objects, each with one request in flight
+    /// Number of concurrent clients in the 4 KiB object tests, each with one request in flight
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
     /// Number of rounds; the median is reported

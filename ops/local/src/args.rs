@@ -113,7 +113,7 @@ pub(crate) enum Verb {
     Up,
     /// Stop all nodes without deleting their data
     Down,
-    /// Print shell commands that point the Gabion tools at the cluster; add --s3 to include S3 clients
+    /// Print shell commands that point the Gabion tools at the cluster; add --s3 to configure S3 clients too
     #[command(after_help = ENV_HELP)]
     Env,
     /// Show which nodes are running, followed by the cluster's status
@@ -171,5 +171,5 @@ pub(crate) struct NodeName {
 fn address(text: &str) -> Result<(String, Ipv4Addr), &'static str> {
     text.split_once('=')
         .and_then(|(node, ip)| Some((node.to_owned(), ip.parse().ok()?)))
-        .ok_or("expected a node name and an IPv4 address, such as m1=127.0.0.2")
+        .ok_or("expected a node name and an IPv4 address, such as `m1=127.0.0.2`")
 }

@@ -72,7 +72,7 @@ pub(crate) async fn in_foreground(cluster: &Cluster, shape: &Shape, restarts: bo
 pub(crate) async fn down(cluster: &Cluster) -> Result<(), Failure> {
     control::stop_all(&cluster.nodes()?, Stop::Gracefully).await?;
     note(format!(
-        "{cluster} is stopped; its data is kept until you delete it with: {}",
+        "{cluster} is stopped, and its data has been kept; to delete it, run: {}",
         cluster.hint("remove")
     ));
     Ok(())

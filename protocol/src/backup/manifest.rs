@@ -81,7 +81,7 @@ impl Manifest {
 fn field<T: FromStr>(lines: &mut std::str::Lines<'_>, name: &str) -> Result<T, String> {
     let value = lines.next().and_then(|line| line.strip_prefix(name)?.strip_prefix(' '));
     let value = value.and_then(|value| value.parse().ok());
-    value.ok_or_else(|| format!("its field {name} is missing or not valid"))
+    value.ok_or_else(|| format!("its `{name}` field is missing or invalid"))
 }
 
 /// Parses the line about one file. Its name must not lead out of the directory into which the backup is restored.

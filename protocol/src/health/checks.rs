@@ -61,7 +61,7 @@ checks! {
          or a restore has replaced them. They refuse all changes, and nothing is deleted.",
         "Stop these masters, and start the masters that have the newest directories. If those directories are lost, \
          run `gabion-master restore` on one of the old copies. Do not do that if a restored cluster is already \
-         running. If the master that you have just restored reports this finding itself, an incorrect system clock has \
+         running. If this finding comes from the master that you have just restored, an incorrect system clock has \
          made the restore appear older than a previous restore. In that case, restore again, and pass the number shown \
          in the finding to `--after-timeline`. See docs/disaster-recovery.md for the steps.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
@@ -82,7 +82,7 @@ checks! {
         "Download any files that you need from the unwanted cluster, and stop its masters. Then start them with \
          empty directories, unused ids and `join = true`, and add them to this cluster with `gabion admin raft add`.";
     MASTERS_FULL: Error, exit 9, grace 0,
-        "Fewer than a majority of the masters have enough free disk space.",
+        "Too few masters have enough free disk space to form a majority.",
         "Files and directories cannot be created. You can still read and remove files.",
         "Free up space on the disks that hold those masters' directories. The cluster then accepts writes again \
          automatically.";
@@ -119,8 +119,8 @@ checks! {
         "Add the master with `gabion admin raft add`, or stop it.";
     MASTER_DOWN: Warning, exit EXIT_WARNING, grace 30,
         "A master is not responding.",
-        "The cluster needs a majority of its masters to be running. If it has three masters, it cannot tolerate \
-         another failure.",
+        "The cluster needs a majority of its masters to be running. A three-master cluster cannot tolerate losing a \
+         second master.",
         "Start the master. If its directory is lost and the cluster still has a leader, replace the master by \
          running `gabion admin raft add` with `--replaces`.";
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
@@ -143,7 +143,7 @@ checks! {
         "One more failure could cause data loss. Such chunks are repaired first.",
         "Start the chunkservers that are down, and do not stop any others.";
     REPAIR_STUCK: Warning, exit EXIT_WARNING, grace 0,
-        "Chunks are waiting to be repaired or drained, but no replica has been created for 10 minutes.",
+        "Chunks are waiting to be repaired or moved by a drain, but no replica has been created for 10 minutes.",
         "Chunks stay under-replicated, or the drain never finishes.",
         "If the finding says that repair needs more chunkservers or free space, add them. Otherwise, check the \
          leader's log.";
@@ -162,8 +162,9 @@ checks! {
          created.",
         "Free up space on the disk that holds the master's directory.";
     SPACE_LOW: Warning, exit EXIT_WARNING, grace 0,
-        "Free space is below `health.free_percent`, the cluster will be full in less than 7 days at last week's growth \
-         rate, or so many chunkservers are full that new chunks are under-replicated.",
+        "One of the following is true: free space is below `health.free_percent`, the cluster will be full in less \
+         than 7 days at last week's growth rate, or so many chunkservers are full that new chunks are \
+         under-replicated.",
         "If space runs out, repairs will fail first, and then uploads.",
         "Add disks or chunkservers, or remove files and snapshots and then empty the trash.";
     INVENTORY_STOPPED: Warning, exit EXIT_WARNING, grace 0,

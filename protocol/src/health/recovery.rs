@@ -27,7 +27,7 @@ impl RecoveryFacts {
             let summary = describe_overruled(own, theirs);
             finding(&MASTERS_BEHIND, 1, summary, Vec::new(), "admin inventory status")
         });
-        let open = "the masters were restored, and no space is freed until the restore is finished".to_owned();
+        let open = "the masters were restored; no space will be freed until you finish the restore".to_owned();
         let open = finding(
             &RESTORE_OPEN,
             self.is_restore_open.into(),

@@ -288,7 +288,7 @@ fn of_servers(overview: &Overview, thresholds: &Thresholds) -> [Option<Finding>;
     let late = servers(overview, |server| {
         let age = server.scrub_age_ms.filter(|_| server.info.health != Health::Lost)?;
         (Duration::from_millis(age) > thresholds.scrub_age)
-            .then(|| format!("no scrub pass completed for {}", span(age)))
+            .then(|| format!("no scrub pass completed in the last {}", span(age)))
     });
     let disks = overview.servers.iter().flat_map(failed_disks).collect();
     let of = |check, state, subjects, command| about(check, ("chunkserver", state), subjects, command);

@@ -63,9 +63,14 @@ impl Reserve {
     pub fn release(&self) {
         let path = self.path.display();
         match std::fs::remove_file(&self.path) {
-            Ok(()) => tracing::warn!(%path, bytes = self.bytes, "deleted the reserve file to free disk space"),
+            Ok(()) => {
+                tracing::warn!(
+                    %path, bytes = self.bytes,
+                    "deleted the file that reserves emergency disk space, so that the space can be used"
+                );
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => tracing::error!(%path, %error, "cannot delete the reserve file to free disk space"),
+            Err(error) => tracing::error!(%path, %error, "cannot delete the file that reserves emergency disk space"),
         }
     }
 
@@ -76,7 +81,10 @@ impl Reserve {
             return;
         }
         if let Err(error) = self.try_make() {
-            tracing::warn!(path = %self.path.display(), %error, "cannot create the reserve file yet");
+            tracing::warn!(
+                path = %self.path.display(), %error,
+                "cannot yet create the file that reserves emergency disk space"
+            );
             self.release();
         }
     }

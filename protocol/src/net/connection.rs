@@ -411,7 +411,7 @@ impl Routes {
                 tracing::warn!(
                     peer = %shared.peer,
                     stream = id,
-                    "closing a stream because the peer exceeded its flow-control credits"
+                    "closing a stream because the peer exceeded its flow control window"
                 );
                 open.remove(&id);
             }

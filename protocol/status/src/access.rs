@@ -37,7 +37,7 @@ impl Access {
         let metadata = std::fs::metadata(file).map_err(|error| unusable(&error))?;
         // Unlike a key, it may be shared with a group: that of Prometheus.
         if metadata.permissions().mode() & 0o007 != 0 {
-            return Err(unusable(&"it is accessible to all users").help(format!("run chmod o= {}", file.display())));
+            return Err(unusable(&"it is accessible to all users").help(format!("run `chmod o= {}`", file.display())));
         }
         let text = text_file::read(file).map_err(|error| unusable(&error))?;
         let token = text.trim();

@@ -177,7 +177,7 @@ fn health_of(overview: &Overview, format: Option<&str>) -> Response {
             record["schema"] = 1.into();
             response(status, "application/json", format!("{record}\n"))
         }
-        Some(_) => line(StatusCode::BAD_REQUEST, "format must be text or json"),
+        Some(_) => line(StatusCode::BAD_REQUEST, "`format` must be `text` or `json`"),
     }
 }
 

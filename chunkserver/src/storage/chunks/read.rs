@@ -247,7 +247,7 @@ impl Store {
             State::Sealed => Ok(found),
             State::Open => Err(DiskError::Unsealed { chunk }),
             State::SetAside => {
-                let what = "an earlier check found it damaged".to_owned();
+                let what = "it failed an earlier integrity check".to_owned();
                 Err(DiskError::SetAside { chunk, what })
             }
         }

@@ -125,7 +125,7 @@ impl NewChunk {
         }
         self.check(stored)?;
         // An open record has a file: a chunk that was begun as a stream must be finished as one.
-        let why = "the chunk was started as a write stream and must be finished as one".to_owned();
+        let why = "the chunk was opened with a write stream, so it cannot be written in a single request".to_owned();
         Err(DiskError::Fenced { chunk: self.chunk, why })
     }
 }
@@ -381,7 +381,7 @@ impl Store {
         );
         let record = new.record(State::SetAside, Place::File, Vec::new(), 0, 0);
         if let Err(error) = disk.commit(vec![put(new.chunk, record)]).await {
-            tracing::warn!(chunk = %new.chunk, %error, "cannot record the quarantine in the index");
+            tracing::warn!(chunk = %new.chunk, %error, "cannot mark the replica as quarantined in the index");
         }
     }
 }

@@ -316,7 +316,7 @@ impl Disk {
         if self.is_draining() != drain {
             store_draining(&self.dir, drain)?;
             self.draining.store(drain, Ordering::Relaxed);
-            tracing::info!(dir = %self.dir.display(), drain, "disk drain state changed");
+            tracing::info!(dir = %self.dir.display(), drain, "started or stopped draining a disk");
         }
         Ok(())
     }

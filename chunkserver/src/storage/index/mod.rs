@@ -394,13 +394,16 @@ impl Index {
         self.waker = None;
         self.shared.give_up_compactions();
         if self.cleaner.take().is_some_and(|cleaner| cleaner.join().is_err()) {
-            tracing::error!(dir = %self.shared.dir.display(), "the index cleaner panicked");
+            tracing::error!(
+                dir = %self.shared.dir.display(),
+                "the thread that reclaims space from deleted small chunks panicked"
+            );
         }
     }
 
     fn join_writer(&mut self) {
         if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
-            tracing::error!(dir = %self.shared.dir.display(), "the index writer panicked");
+            tracing::error!(dir = %self.shared.dir.display(), "the index writer thread panicked");
         }
     }
 }

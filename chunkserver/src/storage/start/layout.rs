@@ -57,7 +57,7 @@ pub(in crate::storage) fn device(dir: &Path) -> Option<u64> {
 pub(in crate::storage) fn shared<'a>(devices: impl Iterator<Item = (&'a Path, u64)>) -> Vec<(&'a Path, String)> {
     let why = |first: &Path| {
         format!(
-            "it is on the same file system as {}, so their space is counted only once",
+            "it is on the same file system as {}, so the shared space is counted only once",
             first.display()
         )
     };

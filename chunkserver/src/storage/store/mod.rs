@@ -464,7 +464,7 @@ impl Store {
             if disk.serves()
                 && let Err(error) = disk.scrubs.run(move || tended.maintain_free_space()).await
             {
-                tracing::debug!(dir = %disk.dir.display(), %error, "free space maintenance failed");
+                tracing::debug!(dir = %disk.dir.display(), %error, "periodic check of free disk space failed");
             }
         }
     }
@@ -505,7 +505,7 @@ impl Store {
         if let Err(error) = result {
             tracing::warn!(
                 %chunk, %error,
-                "cannot record the quarantine in the index; the next read will detect the damage again"
+                "cannot mark the replica as quarantined in the index; the next read will detect the damage again"
             );
         }
     }

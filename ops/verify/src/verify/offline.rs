@@ -141,7 +141,7 @@ fn verify(directory: &Path) -> Result<Report, Failure> {
             "{} is not the data directory of a master or chunkserver",
             directory.display()
         ),
-        "pass the directory from a master's `dir` setting, or one from a chunkserver's `dirs` setting",
+        "specify a directory that is listed in a master's `dir` setting or a chunkserver's `dirs` setting",
     ))
 }
 

@@ -85,7 +85,7 @@ pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
     scrape
         .gauge(
             "gabion_chunks_counted_timestamp_seconds",
-            "Unix time of the last chunk count, or 0 if chunks have not been counted yet",
+            "Unix time at which the chunks were last counted, or 0 if they have not been counted yet",
         )
         .seconds(Duration::from_millis(counted_at));
 }

@@ -157,7 +157,7 @@ impl Cleaner {
                 Ok(()) | Err(DiskError::Stopping) => {}
                 Err(error) => {
                     let dir = self.shared.dir.display();
-                    tracing::warn!(%dir, %error, "cannot reclaim the space of deleted small chunks at the moment");
+                    tracing::warn!(%dir, %error, "cannot reclaim space from deleted small chunks at the moment");
                 }
             }
             wanted = woken.wait();

@@ -297,7 +297,7 @@ impl Writer {
             );
             full(&dir)
         } else {
-            tracing::error!(dir = %dir.display(), why, "index write failed; the index accepts no further writes");
+            tracing::error!(dir = %dir.display(), why, "index write failed; the index will reject further writes");
             DiskError::Index { dir, why }
         };
         self.failed = Some(error.clone());
