@@ -551,7 +551,7 @@ mod tests {
             ("gabion", "Usage"),
             ("gabion upload a", "values"),
             ("gabion list a", "must start with /, for example /a"),
-            ("gabion list /a/../b", "a . or .. component"),
+            ("gabion list /a/../b", "a `.` or `..` component"),
             ("gabion list -tS", "cannot be used with"),
             ("gabion list -o yaml", "expected table, json or jsonl"),
             (

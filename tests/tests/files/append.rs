@@ -252,7 +252,11 @@ fn a_lone_writer_keeps_others_out_until_it_is_done() {
         alone.append(&b"1"[..]).await.unwrap();
         let refused = other.append(&b"2"[..]).await.unwrap_err();
         assert_eq!(refused.code(), ErrorCode::Conflict);
-        assert!(refused.report().contains("exclusive writing"), "{}", refused.report());
+        assert!(
+            refused.report().contains("exclusive write lease"),
+            "{}",
+            refused.report()
+        );
         assert_eq!(
             client.open_exclusive(&path).await.unwrap_err().code(),
             ErrorCode::Conflict

@@ -275,7 +275,7 @@ fn an_outdated_list_of_members_is_reported_and_undoes_nothing() {
         cluster.start(name);
     }
     await_recorded(&cluster);
-    let warning = format!("members list has m3 at (raft {old},");
+    let warning = format!("members list gives the addresses of m3 as (raft {old},");
     await_log(&cluster, "m1", &warning);
 
     // The check works on the directory of a running master, and changes nothing in it.
