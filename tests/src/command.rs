@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 
 use crate::process::command;
 use crate::wait::{DEADLINE, end_of, tell};
@@ -172,7 +172,7 @@ impl Running {
             "{} ended before it could be sent {signal:?}",
             self.shown
         );
-        kill_process(Pid::from_child(&self.child), signal).expect("a running child can be signalled");
+        crate::process::send_signal(Pid::from_child(&self.child), signal).expect("a running child can be signalled");
     }
 
     /// Whether it still runs.

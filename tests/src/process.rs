@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::wait::{end_of, tell};
+use crate::wait::{DEADLINE, end_of, tell, until};
 
 /// A running (or just ended) process.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl Process {
     /// # Panics
     /// If there is no such process any more: the planned fault did not fire.
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal)
+        send_signal(Pid::from_child(&self.child), signal)
             .unwrap_or_else(|error| panic!("{} cannot be sent {signal:?}: {error}", self.name));
     }
 
@@ -126,6 +126,32 @@ impl Process {
     pub fn log(&self) -> String {
         read_log(&self.log)
     }
+}
+
+/// Sends `signal`. After SIGSTOP, it waits until the process has stopped: the kernel hands the signal to one thread, and the
+/// others keep serving requests until that thread is scheduled.
+///
+/// # Errors
+/// If there is no such process.
+pub fn send_signal(pid: Pid, signal: Signal) -> rustix::io::Result<()> {
+    kill_process(pid, signal)?;
+    if signal == Signal::STOP {
+        until("the process stops", DEADLINE, || has_stopped(pid).then_some(()));
+    }
+    Ok(())
+}
+
+/// Returns whether a thread has stopped, or the process has ended. The first thread to stop makes all others stop before they
+/// return from the kernel.
+fn has_stopped(pid: Pid) -> bool {
+    let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())) else {
+        return true;
+    };
+    threads.flatten().any(|thread| {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
+        state.is_some_and(|state| state.starts_with(['T', 't', 'Z']))
+    })
 }
 
 /// What a log file holds; nothing if there is none.

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use gabion_tests::binaries::binary;
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::{DEADLINE, until};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 
 /// A cluster of one master and one chunkserver that has been created, in a directory whose name must be quoted.
 struct Local {
@@ -69,7 +69,7 @@ impl Local {
 
     fn signal(&self, node: &str, signal: Signal) -> Pid {
         let pid = self.pid(node).expect("the node runs");
-        kill_process(pid, signal).expect("it can be signalled");
+        gabion_tests::process::send_signal(pid, signal).expect("it can be signalled");
         pid
     }
 
