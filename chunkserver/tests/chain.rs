@@ -367,7 +367,7 @@ async fn rights_are_checked_before_any_io() {
     let error = Writer::open(&head, spec).await.err().unwrap();
     assert_eq!(
         (error.code, error.tried[0].what.as_str()),
-        (ErrorCode::BadToken, "server 2")
+        (ErrorCode::BadToken, "chunkserver number 2")
     );
 }
 
@@ -403,7 +403,7 @@ async fn a_server_that_dies_in_the_middle_is_named() {
     let mut spec = cluster.spec(3);
     spec.chain.remove(2);
     let error = Writer::open(&head, spec).await.err().unwrap();
-    assert_eq!(error.tried.last().unwrap().what, "server 2");
+    assert_eq!(error.tried.last().unwrap().what, "chunkserver number 2");
 }
 
 /// A server of the chain that the test plays itself. Returns its address, and the first connection that it gets.

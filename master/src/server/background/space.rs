@@ -157,7 +157,7 @@ mod tests {
             "m2",
             "/var/lib/m2",
             "3 MiB free",
-            "needs 160 MiB",
+            "160 MiB is required",
             "free up disk space",
         ] {
             assert!(report.contains(part), "{part}: {report}");
