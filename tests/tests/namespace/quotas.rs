@@ -235,7 +235,7 @@ fn quotas_are_set_shown_and_cleared() {
     let operator = |arguments: &[&str]| cluster.operator().args(arguments).run();
     gabion(&["mkdir", "-p", "/a/b"]).ok();
     let set = ["quota", "set", "/a", "--bytes", "1MiB", "--entries", "3"];
-    gabion(&set).fails(6, &["may not change quotas", "--role operator"]);
+    gabion(&set).fails(6, &["is not allowed to change quotas", "--role operator"]);
     operator(&set).ok();
     operator(&["quota", "set", "/none", "--bytes", "1"]).fails(3, &["/none"]);
 

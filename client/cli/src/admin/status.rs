@@ -301,7 +301,7 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
                 output.line(&format!("\nrepair    {copies} being copied"))?;
             }
             if asked.merges != CompactionStatus::default() {
-                output.line(&format!("\ncompaction: {}", merges(asked.merges)))?;
+                output.line(&format!("\ncompaction  {}", merges(asked.merges)))?;
             }
             Ok(())
         }

@@ -305,7 +305,7 @@ async fn has_moved(client: &Client, extent: &Extent, verdicts: &[Result<ReplicaC
 
 fn too_few(path: &FsPath, entry: &Entry, extent: &Extent) -> Option<Finding> {
     let known = extent.replicas.len();
-    let what = || format!("only {known} of {} replicas", entry.replicas);
+    let what = || format!("{known} of {} replicas", entry.replicas);
     (known < usize::from(entry.replicas)).then(|| Finding::new(path, Some(extent), Kind::TooFew, what()))
 }
 
