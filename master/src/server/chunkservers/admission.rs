@@ -129,7 +129,12 @@ impl Master {
         row: &Server,
     ) -> Result<(), WireError> {
         let now = monotonic();
-        let since = self.memory.processes.lock().attempt(peer.incarnation, now).since;
+        let since = {
+            let mut processes = self.memory.processes.lock();
+            let attempt = processes.attempt(peer.incarnation, now);
+            attempt.returning_as = asked.server;
+            attempt.since
+        };
         let (health, heard) = self.fleet.read(|fleet| {
             let heard = fleet.seen(holder, row.incarnation).map(|seen| seen.last);
             (fleet.health(holder, row.incarnation, now), heard)

@@ -31,6 +31,8 @@ pub(crate) struct Attempt {
     pub(crate) refusal: Option<(String, String)>,
     /// The servers whose removal it waits for.
     pub(crate) predecessors: Vec<ServerId>,
+    /// The number in its directories, while it waits to get its name back from a later server.
+    pub(crate) returning_as: Option<ServerId>,
     /// Whether it was registered already, until a copy of it took its place.
     pub(crate) was_displaced: bool,
 }
@@ -97,6 +99,12 @@ impl Processes {
     pub(crate) fn has_successor(&self, server: ServerId, now: Duration) -> bool {
         self.recent_attempts(now)
             .any(|attempt| attempt.predecessors.contains(&server))
+    }
+
+    /// Returns whether a process runs on the directories of the replaced `server`, and waits to register as it again.
+    pub(crate) fn is_returning(&self, server: ServerId, now: Duration) -> bool {
+        self.recent_attempts(now)
+            .any(|attempt| attempt.returning_as == Some(server))
     }
 
     /// Returns the processes that were refused recently, each name and address once.

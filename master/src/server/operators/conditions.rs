@@ -7,6 +7,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::limits::PLAN_EXAMPLES_MAX;
 use gabion_protocol::messages::master::{AdminStateChange, Op, Response, ServerPlan, ServerState};
+use gabion_protocol::process::monotonic;
 
 use crate::plan::cluster_view::{ClusterView, ServerAvailability};
 use crate::plan::search::chunk_view;
@@ -78,6 +79,12 @@ impl Master {
             return Ok(());
         }
         let view = self.view().await?;
+        if *change == AdminStateChange::Remove && self.memory.processes.lock().is_returning(*server, monotonic()) {
+            let message = format!("cannot remove chunkserver number {server}: it is running, and is about to rejoin");
+            return Err(WireError::new(ErrorCode::Conflict, message)
+                .why("a chunkserver has started with the disks of that number")
+                .help("wait until `gabion admin server list` shows it as alive, then remove the other entry with its name"));
+        }
         // An unknown or removed server is for the log to refuse; or the command ran before, and the log has its answer.
         let Some(plan) = self.plan_of(view, *server).await? else {
             return Ok(());

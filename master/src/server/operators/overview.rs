@@ -229,8 +229,11 @@ impl Master {
 
     /// Adds the findings, each as old as this master has seen it or as an earlier leader has logged it.
     fn add_findings(&self, overview: &mut Overview, stored: &Stored, recovery: RecoveryFacts) {
+        // A server that is about to get its number back must not be proposed for removal.
+        let mut retired = stored.retired();
+        retired.retain(|(_, server)| !self.memory.processes.lock().is_returning(*server, monotonic()));
         let observations = Observations {
-            retired: stored.retired(),
+            retired,
             ..self.observations(overview)
         };
         let (log, thresholds) = (&stored.log, self.settings().health.thresholds());

@@ -168,3 +168,27 @@ fn a_master_rejoins_when_its_disk_is_mounted_again() {
     await_healthy(&cluster);
     cluster.verify().arg("masters").run().ok();
 }
+
+/// With a long timeout, the temporary number stays alive, so the original one is certain to be waiting for its name.
+#[test]
+fn a_number_whose_disks_are_back_is_not_removed() {
+    let mut cluster = small_cluster().start();
+    let original = cluster.number_of("c1");
+    unmount(&mut cluster, "c1");
+    cluster.wait_ready();
+    let hidden = cluster.number_of("c1");
+    admin(&cluster, "config set timing.lost 10m --apply").ok();
+    admin(&cluster, "config set timing.suspect 5m --apply").ok();
+    mount(&mut cluster, "c1");
+    until("the original waits for its name", DEADLINE, || {
+        let waiting = format!("already in use by chunkserver number {hidden}");
+        cluster.node("c1").process().log().contains(&waiting).then_some(())
+    });
+    admin(&cluster, &format!("server remove {original} --apply")).fails(4, &["about to rejoin"]);
+    assert!(!admin(&cluster, "health").text().contains("the former c1"));
+    admin(&cluster, "config reset timing.suspect --apply").ok();
+    until("the original has its name again", DEADLINE, || {
+        let note = format!("the former c1 (number {hidden})");
+        admin(&cluster, "health").text().contains(&note).then_some(())
+    });
+}
