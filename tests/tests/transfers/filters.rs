@@ -134,7 +134,7 @@ fn a_named_directory_is_excluded_as_by_rsync() {
 fn a_pattern_that_begins_with_the_name_of_the_source_is_refused() {
     let cluster = Cluster::borrowed();
     let project = tree(&cluster, "project", &["code", "secret"]);
-    let words = ["are relative to", "directory: /secret"];
+    let words = ["are relative to", "as in /secret"];
     for pattern in [
         "--exclude=/project/secret",
         "--exclude=project/secret",
