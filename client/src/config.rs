@@ -144,6 +144,14 @@ impl Config {
                     "set `GABION_MASTERS=host:port,host:port`, or pass --masters",
                 )
             })?;
+        for address in &masters {
+            if let Some((scheme, _)) = address.split_once("://") {
+                return Err(missing(
+                    &format!("{address:?} is not an address of the form host:port"),
+                    &format!("remove \"{scheme}://\" from the address"),
+                ));
+            }
+        }
         if let Some(wrong) = masters.iter().find(|address| !is_address(address)) {
             return Err(missing(
                 &format!("{wrong:?} is not an address of the form host:port"),
@@ -338,6 +346,9 @@ mod tests {
         };
         let error = Config::find(masters("nonsense"), |_| None, &[]).unwrap_err();
         assert!(error.report().contains("host:port"), "{}", error.report());
+        let error = Config::find(masters("http://127.0.0.1:7001"), |_| None, &[]).unwrap_err();
+        assert_eq!(error.exit_code(), 2);
+        assert!(error.report().contains("remove \"http://\""), "{}", error.report());
         let error = Config::find(masters("h:1"), |_| None, &[]).unwrap_err();
         assert!(error.report().contains("GABION_KEY_FILE"), "{}", error.report());
     }

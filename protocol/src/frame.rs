@@ -124,6 +124,9 @@ pub enum FrameError {
     /// The peer does not speak Gabion's protocol.
     #[error("not a Gabion frame (magic {0:08x})")]
     Magic(u32),
+    /// The peer sent an HTTP response.
+    #[error("this is an HTTP port; use the client port, which by default is 50 lower")]
+    Http,
     /// The peer uses another version of the frame format.
     #[error("unsupported frame version {0} (expected {FRAME_VERSION})")]
     Version(u8),
@@ -225,6 +228,8 @@ impl Head {
 fn check_magic(magic: u32) -> Result<(), FrameError> {
     if magic == MAGIC {
         Ok(())
+    } else if magic == u32::from_be_bytes(*b"HTTP") {
+        Err(FrameError::Http)
     } else {
         Err(FrameError::Magic(magic))
     }

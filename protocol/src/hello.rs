@@ -201,10 +201,13 @@ pub fn check_target(hello: &Hello, cluster: ClusterId, acceptor: &Identity) -> R
     if target.role == acceptor.role && wanted {
         return Ok(());
     }
-    let wanted = target.id.as_deref().unwrap_or("(any)");
+    let wanted = match &target.id {
+        Some(id) => format!("{} {id}", target.role),
+        None => format!("a {}", target.role),
+    };
     Err(WireError::new(
         ErrorCode::Unreachable,
-        format!("the server at this address is {acceptor}, not {} {wanted}", target.role),
+        format!("the server at this address is {acceptor}, not {wanted}"),
     )
     .help("check the addresses in the configuration"))
 }

@@ -36,7 +36,11 @@ pub(crate) async fn append(context: &Context, append: Append) -> Result<(), Fail
         context
             .client
             .create_if_missing(&target, CreateOptions::default())
-            .await?;
+            .await
+            .map_err(|error| {
+                let help = "create the parent directory first with `gabion mkdir -p`";
+                Failure::from(error).advise(ErrorCode::NotFound, help)
+            })?;
     }
     let file: File = match append.exclusive {
         true => context.client.open_exclusive(&target).await?,

@@ -58,6 +58,18 @@ impl Masters {
     }
 }
 
+/// Whether a master may refuse a connection with `code`.
+fn is_connection_refusal(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::WrongKey
+            | ErrorCode::WrongCluster
+            | ErrorCode::WrongVersion
+            | ErrorCode::StaleDirectory
+            | ErrorCode::Protocol
+    )
+}
+
 /// One request that is in progress.
 struct PendingRequest<'a> {
     masters: &'a Masters,
@@ -258,14 +270,7 @@ impl<'a> PendingRequest<'a> {
                 false
             }
             // This master refused the connection; another one may accept it.
-            (
-                ErrorCode::WrongKey
-                | ErrorCode::WrongCluster
-                | ErrorCode::WrongVersion
-                | ErrorCode::StaleDirectory
-                | ErrorCode::Protocol,
-                _,
-            ) if !endpoint.is_connected() => {
+            (code, _) if is_connection_refusal(code) && !endpoint.is_connected() => {
                 self.route.turned_away(position);
                 self.asks_now = true;
                 false
@@ -316,14 +321,24 @@ impl<'a> PendingRequest<'a> {
             return self.with_tried(error.clone(), &endpoints);
         }
         let unheard = |code| matches!(code, ErrorCode::Unreachable | ErrorCode::Timeout);
-        let up = refusals().filter(|error| !unheard(error.code)).count();
+        let answers = || refusals().filter(|error| !unheard(error.code));
+        // The masters that are down would most likely refuse this client too.
+        if let Some(error) = answers().next()
+            && answers().all(|error| is_connection_refusal(error.code))
+            && !endpoints.iter().any(|endpoint| endpoint.is_connected())
+        {
+            return self.with_tried(error.clone(), &endpoints);
+        }
+        let up = answers().count();
         let total = endpoints.len();
         let error = if up == 0 {
+            let seconds = self.wait.as_secs();
+            let why = match total {
+                1 => format!("the master did not respond within {seconds} s"),
+                _ => format!("none of the {total} masters responded within {seconds} s"),
+            };
             WireError::new(ErrorCode::Unreachable, "no master can be reached")
-                .why(format!(
-                    "none of the {total} masters responded within {} s",
-                    self.wait.as_secs()
-                ))
+                .why(why)
                 .help(
                     "check that the masters are running, and that the addresses in GABION_MASTERS or --masters are \
                      correct",
@@ -336,10 +351,11 @@ impl<'a> PendingRequest<'a> {
                 .help("start the masters that are down")
         } else {
             WireError::new(ErrorCode::NoLeader, "the masters have no leader")
-                .why(format!(
-                    "{up} of {total} masters are up, and an election is in progress"
-                ))
-                .help("start any masters that are down, then try again in a few seconds or use `--wait 30s`")
+                .why(
+                    "the masters that responded know of no leader; either an election is in progress, or at least \
+                     half of the cluster's masters are down",
+                )
+                .help("run `gabion admin health` to see which masters are down, start them, and try again")
         };
         self.with_tried(error, &endpoints)
     }
@@ -370,7 +386,11 @@ impl<'a> PendingRequest<'a> {
             .iter()
             .zip(endpoints)
             .fold(error, |error, (tried, endpoint)| {
-                let answer = match (&tried.error, tried.asked) {
+                // A master that was asked again just before the time was up is described by its previous answer.
+                let silent_since = tried
+                    .asked
+                    .filter(|asked| tried.error.is_none() || asked.elapsed() >= SILENT);
+                let answer = match (&tried.error, silent_since) {
                     (_, Some(asked)) => format!("no response within {} ms", asked.elapsed().as_millis()),
                     (Some(refusal), None) => match (&refusal.leader, refusal.tried.first()) {
                         (Some(leader), _) => format!("is a follower and reports that {leader} is the leader"),

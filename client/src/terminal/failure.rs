@@ -294,6 +294,13 @@ impl Tally {
         self.failed.last().is_some_and(|(_, failure)| failure.concerns_all())
     }
 
+    /// Whether anything has failed with `code`. It is for Gabion's own programs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_failed_with(&self, code: ErrorCode) -> bool {
+        self.failed.iter().any(|(_, failure)| failure.name() == code.name())
+    }
+
     /// Whether nothing has failed or was skipped.
     #[must_use]
     pub fn is_clean(&self) -> bool {

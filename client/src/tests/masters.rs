@@ -257,6 +257,29 @@ async fn a_wrong_key_is_told_at_once() {
 }
 
 #[tokio::test]
+async fn a_wrong_key_is_reported_although_a_master_is_down() {
+    let cluster = Cluster::start(3, 0).await;
+    cluster.kill_master(0);
+    let mut config = cluster.config();
+    config.key.key = gabion_protocol::keys::Key::random();
+    config.wait = SHORT_WAIT;
+    let error = unless_hung(Client::connect(config)).await.unwrap_err();
+    assert_eq!(error.exit_code(), 6, "{}", error.report());
+}
+
+#[tokio::test]
+async fn an_election_is_not_given_as_the_only_reason_for_a_missing_leader() {
+    let cluster = Cluster::start(1, 0).await;
+    let client = cluster.impatient_client().await;
+    cluster.state.lock().leader = 99;
+    let error = client.stat(&path("/a")).await.unwrap_err();
+    let report = error.report();
+    assert_eq!(error.code(), ErrorCode::NoLeader, "{report}");
+    assert!(report.contains("half of the cluster's masters are down"), "{report}");
+    assert!(report.contains("gabion admin health"), "{report}");
+}
+
+#[tokio::test]
 async fn many_commands_share_a_window() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;

@@ -272,7 +272,19 @@ struct Change {
 
 impl Change {
     async fn run(&self, context: &Context, plan: &ServerPlan, what: &str, done: &str) -> Result<(), Failure> {
-        plan.allows(self.change, self.force)?;
+        if let Err(mut error) = plan.allows(self.change, self.force) {
+            if matches!(self.change, AdminStateChange::Drain) && error.code == gabion_protocol::ErrorCode::TooFewServers
+            {
+                error.help = error.help.take().map(|help| {
+                    format!(
+                        "{help}. Alternatively, lower the replica count with `gabion setrep`. `gabion admin chunk \
+                         list --state under` shows the files that already have too few replicas; files deleted in \
+                         the last few minutes still count"
+                    )
+                });
+            }
+            return Err(error.into());
+        }
         context.say(&format!("plan: {what}"));
         if !self.apply {
             return context.not_applied();

@@ -7,6 +7,7 @@
 use futures_util::StreamExt as _;
 use gabion_client::terminal::{Failure, FileProgress, Output, Progress, Tally, text};
 use gabion_client::{Attributes, CopyOptions, LinkAttributes, LinkOptions, snapshot_path};
+use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::Entry;
 
 use super::differences::{States, name_of};
@@ -30,7 +31,25 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
         newer: restore.to.clone().unwrap_or_else(|| of.directory.clone()),
     };
     // Fails if there is no such snapshot, before anything is changed.
-    let shown = context.client.stat(&states.older).await?;
+    let shown = match context.client.stat(&states.older).await {
+        Ok(shown) => shown,
+        Err(error) if error.is_not_found() => {
+            let (directory, name) = (&of.directory, &of.name);
+            let (why, help) = match context.find(directory).await? {
+                Some(_) => (
+                    format!("{directory} has no snapshot named {name}"),
+                    format!("list its snapshots with `gabion snapshot list {directory}`"),
+                ),
+                None => (
+                    format!("{directory} does not exist"),
+                    "list all snapshots with `gabion snapshot list`".to_owned(),
+                ),
+            };
+            let message = format!("cannot restore {of}: {why}");
+            return Err(Failure::code(ErrorCode::NotFound, message, help));
+        }
+        Err(error) => return Err(error.into()),
+    };
     let all = context.client.snapshots(Some(&of.directory)).await?;
     let files = all
         .iter()

@@ -1,6 +1,7 @@
 //! Shows what a command would do, and what it has done.
 
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, text};
+use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::plan::{Act, Plan, Step};
@@ -131,7 +132,14 @@ pub(crate) fn end(
     if let Some(note) = resumed.filter(|_| !done.tally.is_clean()) {
         context.say(note);
     }
-    done.finish(verb, printed)
+    let some_exist = done.tally.has_failed_with(ErrorCode::Exists);
+    let result = done.finish(verb, printed);
+    // A list of failures has no advice, unlike a single failure.
+    if some_exist && matches!(result, Err(Failure::Told { .. })) {
+        context
+            .say("  help   use --force to replace existing files, or `gabion sync` to transfer only what has changed");
+    }
+    result
 }
 
 #[cfg(test)]
