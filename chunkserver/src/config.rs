@@ -255,6 +255,12 @@ impl Config {
         if self.masters.is_empty() || self.masters.len() > 32 {
             return wrong("masters", "must list the client addresses of 1 to 32 masters");
         }
+        for address in &self.masters {
+            if let Some((scheme, _)) = address.split_once("://") {
+                let why = format!("contains {address:?}, which must have the form host:port; remove \"{scheme}://\"");
+                return wrong("masters", why);
+            }
+        }
         let is_wrong = |address: &&String| port_of(address).is_none_or(|port| port == 0);
         match self.masters.iter().find(is_wrong) {
             Some(address) => wrong(

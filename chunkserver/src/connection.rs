@@ -257,7 +257,8 @@ impl ConnectionHandler {
                         let error =
                             WireError::new(ErrorCode::WrongRole, format!("{asker} is not allowed to list replicas"));
                         return Err(error.help(
-                            "use an operator key; you can issue one with `gabion-master keys issue --role operator`",
+                            "use an operator key; you can issue one with `gabion-master keys issue --root ROOT_KEY \
+                             --role operator --id NAME --out FILE`",
                         ));
                     }
                     let page = pipeline.store.list_replicas(after, owner_max, limit as usize).await?;

@@ -191,7 +191,8 @@ fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     process::abort_on_panic();
     process::warn_of_slow_checksums();
     let files = process::raise_file_limit();
-    tracing::info!(files, version = env!("CARGO_PKG_VERSION"), config = ?config, "starting");
+    let text = toml::to_string(&config).unwrap_or_default().replace('\n', " ");
+    tracing::info!(files, version = env!("CARGO_PKG_VERSION"), config = %text, "starting");
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("clients")
         .enable_all()

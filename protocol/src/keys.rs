@@ -250,11 +250,19 @@ pub fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
+fn describe_io(path: &str, error: &std::io::Error) -> String {
+    if error.kind() == std::io::ErrorKind::AlreadyExists {
+        format!("cannot create {path}: it already exists, and key files are never overwritten")
+    } else {
+        format!("cannot use key file {path}: {error}")
+    }
+}
+
 /// Why a key file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
     /// The file cannot be read or written.
-    #[error("cannot use key file {path}: {source}")]
+    #[error("{}", describe_io(.path, .source))]
     Io {
         /// The file.
         path: String,

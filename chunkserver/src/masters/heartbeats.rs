@@ -39,6 +39,8 @@ const REFUSED_AGAIN: Duration = Duration::from_secs(600);
 const STARTS_OF_A_COPY_MAX: u64 = 1 << 20;
 /// Timeout for connecting to a master.
 const DIAL: Duration = Duration::from_secs(2);
+/// Seconds without a leader's reply to a heartbeat after which a warning is logged. Elections and normal starts take less.
+const OUTAGE_SECONDS: u64 = 15;
 
 type Orders = Vec<(ChunkId, ReplicaNumber)>;
 
@@ -54,6 +56,7 @@ impl Masters {
             let mut tasks = JoinSet::new();
             tasks.spawn(run_drop_orders(self.clone(), dropping, waiting));
             tasks.spawn(self.clone().run_rechecks());
+            tasks.spawn(log_outages(self.clone()));
             let mut was_displaced = false;
             loop {
                 let server = self.register().await?;
@@ -307,6 +310,33 @@ impl Masters {
             }
         }
         Ok(true)
+    }
+}
+
+/// Logs once when no leader has answered a heartbeat for [`OUTAGE_SECONDS`], and once when one answers again. It never returns.
+async fn log_outages(masters: Masters) {
+    let mut last = 0;
+    // Rounds are counted instead of time, so that a pause of this process is not taken for an outage.
+    let mut seconds: u64 = 0;
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        let answered = masters.0.counters.heartbeat_seconds.load(Ordering::Relaxed);
+        if answered == last {
+            seconds += 1;
+            if seconds == OUTAGE_SECONDS {
+                tracing::warn!(
+                    seconds,
+                    help = "check that a majority of the masters is running and reachable from this machine",
+                    "no leader is answering this chunkserver's heartbeats"
+                );
+            }
+        } else {
+            if seconds >= OUTAGE_SECONDS {
+                tracing::info!(seconds, "a leader is answering this chunkserver's heartbeats again");
+            }
+            last = answered;
+            seconds = 0;
+        }
     }
 }
 

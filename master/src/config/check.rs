@@ -11,6 +11,9 @@ use super::Config;
 use crate::raft::Timings;
 use crate::state::{LEVEL_FIRST, LEVEL_KNOWN};
 
+/// Lowest value of `timing.suspect` and `timing.lost`, in milliseconds.
+const SILENCE_MS_MIN: u64 = 1_100;
+
 /// A setting that cannot be.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -45,6 +48,16 @@ pub enum CheckError {
         key: String,
         /// Its value.
         address: String,
+    },
+    /// A URL instead of `host:port`.
+    #[error("{key} = {address:?} must have the form host:port; remove \"{scheme}://\"")]
+    Url {
+        /// Which setting.
+        key: String,
+        /// Its value.
+        address: String,
+        /// What stands before `://`.
+        scheme: String,
     },
     /// Nobody can connect to the unspecified address.
     #[error(
@@ -193,7 +206,7 @@ impl Config {
         Ok(())
     }
 
-    /// Checks the settings in the tables: first the range of each, then their relations.
+    /// Checks the settings in the tables: the range of each, and their relations.
     pub(crate) fn check_ranges(&self) -> Result<(), CheckError> {
         let (replicas, size) = (self.cluster.replicas, self.cluster.chunk_size);
         within("cluster.replicas", replicas, 1, limits::REPLICAS_MAX)?;
@@ -207,9 +220,14 @@ impl Config {
             within("cluster.level", level, LEVEL_FIRST, LEVEL_KNOWN)?;
         }
         let timing = &self.timing;
+        // A valid timing.suspect is the larger of the two lower bounds of timing.lost, so it is reported first.
+        if timing.lost < timing.suspect && timing.suspect.millis() >= SILENCE_MS_MIN {
+            let range = format!("at least timing.suspect, which is {}", timing.suspect);
+            return out_of_range("timing.lost", &timing.lost, &range);
+        }
         for (key, span, least) in [
-            ("timing.suspect", timing.suspect, 1_100),
-            ("timing.lost", timing.lost, 1_100),
+            ("timing.suspect", timing.suspect, SILENCE_MS_MIN),
+            ("timing.lost", timing.lost, SILENCE_MS_MIN),
             ("timing.token", timing.token, 1_000),
             ("timing.upload_lease", timing.upload_lease, 1_000),
             ("timing.session", timing.session, 1_000),
@@ -245,10 +263,6 @@ impl Config {
         if self.raft.snapshot_every == 0 {
             return out_of_range("raft.snapshot_every", &self.raft.snapshot_every, "at least 1");
         }
-        if timing.lost < timing.suspect {
-            let range = format!("at least timing.suspect, which is {}", timing.suspect);
-            return out_of_range("timing.lost", &timing.lost, &range);
-        }
         Ok(())
     }
 }
@@ -279,6 +293,13 @@ fn is_loopback(address: &str) -> bool {
 }
 
 fn check_address(key: &str, address: &str) -> Result<(), CheckError> {
+    if let Some((scheme, _)) = address.split_once("://") {
+        return Err(CheckError::Url {
+            key: key.to_owned(),
+            address: address.to_owned(),
+            scheme: scheme.to_owned(),
+        });
+    }
     let valid = address.rsplit_once(':').is_some_and(|(host, port)| {
         let bracketed = host.starts_with('[') && host.ends_with(']');
         !host.is_empty() && (bracketed || !host.contains(':')) && port.parse::<u16>().is_ok_and(|port| port > 0)

@@ -139,12 +139,18 @@ fn judge(state: &State, from: &PeerInfo) -> Result<u64, WireError> {
                 || from.boot < boot
                 || (from.boot == boot && from.incarnation != incarnation) =>
         {
+            let detail = if from.boot == boot {
+                ", so it has been emptied or replaced".to_owned()
+            } else {
+                format!(
+                    " (its start counter is {}, and the last value they saw was {boot})",
+                    from.boot
+                )
+            };
             Err(WireError::new(
                 ErrorCode::StaleDirectory,
                 format!(
-                    "the directory of master {id} is stale: it is not the copy that the other masters last saw (its \
-                     start counter is {}, and the last value they saw was {boot})",
-                    from.boot
+                    "the directory of master {id} is stale: it is not the copy that the other masters last saw{detail}"
                 ),
             )
             .why(STALE_WHY)

@@ -48,7 +48,7 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
         match recorded.get(&id) {
             None => warnings.push(format!(
                 "the members list contains m{id}, which is not a member of the cluster, so the entry is ignored. \
-                 Remove the entry, or add the master with: gabion admin raft add"
+                 If m{id} was removed, delete its entry; if it is a new master, add it with `gabion admin raft add`"
             )),
             Some(node) if *node != listed => warnings.push(format!(
                 "the members list gives the addresses of m{id} as ({listed}), but the cluster has recorded ({node}). \

@@ -123,9 +123,15 @@ pub fn load<T: DeserializeOwned>(file: Option<&Path>, overrides: &[Override]) ->
         origin.push_str(", ");
         origin.push_str(&setting.origin);
     }
-    table.try_into().map_err(|error: toml::de::Error| ConfigError::Value {
-        origin,
-        why: error.to_string(),
+    table.try_into().map_err(|error: toml::de::Error| {
+        let mut why = error.to_string();
+        if file.is_none() && why.starts_with("missing field") {
+            why = format!(
+                "{}; no configuration file was given, so specify one with --config FILE",
+                why.trim_end()
+            );
+        }
+        ConfigError::Value { origin, why }
     })
 }
 

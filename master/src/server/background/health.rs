@@ -26,13 +26,52 @@ use crate::timer::every;
 const PERIOD: Duration = Duration::from_secs(1);
 /// Time that a new leader needs for the chunkservers' reports, after the time in which silent ones become lost.
 const REPORTS: Duration = Duration::from_secs(5);
+/// Time without a working leader after which a master logs a warning. Elections and normal starts take less.
+const OUTAGE: Duration = Duration::from_secs(10);
+
+/// Logs once when this master has had no working leader for [`OUTAGE`], and once when it has one again. The event log cannot
+/// record this, because only a leader writes to it.
+#[derive(Default)]
+struct OutageLog {
+    /// When the outage began, by the monotonic clock.
+    since: Option<Duration>,
+    is_logged: bool,
+}
+
+impl OutageLog {
+    fn update(&mut self, master: &Master) {
+        let now = monotonic();
+        if let Some(leader) = master.working_leader() {
+            let seconds = now.saturating_sub(self.since.take().unwrap_or(now)).as_secs();
+            if std::mem::take(&mut self.is_logged) {
+                tracing::info!(leader = leader.0, seconds, "the masters have a leader again");
+            }
+            return;
+        }
+        // A master that waits to join a cluster has no majority to lose.
+        if master.raft.metrics().voters.is_empty() {
+            return;
+        }
+        let lasted = now.saturating_sub(*self.since.get_or_insert(now));
+        if lasted >= OUTAGE && !self.is_logged {
+            self.is_logged = true;
+            tracing::warn!(
+                seconds = lasted.as_secs(),
+                help = "start the masters that are down, and check the network between the masters",
+                "cannot reach a majority of the masters or a leader; files cannot be opened or changed without them"
+            );
+        }
+    }
+}
 
 /// Checks the health in each period while this master leads or no master does. Runs for ever.
 pub(in crate::server) async fn watch(master: Arc<Master>) {
     let mut timer = every(PERIOD);
     let mut planner = None;
+    let mut outage = OutageLog::default();
     loop {
         timer.tick().await;
+        outage.update(&master);
         let counters = &master.memory.counters;
         master.memory.health.activity.lock().advance(Reading {
             // In whole seconds, so that a tick that comes a moment early does not make a period longer.

@@ -128,7 +128,7 @@ impl Master {
             }),
             Query::Trashed { what } => Box::new(move |view| {
                 let found = read::trashed(view, &what).map(Response::TrashEntry);
-                found.map_err(|error| refused(&format!("cannot find {what} in the trash"), error))
+                found.map_err(|error| refused(&format!("cannot find {what}"), error))
             }),
             Query::Snapshots { path, after, limit } => Box::new(move |view| {
                 let page = read::snapshots(view, path.as_ref(), after.as_ref(), limit);

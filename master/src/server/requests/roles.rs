@@ -31,9 +31,10 @@ pub(in crate::server) fn check(identity: &Identity, request: &Request) -> Result
     }
     let error = WireError::new(ErrorCode::WrongRole, format!("{identity} is not allowed to {what}"));
     Err(match (kind, operators_only) {
-        (Kind::Admin, _) | (_, Some(_)) => {
-            error.help("use an operator key; you can issue one with `gabion-master keys issue --role operator`")
-        }
+        (Kind::Admin, _) | (_, Some(_)) => error.help(
+            "use an operator key; you can issue one with `gabion-master keys issue --root ROOT_KEY \
+                 --role operator --id NAME --out FILE`",
+        ),
         _ => error.help(
             "use a key with the right role: a client or operator key for files, and a chunkserver key for a \
              chunkserver",

@@ -452,8 +452,9 @@ pub enum Refusal {
     #[error("the cluster has reached the limit of {} snapshots", limits::SNAPSHOTS_MAX)]
     TooManySnapshots,
     /// The directory would hold more than its quota allows.
-    #[error("the quota of {directory} is {limit} {}, with {used} used{}, and this operation needs {needed} \
-        more", what(.is_bytes), under_way(.reserved))]
+    #[error("the quota of {directory} is {}, with {} used{}, and this operation needs {} more",
+        quota_limit(.limit, .is_bytes), amount(.used, .is_bytes), under_way(.reserved, .is_bytes),
+        amount(.needed, .is_bytes))]
     QuotaExceeded {
         /// The directory.
         directory: FsPath,
@@ -530,14 +531,26 @@ pub enum Refusal {
     },
 }
 
-fn what(is_bytes: &bool) -> &'static str {
-    if *is_bytes { "bytes" } else { "files and directories" }
+fn quota_limit(limit: &u64, is_bytes: &bool) -> String {
+    match (*is_bytes, *limit) {
+        (true, _) => amount(limit, is_bytes),
+        (false, 1) => "1 file or directory".to_owned(),
+        (false, _) => format!("{limit} files and directories"),
+    }
 }
 
-fn under_way(reserved: &u64) -> String {
+fn amount(number: &u64, is_bytes: &bool) -> String {
+    if *is_bytes {
+        gabion_protocol::text::count(*number, "byte")
+    } else {
+        number.to_string()
+    }
+}
+
+fn under_way(reserved: &u64, is_bytes: &bool) -> String {
     match reserved {
         0 => String::new(),
-        reserved => format!(" and {reserved} reserved by writes in progress"),
+        reserved => format!(" and {} reserved by writes in progress", amount(reserved, is_bytes)),
     }
 }
 
