@@ -278,8 +278,8 @@ impl Change {
                 error.help = error.help.take().map(|help| {
                     format!(
                         "{help}. Alternatively, lower the replica count with `gabion setrep`. `gabion admin chunk \
-                         list --state under` shows the files that already have too few replicas; files deleted in \
-                         the last few minutes still count"
+                         list --state under` lists the under-replicated chunks, and `gabion admin chunk show ID` names \
+                         a chunk's file; files deleted in the last few minutes still count"
                     )
                 });
             }

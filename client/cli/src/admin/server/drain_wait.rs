@@ -65,8 +65,8 @@ fn judge(plan: &ServerPlan) -> Drain {
         let (wanted, others) = (text::count(wanted, "replica"), text::count(others, "other chunkserver"));
         let reason = format!("some of its chunks need {wanted}, but only {others} can store a replica");
         let help = "start or add a chunkserver, or lower the replica count with `gabion setrep`. `gabion admin chunk \
-                    list --state under` shows the files that already have too few replicas; files deleted in the \
-                    last few minutes still count";
+                    list --state under` lists the under-replicated chunks, and `gabion admin chunk show ID` names \
+                    a chunk's file; files deleted in the last few minutes still count";
         return blocked(ErrorCode::TooFewServers, reason, help);
     }
     if plan.bytes_free < plan.chunk_bytes_max {
