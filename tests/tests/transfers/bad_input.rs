@@ -397,8 +397,19 @@ fn nobody_there() {
         lines < 3000,
         "{leader} wrote {lines} lines about masters that are down: it asks without a pause"
     );
+    let await_once = |cluster: &Cluster, server: &str, words: &str| {
+        let count = || cluster.node(server).process().log().matches(words).count();
+        until(&format!("{server} logs: {words}"), DEADLINE, || {
+            (count() > 0).then_some(())
+        });
+        assert_eq!(count(), 1, "{server}: {words}");
+    };
+    await_once(&cluster, &leader, "cannot reach a majority of the masters");
+    await_once(&cluster, "c1", "no leader is answering");
     cluster.start_all();
     cluster.wait_ready();
+    await_once(&cluster, &leader, "the masters have a leader again");
+    await_once(&cluster, "c1", "heartbeats again");
     // What was not answered may have been logged by the lone leader and carried out later; the upload may not appear.
     assert!(!cluster.names("/").contains(&"x".to_owned()) || cluster.stat("/x").unwrap().length == 0);
     cluster.assert_clean();
