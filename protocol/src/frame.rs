@@ -122,11 +122,8 @@ pub enum FrameError {
     #[error("the connection was closed in the middle of a frame")]
     Truncated,
     /// The peer does not speak Gabion's protocol.
-    #[error("not a Gabion frame (magic {0:08x})")]
+    #[error("{}", describe_magic(*.0))]
     Magic(u32),
-    /// The peer sent an HTTP response.
-    #[error("this is an HTTP port; use the client port, which by default is 50 lower")]
-    Http,
     /// The peer uses another version of the frame format.
     #[error("unsupported frame version {0} (expected {FRAME_VERSION})")]
     Version(u8),
@@ -225,11 +222,16 @@ impl Head {
     }
 }
 
+fn describe_magic(magic: u32) -> String {
+    match &magic.to_be_bytes() {
+        b"HTTP" => "this is an HTTP port; use the client port, which by default is 50 lower".to_owned(),
+        _ => format!("not a Gabion frame (magic {magic:08x})"),
+    }
+}
+
 fn check_magic(magic: u32) -> Result<(), FrameError> {
     if magic == MAGIC {
         Ok(())
-    } else if magic == u32::from_be_bytes(*b"HTTP") {
-        Err(FrameError::Http)
     } else {
         Err(FrameError::Magic(magic))
     }
