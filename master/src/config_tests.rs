@@ -75,7 +75,7 @@ fn mistakes_name_their_key() {
         (&["client_listen=h:0"], "client_listen"),
         (&["client_listen=0.0.0.0:7101"], "its own port"),
         (&["raft_advertise=0.0.0.0:7101"], "raft_advertise"),
-        (&["client_advertise=elsewhere:1"], "for master 1, but client_advertise"),
+        (&["client_advertise=elsewhere:1"], "of master 1, but client_advertise"),
         (&["cluster.replicas=0"], "cluster.replicas"),
         (&["cluster.replicas=11"], "cluster.replicas"),
         (&["cluster.chunk_size=1000000"], "cluster.chunk_size"),
