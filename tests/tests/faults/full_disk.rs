@@ -298,7 +298,7 @@ fn a_full_master_is_not_noticed() {
 }
 
 /// The quotas of all masters are used up at once, and raised. RocksDB takes that for a broken disk, and its databases take no
-/// write any more until they are opened anew. No operation fails for good, nothing acknowledged is lost, and no process ends: a
+/// write any more until they are reopened. No operation fails permanently, nothing acknowledged is lost, and no process ends: a
 /// service manager that gives up after a few crashes would make an outage of it.
 #[test]
 fn masters_go_on_after_the_end_of_their_quota() {
@@ -321,9 +321,9 @@ fn masters_go_on_after_the_end_of_their_quota() {
         FailingCalls::begin_with("error=EDQUOT", process, "raft-log", "write", "1+", &paths, &calls)
     });
     let failing: Vec<_> = failing.collect();
-    let anew = |name: &String| cluster.node(name).process().log().contains("restarting the master");
-    until("all masters have begun anew", DEADLINE, || {
-        cluster.masters().iter().all(anew).then_some(())
+    let has_restarted = |name: &String| cluster.node(name).process().log().contains("restarting the master");
+    until("all masters have restarted", DEADLINE, || {
+        cluster.masters().iter().all(has_restarted).then_some(())
     });
     assert!(
         failing.iter().all(|calls| !calls.failed_on().is_empty()),
