@@ -30,7 +30,7 @@ fn compare(config: &Config) -> anyhow::Result<Vec<String>> {
         Ok(Command::Bootstrap(_) | Command::SetLevel { .. } | Command::BeginTrash { .. }) => true,
         Ok(Command::ChangeSetting { .. }) => true,
         other => {
-            has_clients |= matches!(other, Ok(Command::Client(_)));
+            has_clients |= other.is_ok_and(|command| command.client_request().is_some());
             false
         }
     })?

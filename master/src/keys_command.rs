@@ -4,7 +4,8 @@
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
-use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role, is_key_name};
+use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
 
 /// What to do with keys.
 #[derive(Debug, Clone, Subcommand)]
@@ -63,9 +64,6 @@ impl From<IssuedRole> for Role {
     }
 }
 
-/// Longest name of a key's holder, in bytes: every handshake carries it.
-const ID_BYTES_MAX: usize = 64;
-
 /// Why no key was created or issued.
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
@@ -73,7 +71,9 @@ pub enum KeysError {
     #[error(transparent)]
     File(#[from] KeyFileError),
     /// `--id` is empty, too long, or has characters that are not allowed.
-    #[error("--id {0:?} is not a valid name: use 1 to {ID_BYTES_MAX} letters, digits, dots, dashes or underscores")]
+    #[error(
+        "--id {0:?} is not a valid name: use 1 to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes or underscores"
+    )]
     Id(String),
 }
 
@@ -94,8 +94,7 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
             ))
         }
         KeysCommand::Issue { root, role, id, out } => {
-            let named = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-            if id.is_empty() || id.len() > ID_BYTES_MAX || !id.bytes().all(named) {
+            if !is_key_name(id) {
                 return Err(KeysError::Id(id.clone()));
             }
             let identity = Identity {

@@ -24,7 +24,7 @@ use crate::messages::encode;
 pub const MAC_BYTES: usize = 16;
 
 /// The role of a peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Keeps the namespace; its id is its Raft node id.
@@ -49,12 +49,40 @@ impl fmt::Display for Role {
 }
 
 /// The identity of a peer, which its key proves.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Identity {
     /// Its role.
     pub role: Role,
     /// Its id within that role.
     pub id: String,
+}
+
+impl Identity {
+    /// Returns the name of the key's holder, and the number of the root key that the key was issued from. A key from a later
+    /// root than the first has that number at the end of its id, as in `ann@2`.
+    #[must_use]
+    pub fn name_and_root(&self) -> (&str, u32) {
+        let split = self.id.rsplit_once('@');
+        let numbered = split.and_then(|(name, root)| Some((name, root.parse().ok()?)));
+        numbered.unwrap_or((&self.id, 1))
+    }
+
+    /// Returns the identity without the number of a root key. Grants, revocations and sessions belong to this identity, so
+    /// they apply to the holder's keys from every root.
+    #[must_use]
+    pub fn holder(&self) -> Self {
+        Self {
+            role: self.role,
+            id: self.name_and_root().0.to_owned(),
+        }
+    }
+}
+
+/// Returns whether `name` may be the name of a key's holder.
+#[must_use]
+pub fn is_key_name(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
+    (1..=crate::limits::KEY_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
 impl fmt::Display for Identity {

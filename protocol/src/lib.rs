@@ -11,6 +11,7 @@
 //! | [`error`] | errors that tell the caller what to do, and the exit-code table |
 //! | [`frame`] | the one frame on every connection, as a codec |
 //! | [`hello`], [`keys`], [`token`] | how peers prove their identity, and what each may do |
+//! | [`access`] | the directories that a client key is granted |
 //! | [`messages`] | the messages to masters and to chunkservers |
 //! | [`net`] | connections that carry many streams |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
@@ -25,6 +26,7 @@
 //! Invariants: bytes on the wire and on disk are pinned by golden tests; no decoder panics or allocates above its
 //! limit on any input; numbers that travel have explicit widths.
 
+pub mod access;
 pub mod backup;
 pub mod batcher;
 pub mod buffer;

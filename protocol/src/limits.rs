@@ -170,3 +170,17 @@ pub const EVENT_KEEP_MS: u64 = 90 * 24 * 60 * 60 * 1000;
 pub const EVENTS_PAGE: usize = 200;
 /// Longest time for which a finding is muted, milliseconds: a mute that was forgotten must not hide a fault for good.
 pub const MUTE_MS_MAX: u64 = 30 * 24 * 60 * 60 * 1000;
+/// Grants of one key **[format]**: every request of the key is compared with all of them.
+pub const GRANTS_MAX: usize = 64;
+/// Bytes of the paths of one key's grants together **[format]**: several keys must fit one message.
+pub const GRANT_PATH_BYTES_MAX: usize = 32 << 10;
+/// Bytes of a key's name: every handshake carries it.
+pub const KEY_NAME_BYTES_MAX: usize = 64;
+/// Keys that one command changes **[format]**.
+pub const KEYS_PER_CHANGE_MAX: usize = 256;
+/// Bytes of audit records that the masters keep for each key **[format]**: more than 100,000 typical records.
+pub const AUDIT_BYTES_MAX: u64 = 16 << 20;
+/// Milliseconds of state time that an audit record is kept **[format]**: a quarter of a year.
+pub const AUDIT_KEEP_MS: u64 = 90 * 24 * 60 * 60 * 1000;
+/// Bytes of the user's name that a mount or a gateway adds to an audit record **[format]**.
+pub const AUDIT_USER_BYTES_MAX: usize = 128;

@@ -2,7 +2,9 @@
 //! effect.
 
 use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS};
-use gabion_protocol::messages::master::{Admin, Change, FileChange, Freshness, Op, Request, TreeCopy};
+use gabion_protocol::messages::master::{
+    Admin, Change, FileChange, Freshness, LEVEL_ACCESS, Op, Query, Request, TreeCopy,
+};
 
 /// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
 /// their callers handle the refusal with which a master of the first release answers.
@@ -13,7 +15,8 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::Admin(Admin::Backup(_) | Admin::Restore(_)) => level < LEVEL_RECOVERY,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
-        _ => false,
+        Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } => level < LEVEL_ACCESS,
+        _ => level < LEVEL_ACCESS && matches!(request.query(), Some((Query::Rights | Query::CheckRight { .. }, _))),
     }
 }
 
@@ -36,6 +39,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         Request::OpenSession
         | Request::OpenTimedSession
         | Request::Command { .. }
+        | Request::CommandFor { .. }
         | Request::Commands(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
@@ -59,6 +63,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         Request::OpenSession
         | Request::OpenTimedSession
         | Request::Command { .. }
+        | Request::CommandFor { .. }
         | Request::Commands(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
@@ -79,7 +84,9 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::Programs
             | Admin::Events { .. }
             | Admin::Settings { .. }
-            // If it was done already, the answer is the same.
+            | Admin::Audit(_)
+            // If it was done already, the result is the same.
+            | Admin::Keys(_)
             | Admin::Restore(_)
             | Admin::FinishUpgrade { .. },
         ) => true,

@@ -104,7 +104,9 @@ impl Source {
                 origin = origin.or(Some((first.cluster, first.timeline)));
                 state_of_ms = state_of_ms.max(Some(first.wall_ms));
             }
-            Ok(Command::Client(request)) => state_of_ms = state_of_ms.max(Some(request.wall_ms)),
+            Ok(Command::Client(request) | Command::ClientAs { request, .. }) => {
+                state_of_ms = state_of_ms.max(Some(request.wall_ms))
+            }
             Ok(Command::RecordEvent { event, .. }) => state_of_ms = state_of_ms.max(Some(event.time_ms)),
             _ => {}
         })?;

@@ -12,6 +12,7 @@
 //! | `operators` | the requests of operators and of monitoring |
 //! | `background` | tasks that run without a request: repair, balance, compaction, health |
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
+//! | `keys` | enforces and changes what keys may do |
 //! | `shared` | the state of a running master, which all of the above use |
 //! | `access` | signs tokens for chunks and tickets for connections |
 //! | `memory` | what a master keeps in memory for these tasks, one file for each topic |
@@ -24,6 +25,7 @@
 mod access;
 mod background;
 mod chunkservers;
+mod keys;
 mod memory;
 mod operators;
 mod recovery;

@@ -216,6 +216,10 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         requests: TaskTracker::new(),
         connections: TaskTracker::new(),
     });
+    // Before the first connection is accepted. A master whose rows cannot be read answers nothing anyway.
+    if let Err(error) = master.refresh_revoked().await {
+        tracing::warn!(%error, "cannot read the revoked keys");
+    }
     let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
     let watching: [BoxFuture<'static, ()>; _] = [
@@ -228,6 +232,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(super::recovery::backup::remove_idle_exports(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
         Box::pin(settings::watch(Arc::clone(&master))),
+        Box::pin(super::keys::revocation::watch(Arc::clone(&master))),
         Box::pin(probes::watch(Arc::clone(&master))),
     ];
     for task in watching {

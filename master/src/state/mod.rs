@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `commands` | what is logged and what is answered |
 //! | `namespace` | directories, names, symlinks, quotas, snapshots, the trash |
+//! | [`access`] | what each key may do, and the audit trail |
 //! | `files` | uploads, changes of files, compaction |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
@@ -31,6 +32,7 @@
 //!   totals equal a walk;
 //! * a directory with a quota grows only up to it, counting what writes under way have reserved.
 
+pub mod access;
 pub mod check;
 mod cluster;
 mod commands;
@@ -50,7 +52,7 @@ pub use cluster::level::{LEVEL_FIRST, LEVEL_KNOWN};
 pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
 pub use cluster::{conditions, events, level, settings};
 pub(crate) use commands::client_command;
-pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError};
+pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError, Sender};
 pub use commands::reply::{GrantedChunk, Outcome, Refusal, Reply};
 pub use commands::{command, reply};
 pub use files::compaction;
@@ -61,6 +63,7 @@ pub use recovery::{restored, salvage};
 pub use replication::{balance, inventory, repair};
 pub use tx::LogAt;
 
+use access::keys::Standing;
 use cluster::{clock, servers, sessions};
 use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
@@ -70,7 +73,7 @@ use key::{
     LevelKey, Total, TotalKey,
 };
 use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash, tree_copies};
-use rows::{Batch, RowsError};
+use rows::{Batch, Confined, Rows, RowsError};
 use tx::{ApplyContext, ApplyError, Tx};
 
 /// Applies a logged command, given as bytes, to `batch` and returns its reply.
@@ -113,7 +116,12 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         })));
     }
     match command {
-        Command::Client(request) => once(batch, world, request),
+        Command::Client(request) => once(batch, world, None, request),
+        Command::ClientAs { sender, request } => once(batch, world, Some(sender), request),
+        Command::ChangeKeys { by, change, event } => {
+            run(batch, world, |tx| access::changes::apply(tx, by, change, event))
+        }
+        Command::KeysUsed(uses) => run(batch, world, |tx| access::uses::record(tx, uses)),
         Command::Bootstrap(again) => run(batch, world, |tx| begun(tx, again)),
         Command::Tick { advance_ms } => run(batch, world, |tx| Ok(clock::tick(tx, *advance_ms)?)),
         Command::RegisterServer { name, registration } => {
@@ -160,13 +168,35 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
 }
 
 /// Runs a client's command and stores its reply, or returns the stored reply if the command has run before.
-fn once(batch: &mut Batch<'_>, world: ApplyContext, request: &ClientRequest) -> Result<Reply, RowsError> {
-    let session = match sessions::admit(batch, world, request)? {
+fn once(
+    batch: &mut Batch<'_>,
+    world: ApplyContext,
+    sender: Option<&Sender>,
+    request: &ClientRequest,
+) -> Result<Reply, RowsError> {
+    let key = sender.map(|sender| &sender.key);
+    let session = match sessions::admit(batch, world, key, request)? {
         sessions::Admission::New(session) => session,
         sessions::Admission::Ran(reply) => return Ok(reply),
         sessions::Admission::Refused(refusal) => return Ok(Reply(Err(refusal))),
     };
-    let reply = run(batch, world, |tx| client(tx, request))?;
+    // Rights are checked after the session, so that the retry of a command that has run still gets its reply.
+    let rights = match key {
+        Some(key) => match access::keys::standing(batch, key)? {
+            Standing::Full => None,
+            Standing::Confined(rights) => Some(rights),
+            Standing::Revoked => return Ok(Reply(Err(Refusal::KeyRevoked { key: key.clone() }))),
+        },
+        None if access::keys::policy(batch)?.is_some() => return Ok(Reply(Err(Refusal::SenderUnknown))),
+        None => None,
+    };
+    let rows = &*batch;
+    let confined = rights.as_deref().map(|rights| Confined { rows, rights });
+    let rows = confined.as_ref().map_or(rows as &dyn Rows, |confined| confined);
+    let mut tx = Tx::new(world, rows);
+    tx.sender = sender;
+    let (reply, changes) = finish(client(&mut tx, request), tx)?;
+    batch.absorb(changes);
     let mut tx = Tx::new(world, &*batch);
     let reply = sessions::remember(&mut tx, session, request, reply)?;
     let changes = tx.into_changes();
@@ -175,20 +205,25 @@ fn once(batch: &mut Batch<'_>, world: ApplyContext, request: &ClientRequest) -> 
 }
 
 /// Runs `work` in a batch of its own, whose changes are kept only if it succeeds.
-fn run<'a>(
-    batch: &mut Batch<'a>,
+fn run(
+    batch: &mut Batch<'_>,
     world: ApplyContext,
     work: impl FnOnce(&mut Tx<'_>) -> Result<Outcome, ApplyError>,
 ) -> Result<Reply, RowsError> {
     let mut tx = Tx::new(world, &*batch);
-    match work(&mut tx) {
+    let (reply, changes) = finish(work(&mut tx), tx)?;
+    batch.absorb(changes);
+    Ok(reply)
+}
+
+/// Returns the reply to a command that has ended with `result`, and the changes to keep: none if it was refused.
+fn finish(result: Result<Outcome, ApplyError>, mut tx: Tx<'_>) -> Result<(Reply, rows::Changes), RowsError> {
+    match result {
         Ok(outcome) => {
             history::preserve::preserve(&mut tx)?;
-            let changes = tx.into_changes();
-            batch.absorb(changes);
-            Ok(Reply(Ok(outcome)))
+            Ok((Reply(Ok(outcome)), tx.into_changes()))
         }
-        Err(ApplyError::Refused(refusal)) => Ok(Reply(Err(refusal))),
+        Err(ApplyError::Refused(refusal)) => Ok((Reply(Err(refusal)), rows::Changes::new())),
         Err(ApplyError::Rows(error)) => Err(error),
     }
 }
@@ -206,6 +241,7 @@ fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
 fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
     tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
     snapshots::check_written(&request.op)?;
+    access::requests::check_command(tx.rows(), &request.op)?;
     let outcome = carry_out(tx, request)?;
     totals::check(tx)?;
     quotas::check(tx)?;

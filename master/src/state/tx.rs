@@ -3,6 +3,7 @@
 
 use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
 
+use super::commands::client_command::Sender;
 use super::commands::reply::Refusal;
 use super::key::{
     self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
@@ -75,6 +76,8 @@ pub(super) struct Tx<'b> {
     pub(super) world: ApplyContext,
     /// The time that inodes and directories get which a client's command changes; `None` where no such times are stored.
     pub(super) change_ms: Option<i64>,
+    /// The sender of a client's command, from the feature level at which senders are logged.
+    pub(super) sender: Option<&'b Sender>,
     batch: Batch<'b>,
 }
 
@@ -84,6 +87,7 @@ impl<'b> Tx<'b> {
         Self {
             world,
             change_ms: None,
+            sender: None,
             batch: Batch::new(base),
         }
     }

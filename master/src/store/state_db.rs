@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use gabion_protocol::access::Rights;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, Direction, ErrorKind, IteratorMode, ReadOptions, ReadTier, Snapshot, WriteBatch};
@@ -198,6 +199,7 @@ impl StateDb {
             rows,
             memory_only: false,
             missed: AtomicBool::new(false),
+            rights: None,
         }
     }
 
@@ -258,6 +260,8 @@ pub struct View {
     memory_only: bool,
     /// Whether a row was needed that is not in memory.
     missed: AtomicBool,
+    /// The rights of the confined key whose query this view answers.
+    rights: Option<Arc<Rights>>,
 }
 
 impl std::fmt::Debug for View {
@@ -269,6 +273,11 @@ impl std::fmt::Debug for View {
 }
 
 impl View {
+    /// Confines every read of this view to `rights`.
+    pub(crate) fn confine(&mut self, rights: Arc<Rights>) {
+        self.rights = Some(rights);
+    }
+
     /// Runs `read` and returns its result if all that it needs is in memory, so that it can run on threads that must
     /// not wait for a disk. Otherwise returns `None`: then `read` may have failed or been wrong for lack of a row, and
     /// must run again where it may wait.
@@ -344,6 +353,10 @@ impl View {
 }
 
 impl Rows for View {
+    fn rights(&self) -> Option<&Rights> {
+        self.rights.as_deref()
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
         self.read(key, <[u8]>::to_vec)
     }

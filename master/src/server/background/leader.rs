@@ -16,6 +16,7 @@ use gabion_protocol::process::{monotonic, wall_ms};
 
 use super::{addresses, balance, compaction, levels, reclaim, repair};
 use crate::server::chunkservers::peer_heartbeats;
+use crate::server::keys;
 use crate::server::shared::Master;
 use crate::state::reply::Outcome;
 use crate::state::{Bootstrap, Command, LEVEL_FIRST, read};
@@ -49,6 +50,7 @@ pub(in crate::server) async fn follow(master: Arc<Master>) {
             () = compaction::run_while_leading(&master, now.term) => {}
             () = reclaim::lead(&master, now.term) => {}
             () = levels::lead(&master) => {}
+            () = keys::uses::lead(&master) => {}
             () = addresses::lead(&master) => {}
             ended = deposed => if ended.is_err() {
                 return;

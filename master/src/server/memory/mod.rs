@@ -11,6 +11,7 @@ pub(crate) mod exports;
 pub(crate) mod health;
 pub(crate) mod highest_ids;
 pub(crate) mod inventories;
+pub(crate) mod keys;
 pub(crate) mod levels;
 pub(crate) mod obeyed_terms;
 pub(crate) mod probes;
@@ -53,6 +54,7 @@ pub(crate) struct Memory {
     /// Starts a round of balance at once, because a replica has ended and another one may begin.
     pub(crate) balance: Notify,
     pub(crate) compactions: compactions::Compactions,
+    pub(crate) keys: keys::KeyMemory,
     pub(crate) levels: levels::Levels,
     pub(crate) programs: Mutex<programs::ServerPrograms>,
     pub(crate) processes: Mutex<processes::Processes>,

@@ -36,6 +36,8 @@ impl Master {
             Admin::Mute { code, for_ms } => self.mute(operator, &code, for_ms).await,
             Admin::Backup(request) => self.backup(request).await,
             Admin::Restore(request) => self.restore(request).await,
+            Admin::Keys(request) => self.key_request(operator, request).await,
+            Admin::Audit(query) => self.audit_page(query).await,
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,

@@ -174,6 +174,8 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::TransferLeader { .. }
         | Admin::FinishUpgrade { .. }
         | Admin::Mute { .. }
+        | Admin::Keys(_)
+        | Admin::Audit(_)
         | Admin::Settings { .. }
         | Admin::ChangeSetting { .. }
         | Admin::ScrubStatus

@@ -38,7 +38,8 @@ macro_rules! same_answer {
 
 impl Master {
     /// Carries a client's command out and returns its answer. A command that ran before under the same `request` is not run
-    /// again: the client gets the stored answer. Answers to requests below `answered_below` are not needed any more.
+    /// again: the client gets the stored answer. Answers to requests below `answered_below` are not needed any more. `user` is
+    /// for the audit trail.
     ///
     /// # Errors
     /// The refusal of the command; or an error whose action tells the client how to have the same command carried
@@ -46,19 +47,25 @@ impl Master {
     pub(in crate::server) async fn command(
         &self,
         asker: &Identity,
-        request: RequestId,
-        answered_below: u64,
-        op: Op,
-    ) -> Result<Response, WireError> {
-        self.admit(request, &op).await?;
-        let logged = |op| ClientRequest {
+        user: Option<String>,
+        SessionCommand {
             request,
             answered_below,
-            wall_ms: wall_ms(),
             op,
+        }: SessionCommand,
+    ) -> Result<Response, WireError> {
+        self.admit(request, &op).await?;
+        let source = self.command_source(asker, user.as_deref()).await?;
+        let logged = |op| {
+            source.command(ClientRequest {
+                request,
+                answered_below,
+                wall_ms: wall_ms(),
+                op,
+            })
         };
         let command = match self.chunks_needed(&op).await? {
-            None => Command::Client(logged(op.into_logged(asker, Vec::new()))),
+            None => logged(op.into_logged(asker, Vec::new())),
             Some(wish) => self.place_chunks(asker, op, wish, logged).await?,
         };
         let outcome = self.propose(&command).await?;
@@ -84,6 +91,7 @@ impl Master {
             );
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
+        let source = self.command_source(asker, None).await?;
         let (mut logged, mut refused) = (Vec::new(), Vec::new());
         for SessionCommand {
             request,
@@ -92,7 +100,7 @@ impl Master {
         } in commands
         {
             let admitted = self.admit(request, &op).await;
-            let command = Command::Client(ClientRequest {
+            let command = source.command(ClientRequest {
                 request,
                 answered_below,
                 wall_ms: wall_ms(),
@@ -174,7 +182,7 @@ impl Master {
         asker: &Identity,
         op: Op,
         wish: ChunkRequest,
-        logged: impl Fn(ClientCommand) -> ClientRequest,
+        logged: impl Fn(ClientCommand) -> Command,
     ) -> Result<Command, WireError> {
         self.ensure_ids_unused().await?;
         // Small files that are written at the same time then share the requests and the syncs of one chain.
@@ -194,15 +202,15 @@ impl Master {
             seed: write_seed(),
         };
         if let Some(chains) = self.place_now(&wanted).await? {
-            return Ok(Command::Client(logged(op.into_logged(asker, of_all(chains)))));
+            return Ok(logged(op.into_logged(asker, of_all(chains))));
         }
-        let bare = Command::Client(logged(op.clone().into_logged(asker, Vec::new())));
+        let bare = logged(op.clone().into_logged(asker, Vec::new()));
         if self.is_answered_without_placement(bare.clone()).await? {
             return Ok(bare);
         }
         let wait = self.settings().timing.placement_wait.0;
         let chains = self.place_or_wait(wanted, &bare.cannot(), wait).await?;
-        Ok(Command::Client(logged(op.into_logged(asker, of_all(chains)))))
+        Ok(logged(op.into_logged(asker, of_all(chains))))
     }
 
     /// Applies `command` to a scratch copy of the rows, and returns whether its answer needs no new chunks: because

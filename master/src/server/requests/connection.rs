@@ -13,12 +13,13 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::{Request, Response};
+use gabion_protocol::messages::master::{Request, Response, SessionCommand};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::roles;
+use crate::server::keys::uses::InUse;
 use crate::server::shared::Master;
 
 /// Most requests of one connection under way at one time: twice the window of a session, and its reads.
@@ -34,9 +35,17 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     if let Some(run) = chunkserver {
         master.memory.processes.lock().connected(run);
     }
+    let _in_use = InUse::new(&master, connection.peer());
+    let revoked = master.wait_until_revoked(&connection.peer().introduction.identity);
+    let mut revoked = std::pin::pin!(revoked);
     loop {
         let frame = tokio::select! {
             frame = incoming.recv() => frame,
+            () = &mut revoked => {
+                tracing::info!(peer = %connection.peer(), "closing a connection, because its key has been revoked");
+                connection.close();
+                None
+            }
             () = master.stopping.cancelled() => None,
         };
         let Some(frame) = frame else { break };
@@ -118,6 +127,7 @@ async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<
         WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
             .help("the client may be newer than this master; upgrade the masters first")
     })?;
+    master.check_not_revoked(&peer.identity)?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
     let timeout = || {
@@ -152,7 +162,16 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
             request,
             answered_below,
             op,
-        } => Box::pin(master.command(identity, request, answered_below, op)),
+        } => Box::pin(master.command(
+            identity,
+            None,
+            SessionCommand {
+                request,
+                answered_below,
+                op,
+            },
+        )),
+        Request::CommandFor { user, command } => Box::pin(master.command(identity, Some(user), *command)),
         Request::Commands(commands) => Box::pin(master.commands(identity, commands)),
         Request::Query { query, freshness } => Box::pin(master.query(identity, query, freshness)),
         Request::QueryWithOptions {

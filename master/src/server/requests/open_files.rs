@@ -82,7 +82,8 @@ impl Master {
     async fn locate_open(&self, asker: &Identity, ino: Ino, part: FilePart) -> Result<Option<Located>, WireError> {
         for is_extended in [false, true] {
             let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
-            let located = read_view(self.view().await?, move |view| {
+            let view = self.confine(&asker, self.view().await?).await?;
+            let located = read_view(view, move |view| {
                 let found = unlinked::open_file(view, ino)?;
                 let Some(file) = found else { return Ok(Found::Nothing) };
                 // A symlink on a path from the root may have led into a snapshot, which shows older bytes.

@@ -17,6 +17,7 @@ use crate::raft::{MasterNode, Metrics};
 use crate::server::access::FleetAtTime;
 use crate::server::memory::replica_counts::ReplicaCounts;
 use crate::server::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
+use crate::state::access::keys;
 use crate::state::read::{self, ReadError};
 use crate::state::repair;
 use crate::store::state_db::View;
@@ -63,28 +64,28 @@ impl Master {
         freshness: Freshness,
         QueryOptions { base }: QueryOptions,
     ) -> Result<Response, WireError> {
-        if let (Query::StateHash { index }, None) = (&query, base) {
-            // The hash is that of this master's own state, whichever master leads.
-            return self.state_hash(*index).await;
-        }
+        // The hash is that of this master's own state, whichever master leads.
+        let is_local = matches!(query, Query::StateHash { .. });
         self.raft.expect_reads();
         let view = match freshness {
-            Freshness::Linearizable => self.view().await?,
-            Freshness::Stale => self.raft.stale_view().await,
+            Freshness::Linearizable if !is_local => self.view().await?,
+            Freshness::Linearizable | Freshness::Stale => self.raft.stale_view().await,
         };
+        let view = self.confine(asker, view).await?;
+        read::rights::check_query(&view, &query).map_err(|error| refused("cannot inspect the cluster", error))?;
         let (view, query) = match (query, base) {
             (Query::Stat { path }, Some(ino)) if path.is_root() => {
                 let stat = move |view: &View| read::stat_inode(view, ino).map_err(|error| refused(CANNOT_ASK, error));
                 return read_view(view, stat).await.map(Response::Entry);
             }
-            (query @ Query::Locate { .. }, _) | (query, None) => (view, query),
+            (query @ (Query::Locate { .. } | Query::CheckRight { .. }), _) | (query, None) => (view, query),
             (query, Some(ino)) => from_root(view, ino, query).await?,
         };
         self.answer(asker, view, query, freshness, base).await
     }
 
-    /// Answers `query` from `view`, which has this `freshness`. `base` is the inode at which the path of [`Query::Locate`]
-    /// begins, if not at the root.
+    /// Answers `query` from `view`, which has this `freshness`. `base` is the inode at which the path of [`Query::Locate`] or
+    /// [`Query::CheckRight`] begins, if not at the root.
     async fn answer(
         &self,
         asker: &Identity,
@@ -135,6 +136,15 @@ impl Master {
                 let mut page = page.map_err(|error| refused("cannot list snapshots", error))?;
                 page.more |= cut(&mut page.snapshots);
                 Ok(Response::Snapshots(page))
+            }),
+            Query::Rights => {
+                let asker = asker.clone();
+                Box::new(move |view| Ok(Response::Rights(keys::own_rights(view, &asker)?)))
+            }
+            Query::CheckRight { path, right } => Box::new(move |view| {
+                let checked = read::rights::check_right(view, base.unwrap_or(Ino::ROOT), &path, right);
+                checked.map_err(|error| refused("access is not allowed", error))?;
+                Ok(Response::Done)
             }),
             Query::Repairs => Box::new(|view| {
                 let copying = repair::replications(view, REPLICATIONS_MAX)?.len() as u64;
@@ -211,8 +221,10 @@ impl Master {
 
     /// Returns the address of the chunkserver `id` and a ticket to connect to it.
     pub(in crate::server) async fn access(&self, asker: &Identity, id: ServerId) -> Result<Response, WireError> {
+        let view = self.confine(asker, self.raft.stale_view().await).await?;
         let (keys, asker) = (self.keys.clone(), asker.clone());
-        let found = self.read_stale(move |view| {
+        let found = read_view(view, move |view| {
+            read::rights::check_ticket(view).map_err(|error| refused("cannot connect to a chunkserver", error))?;
             let now = read::now(view)?;
             let row = read::server(view, id)?;
             Ok(row.map(|server| keys.access(id, &server, &asker, now)))

@@ -86,7 +86,8 @@ impl Master {
         };
         let op = Op::ChangeFile(FileChange { file, lease, what });
         self.check_space(request, &op).await?;
-        Ok(Command::Client(ClientRequest {
+        let source = self.command_source(&writer, None).await?;
+        Ok(source.command(ClientRequest {
             request,
             answered_below,
             wall_ms: wall_ms(),

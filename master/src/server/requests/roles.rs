@@ -57,6 +57,7 @@ fn kind(request: &Request) -> Kind {
         Request::OpenSession
         | Request::OpenTimedSession
         | Request::Command { .. }
+        | Request::CommandFor { .. }
         | Request::Commands(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. } => Kind::Files,

@@ -16,6 +16,7 @@ use super::rows::{Rows, RowsError};
 
 pub use super::key::row_decodes;
 
+mod access;
 mod attributes;
 mod content;
 mod identities;
@@ -85,6 +86,8 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_index(&mut report);
     state.check_inventory(&mut report);
     state.check_sessions(&mut report);
+    state.check_keys(&mut report);
+    state.check_audit(&mut report);
     state.check_servers(&mut report);
     state.check_clock(&mut report);
     state.check_events(&mut report);

@@ -13,6 +13,8 @@
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
+use gabion_protocol::messages::master::LEVEL_ACCESS;
+
 use super::{deadlines, events, settings};
 use crate::state::commands::client_command::rules;
 use crate::state::commands::command::Command;
@@ -36,6 +38,8 @@ impl Command {
             // These two set the level, so they cannot depend on it.
             Self::Bootstrap(_) | Self::SetLevel { .. } => 0,
             Self::Client(request) => rules(&request.op).level,
+            Self::ClientAs { request, .. } => rules(&request.op).level.max(LEVEL_ACCESS),
+            Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
             Self::Tick { .. }
             | Self::RegisterServer { .. }
             | Self::ReplicasDropped { .. }

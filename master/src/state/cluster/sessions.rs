@@ -3,34 +3,62 @@
 //! A session begins with its first command and ends some time after its last one. Its id holds the state time at which
 //! the client opened it. So a session that was forgotten can be told from one that has not begun yet: only the former
 //! can be old.
+//!
+//! A session belongs to the first key that uses it. Its id is no secret, because every token contains it, and whoever may use
+//! a session can take over its uploads and read its replies.
 
 use gabion_protocol::ids::{RequestId, SessionId, StateTime};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::REPLY_SLOTS;
 
 use super::deadlines;
 use crate::state::commands::command::ClientRequest;
 use crate::state::commands::reply::{Refusal, Reply};
-use crate::state::key::{self, Answered, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionKey};
+use crate::state::key::{
+    self, Answered, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionKey, SessionOwner, SessionOwnerKey,
+};
 use crate::state::rows::{Batch, RowsError};
 use crate::state::tx::{ApplyContext, Tx};
 
+/// The session of an upload that no client owns. No honest client has it, because ids are random, and any other is refused.
+pub(in crate::state) const NO_OWNER: SessionId = SessionId {
+    opened: StateTime(0),
+    random: 0,
+};
+
+/// A session in which a command may run.
+pub(in crate::state) struct Admitted<'a> {
+    session: Session,
+    /// The key that the session will belong to, if it has no owner yet.
+    new_owner: Option<&'a Identity>,
+}
+
 /// What the session's rows say about a command.
-pub(in crate::state) enum Admission {
+pub(in crate::state) enum Admission<'a> {
     /// It has not run, and may run in this session.
-    New(Session),
+    New(Admitted<'a>),
     /// It has run already, with this reply.
     Ran(Reply),
     /// It must not run, or cannot be told from one that has run.
     Refused(Refusal),
 }
 
-/// Returns whether the command may run, has run, or is refused.
-pub(in crate::state) fn admit(
+/// Returns whether the command may run, has run, or is refused. `key` is its sender's, if that is known.
+pub(in crate::state) fn admit<'a>(
     batch: &Batch<'_>,
     world: ApplyContext,
+    key: Option<&'a Identity>,
     request: &ClientRequest,
-) -> Result<Admission, RowsError> {
+) -> Result<Admission<'a>, RowsError> {
     let RequestId { session: id, sequence } = request.request;
+    let mut new_owner = None;
+    if let Some(key) = key {
+        match key::get(batch, &SessionOwnerKey(id))? {
+            Some(SessionOwner(owner)) if owner == *key => {}
+            None if id != NO_OWNER => new_owner = Some(key),
+            Some(_) | None => return Ok(Admission::Refused(Refusal::ForeignSession)),
+        }
+    }
     let session = match key::get(batch, &SessionKey(id))? {
         Some(session) => session,
         None if is_young(id, world) => Session {
@@ -50,7 +78,7 @@ pub(in crate::state) fn admit(
     }
     match key::get(batch, &ReplyKey::of(id, sequence))? {
         Some(answered) if answered.sequence == sequence => Ok(Admission::Ran(answered.reply)),
-        _ => Ok(Admission::New(session)),
+        _ => Ok(Admission::New(Admitted { session, new_owner })),
     }
 }
 
@@ -64,7 +92,10 @@ fn is_young(id: SessionId, world: ApplyContext) -> bool {
 /// Keeps the session alive, stores the reply and returns it, and deletes the replies that the client has received.
 pub(in crate::state) fn remember(
     tx: &mut Tx<'_>,
-    old: Session,
+    Admitted {
+        session: old,
+        new_owner,
+    }: Admitted<'_>,
     request: &ClientRequest,
     reply: Reply,
 ) -> Result<Reply, RowsError> {
@@ -80,6 +111,9 @@ pub(in crate::state) fn remember(
             session: id,
         };
         tx.put(&due, &KeyOnly);
+    }
+    if let Some(key) = new_owner {
+        tx.put(&SessionOwnerKey(id), &SessionOwner(key.clone()));
     }
     if session != old {
         tx.put(&SessionKey(id), &session);
@@ -116,6 +150,7 @@ pub(in crate::state) fn expire(tx: &mut Tx<'_>, swept: &mut StateTime, limit: us
             continue;
         }
         tx.delete(&SessionKey(row.session));
+        tx.remove(&SessionOwnerKey(row.session))?;
         let slots = key::scan_prefix::<ReplyKey>(tx.rows(), &ReplyKey::prefix(row.session), REPLY_SLOTS as usize)?;
         for (slot, _) in slots {
             tx.delete(&slot);

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
 use gabion_protocol::ids::RequestId;
+use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, EditAction, FileChange,
     LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy,
@@ -22,6 +23,15 @@ pub struct ClientRequest {
     pub wall_ms: i64,
     /// The command.
     pub op: ClientCommand,
+}
+
+/// The sender of a client's command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sender {
+    /// The holder of the key that the client has proven.
+    pub key: Identity,
+    /// The user that the client claims to act for. It goes into the audit trail and decides nothing.
+    pub user: Option<String>,
 }
 
 /// A client's command with what the leader has filled in. It succeeds with the variant of [`crate::state::Outcome`] that has the name

@@ -7,12 +7,13 @@
 
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ChunkId, ClusterId, Ino, ReplicaNumber, ServerId, Timeline};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::DecodeError;
-use gabion_protocol::messages::master::{Damage, Registration};
+use gabion_protocol::messages::master::{Damage, KeyChange, KeyUse, Registration};
 use serde::{Deserialize, Serialize};
 
 use super::client_command::rules;
-pub use super::client_command::{ClientCommand, ClientRequest};
+pub use super::client_command::{ClientCommand, ClientRequest, Sender};
 use crate::state::cluster::events::HealthChange;
 use crate::state::cluster::settings::SettingUpdate;
 use crate::state::files::compaction::CompactionStep;
@@ -176,6 +177,25 @@ pub enum Command {
         /// The event that reports the change. It is stored together with it.
         event: Event,
     },
+    /// A client's command with its sender, whose rights are checked when the command is applied. From
+    /// [`gabion_protocol::messages::master::LEVEL_ACCESS`] on, it is logged in place of [`Self::Client`].
+    ClientAs {
+        /// Who sent the command.
+        sender: Sender,
+        /// The command.
+        request: ClientRequest,
+    },
+    /// Changes what keys may do. Answer: `Done`.
+    ChangeKeys {
+        /// The operator's key, which must not be revoked.
+        by: Identity,
+        /// The change.
+        change: KeyChange,
+        /// The event that reports the change. It is stored together with it, unless nothing changes.
+        event: Event,
+    },
+    /// Records that keys are in use. Answer: `Done`.
+    KeysUsed(Vec<(Identity, KeyUse)>),
 }
 
 /// The command that initialises a cluster.
@@ -192,6 +212,15 @@ pub struct Bootstrap {
 }
 
 impl Command {
+    /// Returns the client's request, if this command carries one.
+    #[must_use]
+    pub fn client_request(&self) -> Option<&ClientRequest> {
+        match self {
+            Self::Client(request) | Self::ClientAs { request, .. } => Some(request),
+            _ => None,
+        }
+    }
+
     /// Returns the command's bytes as they are logged.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -215,7 +244,14 @@ impl Command {
     pub fn cannot(&self) -> String {
         match self {
             Self::Bootstrap(_) => "cannot initialise the cluster".to_owned(),
-            Self::Client(request) => rules(&request.op).cannot(),
+            Self::Client(request) | Self::ClientAs { request, .. } => rules(&request.op).cannot(),
+            Self::ChangeKeys { change, .. } => match change {
+                KeyChange::Grant { path, .. } => format!("cannot grant access to {path}"),
+                KeyChange::Withdraw { path, .. } => format!("cannot withdraw access to {path}"),
+                KeyChange::Default(_) => "cannot change the default for client keys".to_owned(),
+                KeyChange::Revoke(key) => format!("cannot revoke the key for {key}"),
+            },
+            Self::KeysUsed(_) => "cannot record the use of keys".to_owned(),
             Self::Tick { .. } => "cannot advance the cluster clock".to_owned(),
             Self::RegisterServer { name, .. } => format!("cannot register chunkserver {name}"),
             Self::ReplicasDropped { server, .. } => {

@@ -18,6 +18,7 @@ use gabion_protocol::messages::master::{Change, FileChange, Seal, SharedChunk, S
 
 use super::uploads::{self, Owner};
 use super::{compaction, holes, write_leases};
+use crate::state::access::inodes;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::state::lookup;
@@ -137,6 +138,9 @@ fn append_shared(
     let start = content.length;
     uploads::end_in_file(start, length)?;
     let held = tx.get(&ChunkKey(chunk))?.ok_or(Refusal::ChunkNotOpen { chunk })?;
+    if (held.phase, held.owner) != (Phase::Sealed, file) {
+        inodes::require_own_pool(tx, shared.stock, chunk)?;
+    }
     let (granted, asked) = (held.wanted, content.replicas);
     if granted != asked {
         return Err(Refusal::PoolReplicas { granted, asked }.into());

@@ -55,7 +55,7 @@ impl Source {
 
 /// Returns the file at `path`, as of the revision `now` if one is given.
 fn source(rows: &dyn Rows, path: &FsPath, now: Option<Revision>) -> Result<Source, ApplyError> {
-    if let ResolvedEntry::Entry(Place { ino, inode, at }) =
+    if let ResolvedEntry::Entry(Place { ino, inode, at, .. }) =
         snapshots::resolve_as_of(rows, path, FinalSymlink::Follow, now)?
         && let Some(content) = inode.file()
     {

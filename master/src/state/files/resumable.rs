@@ -16,6 +16,7 @@ use gabion_protocol::path::FsPath;
 
 use super::uploads::{self, Owner};
 use super::{upload_end, upload_targets};
+use crate::state::cluster::sessions::NO_OWNER;
 use crate::state::commands::reply::Outcome;
 use crate::state::key::{
     self, Body, Inode, InodeKey, Key as _, KeyOnly, Resumable, ResumableKey, Upload, UploadLeaseKey,
@@ -27,13 +28,6 @@ use crate::state::tx::{ApplyError, Tx, at_most};
 
 /// Identities that may have a resumable upload to one path at the same time. It bounds the search.
 pub(super) const OWNERS_MAX: usize = 64;
-
-/// The session of an upload that no client owns. No client has it: ids are random, and of a time after the cluster
-/// began.
-const NO_OWNER: SessionId = SessionId {
-    opened: StateTime(0),
-    random: 0,
-};
 
 /// Takes over the upload to `path` that the identity in `terms` left, or begins a new one.
 pub(in crate::state) fn open(

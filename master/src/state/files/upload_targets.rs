@@ -7,10 +7,12 @@
 //!
 //! All this needs feature level 2: below it such an upload fails.
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
+use crate::state::access::paths::{self, Need};
 use crate::state::commands::reply::Refusal;
 use crate::state::key::{Upload, UploadTarget, UploadTargetKey};
 use crate::state::lookup;
@@ -55,9 +57,10 @@ pub(in crate::state) fn current_path(tx: &Tx<'_>, ino: Ino, upload: &Upload) -> 
     if find(tx.rows(), &upload.path, upload.replace)?.is_some() {
         return asked();
     }
-    match lookup::path_of(tx.rows(), target.directory)? {
+    let moved = lookup::path_of(tx.rows(), target.directory)?;
+    match moved.filter(|above| paths::reach(tx.rows(), above) == Reach::Inside) {
         Some(above) => FsPath::parse(&format!("{above}/{}", target.name)).map_err(|_| Refusal::PathsTooLong.into()),
-        // It was removed.
+        // It was removed, or moved to where the key cannot see it.
         None => asked(),
     }
 }
@@ -65,7 +68,7 @@ pub(in crate::state) fn current_path(tx: &Tx<'_>, ino: Ino, upload: &Upload) -> 
 /// Returns the directory in which a file at `path` appears, and its name there; `None` if there is no such directory.
 fn find(rows: &dyn Rows, path: &FsPath, replace: bool) -> Result<Option<UploadTarget>, RowsError> {
     let place = Place::of(path, false, replace);
-    let path = if_allowed(symlinks::resolve_writable(rows, path, place.last))?;
+    let path = if_allowed(symlinks::resolve_writable(rows, path, place.last, Need::Name))?;
     let Some((above, name)) = path.as_ref().and_then(FsPath::parent_and_name) else {
         return Ok(None);
     };

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, SessionId, StateTime};
+use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::path::FsPath;
 
 use super::Revision;
@@ -98,6 +99,24 @@ impl Field for String {
 
     fn read(rest: &mut &[u8]) -> Option<Self> {
         Self::from_utf8(std::mem::take(rest).to_vec()).ok()
+    }
+}
+
+/// The number of a role, then a name. It is always the last field of its key.
+impl Field for Identity {
+    fn write(&self, key: &mut RowKey) {
+        (self.role as u8).write(key);
+        self.id.write(key);
+    }
+
+    fn read(rest: &mut &[u8]) -> Option<Self> {
+        let number = u8::read(rest)?;
+        let roles = [Role::Master, Role::Chunkserver, Role::Client, Role::Operator];
+        let role = roles.into_iter().find(|role| *role as u8 == number)?;
+        Some(Self {
+            role,
+            id: String::read(rest)?,
+        })
     }
 }
 

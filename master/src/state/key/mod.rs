@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rows::{Row, RowKey, Rows, RowsError};
 
+mod access;
 mod attributes;
 mod chunk;
 mod compaction;
@@ -34,6 +35,9 @@ mod total;
 mod trash;
 mod upload;
 
+pub use access::{
+    AccessPolicy, AuditCounter, AuditTrail, FormerPath, KeyRestriction, KeyUses, SessionOwner, StoredAudit,
+};
 pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};
 pub use compaction::{Compaction, Fragmented, InputExtent};

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, SessionId, StateTime};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::path::FsPath;
 
 use super::*;
@@ -148,6 +149,8 @@ table! {
         ForgottenIdsKey = 22 => ForgottenIds,
         RestoreKey = 23 => Restore,
         LastBackupKey = 24 => LastBackup,
+        AccessPolicyKey = 25 => AccessPolicy,
+        AuditCounterKey = 26 => AuditCounter,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
         OperatorSettingsKey = 60 => OperatorSettings,
@@ -399,8 +402,31 @@ table! {
     /// Unlinked files that a client keeps open: they can be written, and stay also when chunkservers lack space.
     KeptOpen = 44: KeptOpenKey(Ino) => KeptOpen,
 
+    /// The grants and revocations of keys, by their holder. A key that no operator has restricted has no row.
+    KeyRestriction = 45: KeyRestrictionKey(Identity) => KeyRestriction,
+
+    /// When and how keys were last used, by their holder.
+    KeyUses = 46: KeyUsesKey(Identity) => KeyUses,
+
+    /// The keys that sessions belong to. A session gets its row with its first command at feature level 3.
+    SessionOwner = 47: SessionOwnerKey(SessionId) => SessionOwner,
+
+    /// The last paths of unlinked inodes that clients may still use. An inode without a row counts as being at `/`.
+    FormerPath = 48: FormerPathKey(Ino) => FormerPath,
+
+    /// The audit trails of keys, by their holder.
+    AuditTrail = 49: AuditTrailKey(Identity) => AuditTrail,
+
     /// Events by their numbers, the oldest first.
     Event = 50: EventKey(u64) => StoredEvent,
+
+    /// Audit records. Those of a key are stored together, the oldest first, so that each trail is trimmed on its own.
+    Audit = 51: AuditKey {
+        /// The id of the key's trail.
+        trail: u64,
+        /// The number of the record among those of all keys.
+        number: u64,
+    } => StoredAudit,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

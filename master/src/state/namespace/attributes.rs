@@ -8,6 +8,7 @@ use gabion_protocol::path::FsPath;
 
 use super::names;
 use super::symlinks::{self, FinalSymlink};
+use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{Attributes, AttributesKey, InodeKey};
 use crate::state::tx::{ApplyError, Tx};
@@ -18,7 +19,7 @@ pub(in crate::state) fn change(
     path: &FsPath,
     change: &AttributeChange,
 ) -> Result<Outcome, ApplyError> {
-    let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
+    let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = names::find(tx.rows(), &path)?.ino;
     change_of(tx, &path, ino, std::slice::from_ref(change))?;
     names::answer(tx, &path, ino)

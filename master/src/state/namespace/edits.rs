@@ -5,22 +5,24 @@
 //!
 //! Invariant: the precondition is compared with the very inode that the action replaces, removes or changes.
 
+use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, KEEP_OPEN_MS};
 use gabion_protocol::messages::master::{
-    AttributeFilter, AttributeUpdate, CopyFiles, Edit, EditAction, FileVersion, Precondition,
+    AttributeFilter, AttributeUpdate, ChangeOptions, CopyFiles, Edit, EditAction, FileVersion, Precondition,
 };
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::{attributes, link_changes, names, targets, trash, unlinked};
+use crate::state::access::{inodes, requests};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::files::upload_end::CommitChecksum;
 use crate::state::files::uploads::Owner;
 use crate::state::files::{chunk_pools, file_copies, ranges, upload_end, upload_targets, uploads};
 use crate::state::key::{Body, InodeKey, KeptOpenKey, Parent, TrashKey};
 use crate::state::read;
-use crate::state::tx::{ApplyError, Tx, at_most};
+use crate::state::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// The place of an edit.
 struct Target {
@@ -60,14 +62,32 @@ pub(in crate::state) fn run(
     let Outcome::Entry(entry) = outcome else {
         return Ok(outcome);
     };
+    let mut is_bare = false;
+    if may_change_nothing(edit) {
+        // The entry may be a directory that existed already, and a symlink may have led to it.
+        if edit.options.attributes != AttributeUpdate::default() {
+            inodes::require(tx.rows(), entry.ino, Right::Write)?;
+        }
+        is_bare = inodes::reach(tx.rows(), entry.ino)? == Reach::Ancestor;
+    }
     update(
         tx,
         target.path.as_ref().unwrap_or(&edit.path),
         entry.ino,
         &edit.options.attributes,
     )?;
-    let metadata = read::metadata::of_inode(tx.rows(), entry.ino, &AttributeFilter::None)?;
+    let metadata = read::metadata::of_inode(tx.rows(), entry.ino, is_bare, &AttributeFilter::None)?;
     Ok(Outcome::Metadata(Box::new(metadata)))
+}
+
+/// Returns whether an edit may turn out to change nothing, in which case a confined key needs only to see its place. Clients
+/// send an empty update of the root to find out the feature level, and create their directory in case it is missing.
+fn may_change_nothing(edit: &Edit) -> bool {
+    match edit.action {
+        EditAction::Update => edit.base == Ino::ROOT && edit.path.is_root() && edit.options == ChangeOptions::default(),
+        EditAction::Mkdir { .. } => true,
+        _ => false,
+    }
 }
 
 /// Finds the place of an edit. Refuses one in a snapshot, and a base that is gone.
@@ -82,6 +102,7 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
                 Err(ApplyError::Refused(_))
                     if edit.path.is_root() && unlinked::is_kept_open(tx.rows(), edit.base, tx.now())? =>
                 {
+                    inodes::require(tx.rows(), edit.base, Right::Write)?;
                     return Ok(Target {
                         path: None,
                         found: Some(edit.base),
@@ -103,7 +124,14 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
         Some(Precondition::Absent) => FinalSymlink::Keep,
         _ => targets::Place::of(&path, false, replace).last,
     };
-    let way = symlinks::walk(tx.rows(), &path, last)?;
+    let way = match symlinks::walk_as_of(tx.rows(), &path, last, requests::edit_need(&edit.action), None) {
+        Err(denial @ ApplyError::Refused(Refusal::Denied { .. })) if may_change_nothing(edit) => {
+            if_allowed(symlinks::walk_visible(tx.rows(), &path, last))?
+                .ok_or(denial)?
+                .0
+        }
+        way => way?,
+    };
     if edit.options.no_symlinks && way.path != path {
         return Err(Refusal::Symlink { path }.into());
     }

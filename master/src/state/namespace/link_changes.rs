@@ -4,6 +4,7 @@ use gabion_protocol::messages::master::{AttributeChange, LinkChange};
 
 use super::symlinks::{FinalSymlink, is_target, resolve_writable};
 use super::{attributes, names, targets};
+use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{Body, Inode};
 use crate::state::tx::{ApplyError, Tx};
@@ -35,7 +36,7 @@ pub(in crate::state) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i6
             owner,
             group,
         } => {
-            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::WRITE)?;
             let ino = names::find(tx.rows(), path)?.ino;
             if modified_ms.is_some() {
                 names::set_mode_and_time(tx, ino, None, *modified_ms)?;
@@ -47,7 +48,7 @@ pub(in crate::state) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i6
             names::answer(tx, path, ino)
         }
         LinkChange::ChangeAttributes { path, change } => {
-            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::WRITE)?;
             let ino = names::find(tx.rows(), path)?.ino;
             attributes::change_of(tx, path, ino, std::slice::from_ref(change))?;
             names::answer(tx, path, ino)

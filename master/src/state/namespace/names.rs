@@ -3,14 +3,18 @@
 //! The paths in clients' commands may lead over symlinks. [`find`] and the functions here that take a resolved path
 //! know nothing of symlinks: [`symlinks`] resolves them first.
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::messages::master::AuditAction;
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::totals::{self, Weight};
 use super::unlinked;
 use super::unlinked::Top;
+use crate::state::access::paths::{self, Need};
+use crate::state::access::{audit, inodes};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::history::preserve;
 use crate::state::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
@@ -141,9 +145,19 @@ pub(in crate::state) fn mkdir(
     mode: u32,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+    let path = &match symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name) {
+        // As on a local disk, a directory that exists needs no right to create it.
+        Err(ApplyError::Refused(denial @ Refusal::Denied { .. })) => {
+            return match existing(tx, path)? {
+                Some(directory) if parents => Ok(directory),
+                Some(_) => Err(Refusal::Exists { path: path.clone() }.into()),
+                None => Err(denial.into()),
+            };
+        }
+        resolved => resolved?,
+    };
     match if_allowed(find(tx.rows(), path))? {
-        Some(_) if parents => return existing(tx, path),
+        Some(_) if parents => return existing(tx, path)?.ok_or_else(|| Refusal::Exists { path: path.clone() }.into()),
         Some(_) => return Err(Refusal::Exists { path: path.clone() }.into()),
         None => {}
     }
@@ -153,15 +167,18 @@ pub(in crate::state) fn mkdir(
     answer(tx, path, ino)
 }
 
-/// Returns the directory that exists at a path, or to which a symlink there leads; refuses anything else as existing.
-fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Outcome, ApplyError> {
-    if let Some(way) = if_allowed(symlinks::walk(tx.rows(), path, FinalSymlink::Follow))?
+/// Returns the entry of the directory that exists at a path, or to which a symlink there leads.
+fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Option<Outcome>, ApplyError> {
+    if let Some((way, reach)) = if_allowed(symlinks::walk_visible(tx.rows(), path, FinalSymlink::Follow))?
         && let PathEnd::Entry { dentry, at: None } = way.end
         && dentry.directory
     {
-        return answer(tx, &way.path, dentry.ino);
+        return Ok(Some(match answer(tx, &way.path, dentry.ino)? {
+            Outcome::Entry(entry) if reach == Reach::Ancestor => Outcome::Entry(paths::bare(entry)),
+            outcome => outcome,
+        }));
     }
-    Err(Refusal::Exists { path: path.clone() }.into())
+    Ok(None)
 }
 
 /// Renames a file, directory or symlink. With `replace`, the target may exist, by the rules of rename(2).
@@ -172,8 +189,8 @@ pub(in crate::state) fn rename(
     replace: bool,
 ) -> Result<Outcome, ApplyError> {
     let (from, to) = (
-        &symlinks::resolve_writable(tx.rows(), from, FinalSymlink::Keep)?,
-        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep)?,
+        &symlinks::resolve_writable(tx.rows(), from, FinalSymlink::Keep, Need::Name)?,
+        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?,
     );
     let (Some(_), Some((above, name))) = (from.parent_and_name(), to.parent_and_name()) else {
         return Err(Refusal::Root.into());
@@ -195,6 +212,7 @@ pub(in crate::state) fn rename(
         return Err(Refusal::PathsTooLong.into());
     }
     link(tx, parent, name, source.ino, inode)?;
+    audit::record(tx, AuditAction::Rename, (from, Some(to)), weight)?;
     answer(tx, to, source.ino)
 }
 
@@ -211,7 +229,7 @@ fn make_way(tx: &mut Tx<'_>, source: Dentry, target: Dentry, to: &FsPath, replac
         (true, true) => check_removal(tx.rows(), to, target.ino)?,
         (false, false) => {}
     }
-    discard(tx, target.ino)?;
+    discard(tx, target.ino, to, AuditAction::Replace)?;
     Ok(())
 }
 
@@ -226,7 +244,7 @@ pub(in crate::state) fn set_attributes(
     modified_ms: Option<i64>,
 ) -> Result<Outcome, ApplyError> {
     check_mode(mode)?;
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = find(tx.rows(), path)?.ino;
     set_mode_and_time(tx, ino, mode, modified_ms)?;
     answer(tx, path, ino)
@@ -278,9 +296,9 @@ pub(in crate::state) fn removable(rows: &dyn Rows, path: &FsPath, recursive: boo
 
 /// Removes a file, directory or symlink for good, without the trash.
 pub(in crate::state) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<Outcome, ApplyError> {
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = removable(tx.rows(), path, recursive)?;
-    let weight = discard(tx, ino)?;
+    let weight = discard(tx, ino, path, AuditAction::Remove)?;
     Ok(Outcome::Removed {
         files: weight.files,
         directories: weight.directories,
@@ -288,13 +306,19 @@ pub(in crate::state) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) 
     })
 }
 
-/// Unlinks an inode for good. With all that it holds, it is reclaimed when no client reads it any more. Files that
+/// Unlinks the inode at `path` for good. With all that it holds, it is reclaimed when no client reads it any more. Files that
 /// others replace go this way too, not to the trash: a client replaces a file on purpose, and a job that rewrites its
 /// files every hour would fill the cluster with versions that no user asked to keep.
-pub(in crate::state) fn discard(tx: &mut Tx<'_>, ino: Ino) -> Result<Weight, RowsError> {
+pub(in crate::state) fn discard(
+    tx: &mut Tx<'_>,
+    ino: Ino,
+    path: &FsPath,
+    action: AuditAction,
+) -> Result<Weight, RowsError> {
     let inode = tx.require(&InodeKey(ino))?;
     let weight = unlink(tx, ino, &inode)?;
-    if unlinked::keep(tx, ino, &inode)? {
+    audit::record(tx, action, (path, None), weight)?;
+    if unlinked::keep(tx, ino, &inode, path)? {
         unlinked::unname(tx, ino, inode);
     } else {
         let deadline = tx.now();
@@ -348,12 +372,17 @@ pub(in crate::state) fn reachable(tx: &Tx<'_>, file: Ino) -> Result<Content, App
 }
 
 /// Returns the path from the root that `path`, relative to the inode `base`, stands for. Refuses a base to which no path
-/// leads: an entry in a removed directory would break the totals, and with them every master.
+/// leads: an entry in a removed directory would break the totals, and with them every master. A base that a confined key
+/// cannot see is refused in the same way.
 pub(in crate::state) fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, ApplyError> {
     if base == Ino::ROOT {
         return Ok(path.clone());
     }
-    let above = lookup::path_of(rows, base)?.ok_or(Refusal::FileGone { file: base })?;
+    let above = match lookup::path_of(rows, base)? {
+        Some(above) if paths::reach(rows, &above) == Reach::Inside => above,
+        Some(above) if inodes::reach(rows, base)? == Reach::Ancestor => above,
+        Some(_) | None => return Err(Refusal::FileGone { file: base }.into()),
+    };
     let whole = match path.is_root() {
         true => above,
         false => format!("{above}{path}"),

@@ -11,6 +11,7 @@
 //! Invariants: what a directory holds and has reserved grows only up to its quota, and can only shrink if it is above
 //! that already; a reservation lives as long as its upload, and no longer than the upload's lease.
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, SizeHint};
@@ -18,6 +19,7 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::{names, totals};
+use crate::state::access::paths::{self, Need};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{
     self, Body, DentryKey, InodeKey, Key, Kind, Quota, QuotaKey, QuotasInUse, QuotasInUseKey, Reservation,
@@ -46,7 +48,7 @@ fn count(tx: &mut Tx<'_>, change: impl FnOnce(&mut QuotasInUse)) -> Result<(), R
 
 /// Sets or clears the quota of a directory. If the directory holds more than that already, it cannot grow.
 pub(in crate::state) fn set(tx: &mut Tx<'_>, path: &FsPath, change: QuotaChange) -> Result<Outcome, ApplyError> {
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::Name)?;
     let directory = names::find_directory(tx.rows(), path)?;
     let row = QuotaKey(directory);
     let old = tx.get(&row)?;
@@ -118,10 +120,11 @@ fn entries(total: &Total) -> u64 {
     total.files.saturating_add(total.directories)
 }
 
-/// Returns the path of a directory for a message; the root if no path leads to it.
+/// Returns the path of a directory for a message; the root if no path that the key can see leads to it.
 fn path_of(rows: &dyn Rows, directory: Ino) -> Result<FsPath, RowsError> {
     let path = lookup::path_of(rows, directory)?;
     Ok(path
+        .filter(|path| paths::reach(rows, path) != Reach::Outside)
         .and_then(|path| FsPath::parse(&path).ok())
         .unwrap_or_else(FsPath::root))
 }
@@ -306,8 +309,11 @@ pub(in crate::state) fn release(tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsErr
 
 /// Returns the quotas against which files in the directory `path` count, with their use.
 pub(in crate::state) fn report(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ApplyError> {
-    let path = &symlinks::resolve_writable(rows, path, FinalSymlink::Follow)?;
-    let asked = names::find_directory(rows, path)?;
+    let (resolved, reach) = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?;
+    if resolved.path.is_in_snapshot() {
+        return Err(Refusal::InSnapshot { path: resolved.path }.into());
+    }
+    let asked = names::find_directory(rows, &resolved.path)?;
     let way = way_up(rows, asked)?.unwrap_or_default();
     let (mut own, mut above) = (None, Vec::new());
     for (up, directory) in way.iter().enumerate() {
@@ -315,7 +321,11 @@ pub(in crate::state) fn report(rows: &dyn Rows, path: &FsPath) -> Result<QuotaRe
         if quota.is_none() && up > 0 {
             continue;
         }
-        let total = key::require(rows, &TotalKey(*directory))?;
+        // A confined key sees the use of an ancestor only if a quota there limits the key too.
+        let total = match (quota, reach) {
+            (None, Reach::Ancestor) => Total::default(),
+            _ => key::require(rows, &TotalKey(*directory))?,
+        };
         let usage = QuotaUse {
             depth: u16::try_from(way.len() - 1 - up).unwrap_or(u16::MAX),
             limits: quota.unwrap_or_default(),

@@ -28,7 +28,9 @@ pub(in crate::state) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limi
         }
         let inode = tx.require(&InodeKey(row.ino))?;
         // A client that began to read it while it could be restored may continue.
-        if trash::forget(tx, row.ino)? && unlinked::keep(tx, row.ino, &inode)? {
+        if let Some((removal, _)) = trash::forget(tx, row.ino)?
+            && unlinked::keep(tx, row.ino, &inode, &removal.path)?
+        {
             tx.delete(&row);
             left -= 1;
             continue;

@@ -12,13 +12,17 @@
 //! Invariants: the snapshot references are exactly those of the snapshots and the copies under way, in the order of
 //! their revisions; what only a removed snapshot saw stays in history no longer than pruning takes.
 
+use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
-use gabion_protocol::messages::master::{Entry, SnapshotAfter, SnapshotInfo, SnapshotPage};
+use gabion_protocol::messages::master::{AuditAction, Entry, SnapshotAfter, SnapshotInfo, SnapshotPage};
 use gabion_protocol::path::FsPath;
 
 use super::names;
 use super::symlinks::{self, FinalSymlink, PathEnd};
+use super::totals::Weight;
+use crate::state::access::audit;
+use crate::state::access::paths::{self, Need};
 use crate::state::commands::client_command::rules;
 use crate::state::commands::command::ClientCommand;
 use crate::state::commands::reply::{Outcome, Refusal};
@@ -33,6 +37,9 @@ use crate::state::replication::chunks;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx};
 
+/// What creating or removing a snapshot needs. It is more than `write`, so that a stolen key cannot destroy the snapshots too.
+const MANAGE: Need = Need::Entry(Right::Manage);
+
 /// An inode, live or in a snapshot.
 #[derive(Debug, Clone)]
 pub struct Place {
@@ -42,18 +49,26 @@ pub struct Place {
     pub inode: Inode,
     /// The revision of the snapshot; `None` for the live inode.
     pub at: Option<Revision>,
+    /// Whether the inode is a directory that a confined key sees only as an ancestor of its grants.
+    pub is_bare: bool,
 }
 
 impl Place {
     /// Returns the inode `ino` as of the revision `at`. It must exist, because other rows refer to it.
     pub(in crate::state) fn read(rows: &dyn Rows, ino: Ino, at: Option<Revision>) -> Result<Self, RowsError> {
         let inode = history::require(rows, &InodeKey(ino), at)?;
-        Ok(Self { ino, inode, at })
+        Ok(Self {
+            ino,
+            inode,
+            at,
+            is_bare: false,
+        })
     }
 
     /// Returns the entry that clients get for the inode, under the name `name`.
     pub(crate) fn entry(&self, rows: &dyn Rows, name: &str) -> Result<Entry, RowsError> {
-        lookup::entry_at(rows, name, self.ino, &self.inode, self.at)
+        let entry = lookup::entry_at(rows, name, self.ino, &self.inode, self.at)?;
+        Ok(if self.is_bare { paths::bare(entry) } else { entry })
     }
 }
 
@@ -95,8 +110,30 @@ pub(in crate::state) fn resolve_as_of(
     last: FinalSymlink,
     now: Option<Revision>,
 ) -> Result<ResolvedEntry, ApplyError> {
-    match symlinks::walk_as_of(rows, path, last, now)?.end {
-        PathEnd::Entry { dentry, at } => Ok(ResolvedEntry::Entry(Place::read(rows, dentry.ino, at)?)),
+    entry_at_end(
+        rows,
+        symlinks::walk_as_of(rows, path, last, Need::READ, now)?.end,
+        Reach::Inside,
+    )
+}
+
+/// Does what [`resolve`] does, and returns an ancestor of a grant as a bare directory.
+pub(in crate::state) fn resolve_visible(
+    rows: &dyn Rows,
+    path: &FsPath,
+    last: FinalSymlink,
+) -> Result<ResolvedEntry, ApplyError> {
+    let (way, reach) = symlinks::walk_visible(rows, path, last)?;
+    entry_at_end(rows, way.end, reach)
+}
+
+/// Returns what a walk has found, or refuses the request if it has found nothing.
+fn entry_at_end(rows: &dyn Rows, end: PathEnd, reach: Reach) -> Result<ResolvedEntry, ApplyError> {
+    match end {
+        PathEnd::Entry { dentry, at } => Ok(ResolvedEntry::Entry(Place {
+            is_bare: reach == Reach::Ancestor,
+            ..Place::read(rows, dentry.ino, at)?
+        })),
         PathEnd::Snapshots { root } => Ok(ResolvedEntry::List { root }),
         PathEnd::Missing(path) => Err(Refusal::NotFound { path }.into()),
         PathEnd::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
@@ -120,7 +157,7 @@ pub(in crate::state) fn create(
     if name == SNAPSHOT_DIRECTORY || name.contains('@') {
         return Err(Refusal::SnapshotName.into());
     }
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, MANAGE)?;
     let shown = place(path, name)?;
     let row = SnapshotKey {
         root: names::find_directory(tx.rows(), path)?,
@@ -140,7 +177,7 @@ pub(in crate::state) fn create(
 
 /// Removes a snapshot. What only it saw is deleted from history in steps.
 pub(in crate::state) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str) -> Result<Outcome, ApplyError> {
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, MANAGE)?;
     let shown = place(path, name)?;
     let row = SnapshotKey {
         root: names::find(tx.rows(), path)?.ino,
@@ -149,6 +186,13 @@ pub(in crate::state) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str) -> Re
     let Some(snapshot) = tx.get(&row)? else {
         return Err(Refusal::NotFound { path: shown }.into());
     };
+    let total = history::require(tx.rows(), &TotalKey(row.root), Some(snapshot.moment))?;
+    audit::record(
+        tx,
+        AuditAction::RemoveSnapshot,
+        (&shown, None),
+        Weight::of_directory(&total),
+    )?;
     tx.delete(&row);
     let pin = SnapshotRef {
         moment: snapshot.moment,
@@ -259,7 +303,7 @@ fn info(rows: &dyn Rows, row: &SnapshotKey, snapshot: Snapshot) -> Result<Snapsh
 }
 
 /// Returns at most `limit` snapshots after `after`, of the directory `of` or of all, in the order of the directories'
-/// inode numbers and of names.
+/// inode numbers and of names. A confined key gets only the snapshots of directories that it may read.
 pub(in crate::state) fn page(
     rows: &dyn Rows,
     of: Option<&FsPath>,
@@ -277,11 +321,18 @@ pub(in crate::state) fn page(
         root: after.root,
         name: after.name.clone(),
     });
-    let mut found = key::scan_after(rows, &prefix, after.as_ref(), limit.saturating_add(1))?;
-    let more = key::cut(&mut found, limit);
-    let snapshots = found.iter().map(|(row, snapshot)| info(rows, row, *snapshot));
-    Ok(SnapshotPage {
-        snapshots: snapshots.collect::<Result<_, _>>()?,
-        more,
-    })
+    let scanned = if rows.rights().is_some() {
+        SNAPSHOTS_MAX
+    } else {
+        limit.saturating_add(1)
+    };
+    let mut snapshots = Vec::new();
+    for (row, snapshot) in key::scan_after(rows, &prefix, after.as_ref(), scanned)? {
+        let info = info(rows, &row, snapshot)?;
+        if paths::allows(rows, Need::READ, &info.directory) {
+            snapshots.push(info);
+        }
+    }
+    let more = key::cut(&mut snapshots, limit);
+    Ok(SnapshotPage { snapshots, more })
 }

@@ -17,15 +17,20 @@
 //! * symlinks on the way are always followed; one at the end is followed by the callers that ask for that
 //!   ([`FinalSymlink`]).
 //!
+//! The walk also enforces the rights of a confined key ([`crate::state::access`]). A symlink may point anywhere, but it is
+//! followed with the rights of the key that follows it.
+//!
 //! Invariants: a walk follows at most [`LINKS_MAX`] symlinks and looks up at most [`WALK_NAMES_MAX`] names; nothing in
 //! a snapshot is changed, whatever symlink leads there.
 
 use std::borrow::Cow;
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LINKS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, SNAPSHOT_DIRECTORY, WALK_NAMES_MAX};
 use gabion_protocol::path::FsPath;
 
+use crate::state::access::paths::Need;
 use crate::state::commands::reply::Refusal;
 use crate::state::history;
 use crate::state::key::{self, Body, Dentry, DentryKey, InodeKey, Revision, SnapshotKey};
@@ -65,47 +70,74 @@ pub(in crate::state) enum PathEnd {
     Blocked(FsPath),
 }
 
-/// Resolves a path, and returns where it leads.
+/// Resolves a path that is to be read, and returns where it leads.
 pub(in crate::state) fn walk(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<ResolvedPath, ApplyError> {
-    walk_as_of(rows, path, last, None)
+    walk_as_of(rows, path, last, Need::READ, None)
 }
 
-/// Resolves a path as it led at the revision `now`, or as it leads in the live tree if that is `None`.
-pub(super) fn walk_as_of(
+/// Does what [`walk`] does, and also accepts a directory that is an ancestor of a grant. The caller must show no more of such
+/// a directory than [`crate::state::access::paths::bare`] leaves.
+pub(in crate::state) fn walk_visible(
     rows: &dyn Rows,
     path: &FsPath,
     last: FinalSymlink,
-    now: Option<Revision>,
-) -> Result<ResolvedPath, ApplyError> {
-    let mut left: Vec<Cow<'_, str>> = path.names().map(Cow::Borrowed).collect();
-    left.reverse();
-    let walk = Walk {
-        rows,
-        asked: path,
-        last,
-        way: Vec::with_capacity(left.len()),
-        now,
-        at: now,
-        bottom: 0,
-        left,
-        followed: 0,
-        looked_up: 0,
+) -> Result<(ResolvedPath, Reach), ApplyError> {
+    let way = Walk::new(rows, path, last, Need::READ, None).run()?;
+    let Some(rights) = rows.rights() else {
+        return Ok((way, Reach::Inside));
     };
-    walk.run()
+    let reach = rights.reach(way.path.as_str());
+    let is_directory = match &way.end {
+        PathEnd::Entry { dentry, .. } => dentry.directory,
+        PathEnd::Missing(_) => true,
+        PathEnd::Snapshots { .. } | PathEnd::Blocked(_) => false,
+    };
+    match reach {
+        Reach::Inside => Ok((way, reach)),
+        Reach::Ancestor if is_directory => Ok((way, reach)),
+        Reach::Ancestor | Reach::Outside => Err(Need::READ.denial(rights, path).into()),
+    }
 }
 
-/// Resolves the path of something that a command changes. Refuses paths into snapshots.
+/// Resolves a path on which the request has `need`, as it led at the revision `now`, or as it leads in the live tree if that is
+/// `None`.
+pub(in crate::state) fn walk_as_of(
+    rows: &dyn Rows,
+    path: &FsPath,
+    last: FinalSymlink,
+    need: Need,
+    now: Option<Revision>,
+) -> Result<ResolvedPath, ApplyError> {
+    let way = Walk::new(rows, path, last, need, now).run()?;
+    let checked = match (need, &way.end) {
+        // The command may create the missing directories, too.
+        (Need::Name, PathEnd::Missing(first)) => first,
+        _ => &way.path,
+    };
+    match rows.rights() {
+        Some(rights) if !need.is_met(rights, checked) => Err(need.denial(rights, path).into()),
+        Some(_) | None => Ok(way),
+    }
+}
+
+/// Resolves the path of something that a command changes, for which it has `need`. Refuses paths into snapshots.
 pub(in crate::state) fn resolve_writable(
     rows: &dyn Rows,
     path: &FsPath,
     last: FinalSymlink,
+    need: Need,
 ) -> Result<FsPath, ApplyError> {
-    Ok(walk_writable(rows, path, last)?.path)
+    Ok(walk_writable(rows, path, last, need)?.path)
 }
 
 /// As [`resolve_writable`], and returns what was found on the way.
-pub(super) fn walk_writable(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<ResolvedPath, ApplyError> {
-    let way = walk(rows, path, last)?;
+pub(super) fn walk_writable(
+    rows: &dyn Rows,
+    path: &FsPath,
+    last: FinalSymlink,
+    need: Need,
+) -> Result<ResolvedPath, ApplyError> {
+    let way = walk_as_of(rows, path, last, need, None)?;
     match way.path.is_in_snapshot() {
         true => Err(Refusal::InSnapshot { path: way.path }.into()),
         false => Ok(way),
@@ -114,7 +146,7 @@ pub(super) fn walk_writable(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) 
 
 /// Refuses a path on which a symlink is followed.
 pub(in crate::state) fn refuse_any(rows: &dyn Rows, path: &FsPath, last: FinalSymlink) -> Result<(), ApplyError> {
-    match walk(rows, path, last)?.path == *path {
+    match walk_visible(rows, path, last)?.0.path == *path {
         true => Ok(()),
         false => Err(Refusal::Symlink { path: path.clone() }.into()),
     }
@@ -126,6 +158,10 @@ struct Walk<'a> {
     /// The path that was asked for.
     asked: &'a FsPath,
     last: FinalSymlink,
+    /// What the request needs on the path, which a denial reports.
+    need: Need,
+    /// The length of `way` from which a confined key is known to be inside one of its grants.
+    inside_from: Option<usize>,
     /// The names from the root to the current place, each with the inode that it leads to.
     way: Vec<(Cow<'a, str>, Ino)>,
     /// The revision that counts as the live tree; `None` for the latest one.
@@ -141,6 +177,41 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
+    fn new(rows: &'a dyn Rows, path: &'a FsPath, last: FinalSymlink, need: Need, now: Option<Revision>) -> Self {
+        let mut left: Vec<Cow<'_, str>> = path.names().map(Cow::Borrowed).collect();
+        left.reverse();
+        Self {
+            rows,
+            asked: path,
+            last,
+            need,
+            inside_from: None,
+            way: Vec::with_capacity(left.len()),
+            now,
+            at: now,
+            bottom: 0,
+            left,
+            followed: 0,
+            looked_up: 0,
+        }
+    }
+
+    /// Refuses to look up `name` in the current directory unless that is inside a grant or on the way to one.
+    fn check_step(&mut self, name: &str) -> Result<(), ApplyError> {
+        let is_inside = self.inside_from.is_some_and(|depth| self.way.len() >= depth);
+        let Some(rights) = self.rows.rights().filter(|_| !is_inside) else {
+            return Ok(());
+        };
+        let names = self.way.iter().map(|(name, _)| &**name).chain([name]);
+        let next: String = names.flat_map(|name| ["/", name]).collect();
+        self.inside_from = match rights.reach(&next) {
+            Reach::Inside => Some(self.way.len() + 1),
+            Reach::Ancestor => None,
+            Reach::Outside => return Err(self.need.denial(rights, self.asked).into()),
+        };
+        Ok(())
+    }
+
     /// Looks up one name after the other, until the path ends or leads no further.
     fn run(mut self) -> Result<ResolvedPath, ApplyError> {
         let mut dentry = self.standing();
@@ -153,6 +224,7 @@ impl<'a> Walk<'a> {
                 dentry = self.up()?;
                 continue;
             }
+            self.check_step(&name)?;
             if name == SNAPSHOT_DIRECTORY && !self.is_in_snapshot() {
                 let root = self.here();
                 self.way.push((name, root));

@@ -1,11 +1,13 @@
 //! Where files and symlinks appear: the rules for the path that a new one gets.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::UploadOptions;
+use gabion_protocol::messages::master::{AuditAction, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::names;
 use super::symlinks::{self, FinalSymlink, ResolvedPath};
+use crate::state::access::inodes;
+use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{Body, Content, Dentry, DentryKey, Inode};
 use crate::state::lookup;
@@ -48,7 +50,7 @@ pub(in crate::state) fn prepare_target(
     place: Place<'_>,
     wall_ms: i64,
 ) -> Result<(Ino, FsPath), ApplyError> {
-    let ResolvedPath { path, free_in, .. } = symlinks::walk_writable(tx.rows(), place.path, place.last)?;
+    let ResolvedPath { path, free_in, .. } = symlinks::walk_writable(tx.rows(), place.path, place.last, Need::Name)?;
     if let Some(parent) = free_in {
         return Ok((parent, path));
     }
@@ -58,7 +60,7 @@ pub(in crate::state) fn prepare_target(
     let parent = names::directory(tx, &above, place.parents, wall_ms)?;
     if let Some(older) = tx.get(&DentryKey::new(parent, name))? {
         check_replaceable(older, &path, place.replace)?;
-        names::discard(tx, older.ino)?;
+        names::discard(tx, older.ino, &path, AuditAction::Replace)?;
     }
     Ok((parent, path))
 }
@@ -83,8 +85,11 @@ pub(in crate::state) fn publish_file(
 
 /// Refuses an upload if a file could not appear at its path as the tree is.
 pub(in crate::state) fn check_target(tx: &Tx<'_>, path: &FsPath, options: &UploadOptions) -> Result<(), ApplyError> {
+    if inodes::is_stand_in(tx.rows(), path)? {
+        return Ok(());
+    }
     let place = Place::of(path, options.parents, options.replace);
-    let path = symlinks::resolve_writable(tx.rows(), path, place.last)?;
+    let path = symlinks::resolve_writable(tx.rows(), path, place.last, Need::Name)?;
     match occupant(tx, &path, options.parents)? {
         Some(older) => Ok(check_replaceable(older, &path, options.replace)?),
         None => Ok(()),

@@ -10,13 +10,15 @@ use std::cmp::Reverse;
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::{TrashId, TrashRef};
+use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
 use super::names;
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::unlinked;
+use crate::state::access::audit;
+use crate::state::access::paths::{self, Need};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
@@ -54,7 +56,7 @@ pub(in crate::state) fn put(
     if keep_ms == 0 {
         return names::remove(tx, path, recursive);
     }
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
     let inode = tx.require(&InodeKey(ino))?;
     let weight = names::unlink(tx, ino, &inode)?;
@@ -68,6 +70,7 @@ pub(in crate::state) fn put(
     tx.put(&path_key(&kept), &TrashPath { ino });
     tx.put(&TrashKey(ino), &kept);
     count(tx, weight, u64::wrapping_add)?;
+    audit::record(tx, AuditAction::Trash, (path, None), weight)?;
     Ok(Outcome::Trashed {
         ino,
         files: weight.files,
@@ -103,11 +106,14 @@ fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64) -> Result
 
 /// Returns the inode that was last removed from a path.
 fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
+    if !paths::allows(rows, Need::READ, path) {
+        return Ok(None);
+    }
     let newest = key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path.clone()), 1)?;
     Ok(newest.first().map(|(_, removed)| removed.ino))
 }
 
-/// Returns a removal that can still be undone. Refuses the command if there is none.
+/// Returns a removal that can still be undone. Refuses the command if there is none that the key may read.
 pub(in crate::state) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord), ApplyError> {
     let ino = match what {
         TrashRef::Ino(ino) => Some(*ino),
@@ -124,6 +130,7 @@ pub(in crate::state) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, T
     if let Some(ino) = ino
         && let Some(kept) = key::get(rows, &TrashKey(ino))?
         && kept.deadline > now
+        && paths::allows(rows, Need::READ, &kept.path)
     {
         return Ok((ino, kept));
     }
@@ -133,7 +140,12 @@ pub(in crate::state) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, T
 /// Restores a removed inode to the path `to`, or to its former path if that is `None`.
 pub(in crate::state) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
     let (ino, kept) = find(tx.rows(), what)?;
-    let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&kept.path), FinalSymlink::Keep)?;
+    if let Some(rights) = tx.rows().rights()
+        && !rights.allows_name(&kept.path)
+    {
+        return Err(Need::Name.denial(rights, &kept.path).into());
+    }
+    let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&kept.path), FinalSymlink::Keep, Need::Name)?;
     let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
     let parent = names::find_directory(tx.rows(), &above).map_err(|error| match error {
         ApplyError::Refused(Refusal::NotFound { path }) => Refusal::NoPlaceToRestore { directory: path }.into(),
@@ -143,18 +155,20 @@ pub(in crate::state) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&Fs
         return Err(Refusal::PlaceTaken { path: to.clone() }.into());
     }
     let inode: Inode = tx.require(&InodeKey(ino))?;
-    if !Weight::of(tx.rows(), ino, &inode)?.fits(to) {
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
     forget(tx, ino)?;
     let deadline = kept.deadline;
     tx.delete(&ReclaimKey { deadline, ino });
     names::link(tx, parent, name, ino, inode)?;
+    audit::record(tx, AuditAction::Restore, (&kept.path, Some(to)), weight)?;
     names::answer(tx, to, ino)
 }
 
 /// Deletes removals for good: they are reclaimed as soon as no client reads them. Those that are not in the trash any
-/// more are skipped: the client's list may be out of date.
+/// more are skipped: the client's list may be out of date. So are those that the key may not write.
 pub(in crate::state) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, ApplyError> {
     at_most(entries.len(), limits::BATCH_ROWS_MAX)?;
     let before = total(tx.rows())?;
@@ -162,14 +176,16 @@ pub(in crate::state) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Ou
         let Some(kept) = tx.get(&TrashKey(ino))? else {
             continue;
         };
-        if kept.removed.0 != removed || kept.deadline <= tx.now() {
+        if kept.removed.0 != removed || kept.deadline <= tx.now() || !paths::allows(tx.rows(), Need::Name, &kept.path) {
             continue;
         }
-        forget(tx, ino)?;
+        if let Some((_, weight)) = forget(tx, ino)? {
+            audit::record(tx, AuditAction::EmptyTrash, (&kept.path, None), weight)?;
+        }
         let due_at = |deadline| ReclaimKey { deadline, ino };
         tx.delete(&due_at(kept.deadline));
         let inode = tx.require(&InodeKey(ino))?;
-        if !unlinked::keep(tx, ino, &inode)? {
+        if !unlinked::keep(tx, ino, &inode, &kept.path)? {
             tx.put(&due_at(tx.now()), &KeyOnly);
         }
     }
@@ -182,15 +198,15 @@ pub(in crate::state) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Ou
 }
 
 /// Deletes the rows of a removal that cannot be undone any more, or is being undone, except for its [`KeyOnly`].
-/// Returns whether there was one.
-pub(in crate::state) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
+/// Returns the removal and its weight, if there was one.
+pub(in crate::state) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<Option<(TrashRecord, Weight)>, RowsError> {
     let Some(kept) = tx.get(&TrashKey(ino))? else {
-        return Ok(false);
+        return Ok(None);
     };
     let inode = tx.require(&InodeKey(ino))?;
     let weight = Weight::of(tx.rows(), ino, &inode)?;
     tx.delete(&path_key(&kept));
     tx.delete(&TrashKey(ino));
     count(tx, weight, u64::wrapping_sub)?;
-    Ok(true)
+    Ok(Some((kept, weight)))
 }

@@ -19,6 +19,8 @@ use super::snapshots::{self, Place, ResolvedEntry};
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::{quotas, targets, unlinked};
+use crate::state::access::inodes;
+use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::files::uploads::{self, Owner};
 use crate::state::key::{
@@ -79,7 +81,7 @@ fn begin(
 ) -> Result<Outcome, ApplyError> {
     let (source, to) = (
         &symlinks::walk(tx.rows(), source, FinalSymlink::Follow)?.path,
-        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep)?,
+        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?,
     );
     let original = match snapshots::resolve(tx.rows(), source, FinalSymlink::Follow)? {
         ResolvedEntry::Entry(place) if place.inode.is_directory() => place,
@@ -192,7 +194,7 @@ fn go_on(tx: &mut Tx<'_>, owner: Owner, limit: usize, wall_ms: i64) -> Result<Ou
     forget(tx, copy, row.pin)?;
     tx.delete(&InodeKey(copy));
     // An existing directory is neither replaced nor merged with the copy.
-    let path = &symlinks::resolve_writable(tx.rows(), &upload.path, FinalSymlink::Keep)?;
+    let path = &symlinks::resolve_writable(tx.rows(), &upload.path, FinalSymlink::Keep, Need::Name)?;
     check_free(tx, path, upload.parents)?;
     // A symlink that was created meanwhile may lead deeper than the path led at the beginning.
     if !Weight::of_directory(&total).fits(path) {
@@ -314,8 +316,10 @@ fn copy_attributes(tx: &mut Tx<'_>, source: Ino, target: Ino, at: Revision, have
     // If attributes were set after the copy's revision and history has none, there were none then: they would have been
     // kept.
     if let Some(attributes) = found.filter(|found| found.since <= at) {
-        let since = tx.moment();
-        tx.put(&AttributesKey(target), &Attributes { since, ..attributes });
+        let (attributes, since) = (inodes::without_secrets(tx.rows(), source, attributes)?, tx.moment());
+        if !attributes.is_empty() {
+            tx.put(&AttributesKey(target), &Attributes { since, ..attributes });
+        }
     }
     Ok(())
 }

@@ -17,16 +17,20 @@
 //!
 //! Invariant: an unlinked inode is whole, unless it is in the index of `reclaim` and due.
 
+use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{DEPTH_MAX, READ_GRACE_MS, SNAPSHOTS_MAX};
+use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
+use crate::state::access::inodes;
 use crate::state::cluster::deadlines;
 use crate::state::cluster::deadlines::TICK_ROWS_MAX;
 use crate::state::commands::reply::Outcome;
 use crate::state::key::{
-    self, Body, ClockKey, ExtentKey, HistoryKey, Inode, InodeKey, KeptOpen, KeptOpenKey, Key, KeyOnly, Parent, Readers,
-    ReadersKey, ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked, UnlinkedKey,
+    self, Body, ClockKey, ExtentKey, FormerPathKey, HistoryKey, Inode, InodeKey, KeptOpen, KeptOpenKey, Key, KeyOnly,
+    Parent, Readers, ReadersKey, ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked,
+    UnlinkedKey,
 };
 use crate::state::lookup;
 use crate::state::replication::chunks;
@@ -45,9 +49,9 @@ fn stay_ms(settings: &Settings) -> u64 {
     token_ms.saturating_add(token_ms.min(READ_GRACE_MS))
 }
 
-/// Keeps an inode that has just been unlinked, or cannot be restored any more, for clients that read it. Returns
+/// Keeps an inode that has just been unlinked from `path`, or cannot be restored any more, for clients that read it. Returns
 /// whether that is needed; if not, the caller passes the inode to `reclaim`.
-pub(in crate::state) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
+pub(in crate::state) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath) -> Result<bool, RowsError> {
     let settings = tx.world.cluster.settings;
     let replicas = match &inode.body {
         _ if tx.world.level < LEVEL => return Ok(false),
@@ -59,6 +63,7 @@ pub(in crate::state) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result
     // Only the command that unlinks a file can begin to keep it open, so that the store need not be asked.
     if tx.changes().contains_key(&KeptOpenKey(ino).encode()[..]) {
         tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
+        inodes::remember_path(tx, ino, path, true)?;
         return Ok(true);
     }
     let bytes = Weight::of(tx.rows(), ino, inode)?.bytes;
@@ -67,6 +72,7 @@ pub(in crate::state) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result
     }
     let bytes = bytes.saturating_mul(replicas.into());
     tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes });
+    inodes::remember_path(tx, ino, path, false)?;
     Ok(true)
 }
 
@@ -110,6 +116,7 @@ fn give_up(tx: &mut Tx<'_>, row: UnlinkedKey) -> Result<(), RowsError> {
     tx.delete(&row);
     tx.remove(&ReadersKey(ino))?;
     tx.remove(&KeptOpenKey(ino))?;
+    tx.remove(&FormerPathKey(ino))?;
     tx.put(&ReclaimKey { deadline, ino }, &KeyOnly);
     Ok(())
 }
@@ -280,7 +287,7 @@ pub struct OpenFile {
 }
 
 /// Returns the file `ino`, with or without a name, if it is whole: of one that is being reclaimed, the missing parts
-/// would read as zeros.
+/// would read as zeros. A confined key must have the right to read it.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
@@ -289,6 +296,9 @@ pub fn open_file(rows: &dyn Rows, ino: Ino) -> Result<Option<OpenFile>, RowsErro
         return Ok(None);
     };
     if !matches!(inode.body, Body::File(_)) || key::get(rows, &ReclaimProgressKey(ino))?.is_some() {
+        return Ok(None);
+    }
+    if !inodes::allows(rows, ino, Right::Read)? {
         return Ok(None);
     }
     let needs_extension = match (lost_top(rows, ino)?, lookup::cluster(rows)?) {

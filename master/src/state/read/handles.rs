@@ -1,19 +1,20 @@
 //! File handles, and paths relative to an inode: with these a client continues when names change.
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::messages::master::{Entry, FileHandle, TrashRef};
+use gabion_protocol::messages::master::{Entry, FileHandle};
 use gabion_protocol::path::FsPath;
 
 use super::{Place, ReadError, now, resolve};
+use crate::state::access::inodes;
 use crate::state::commands::reply::Refusal;
 use crate::state::key;
-use crate::state::key::InodeKey;
+use crate::state::key::{InodeKey, TrashKey};
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::namespace::unlinked::Top;
-use crate::state::namespace::{names, trash, unlinked};
-use crate::state::rows::Rows;
-use crate::state::tx::if_allowed;
+use crate::state::namespace::{names, unlinked};
+use crate::state::rows::{Rows, RowsError};
 
 /// A file that is to be read, with the handle by which the client finds it again.
 #[derive(Debug, Clone)]
@@ -43,17 +44,30 @@ pub fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, Rea
 /// steps, and the missing ones would read as zeros.
 ///
 /// # Errors
-/// [`Refusal::FileGone`] if it was removed for good and is not kept open, or never had a name.
+/// [`Refusal::FileGone`] if it was removed for good and is not kept open, or never had a name; also if a confined key
+/// cannot see it.
 pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
     let gone = || Refusal::FileGone { file: ino };
+    let is_bare = match inodes::reach(rows, ino)? {
+        Reach::Outside => return Err(gone().into()),
+        reach => reach == Reach::Ancestor,
+    };
+    let is_in_trash = |top| {
+        let (removal, now) = (key::get(rows, &TrashKey(top))?, now(rows)?);
+        Ok::<_, RowsError>(removal.is_some_and(|removal| removal.deadline > now))
+    };
     match unlinked::top_of(rows, ino)? {
         Top::Root => {}
-        Top::Unnamed { ino: top, .. } if unlinked::is_kept_open(rows, top, now(rows)?)? => {}
-        Top::Unnamed { ino: top, .. } if if_allowed(trash::find(rows, &TrashRef::Ino(top)))?.is_some() => {}
+        Top::Unnamed { ino: top, .. } if unlinked::is_kept_open(rows, top, now(rows)?)? || is_in_trash(top)? => {}
         Top::Unnamed { .. } | Top::Gone => return Err(gone().into()),
     }
     let inode = key::get(rows, &InodeKey(ino))?.ok_or_else(gone)?;
-    Ok(Place { ino, inode, at: None })
+    Ok(Place {
+        ino,
+        inode,
+        at: None,
+        is_bare,
+    })
 }
 
 /// Returns the entry of the inode `ino`, whatever its name is.

@@ -9,6 +9,7 @@ use gabion_protocol::path::FsPath;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
+use crate::state::access::inodes;
 use crate::state::history;
 use crate::state::key::{AttributesKey, Parent, TotalKey};
 use crate::state::namespace::snapshots::{self, ResolvedEntry};
@@ -20,8 +21,23 @@ use crate::state::rows::{Rows, RowsError};
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
-    let Place { ino, ref inode, at } = *place;
+    let Place {
+        ino,
+        ref inode,
+        at,
+        is_bare,
+    } = *place;
     let mut entry = place.entry(rows, name)?;
+    let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
+    if is_bare {
+        return Ok(Metadata {
+            generation: 0,
+            changed_ms: entry.modified_ms,
+            parent,
+            attributes: Attributes::default(),
+            entry,
+        });
+    }
     let mut changed_ms = inode.changed_ms;
     // Plain entries keep the time of the inode: programs of the first release compare it, and expect it to stand still.
     if inode.is_directory()
@@ -31,6 +47,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         changed_ms = changed_ms.max(Some(modified_ms));
     }
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
+    let stored = inodes::without_secrets(rows, ino, stored)?;
     let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
         AttributeFilter::None => false,
         AttributeFilter::Named(names) => names.contains(name),
@@ -47,7 +64,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     Ok(Metadata {
         generation: inode.generation,
         changed_ms: changed_ms.unwrap_or(entry.modified_ms),
-        parent: Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent)),
+        parent,
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,
@@ -57,12 +74,15 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     })
 }
 
-/// Returns the metadata of the live inode `ino`, which must exist, under its own name.
+/// Returns the metadata of the live inode `ino`, which must exist, under its own name. See [`Place::is_bare`].
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
-pub fn of_inode(rows: &dyn Rows, ino: Ino, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
-    let place = Place::read(rows, ino, None)?;
+pub fn of_inode(rows: &dyn Rows, ino: Ino, is_bare: bool, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
+    let place = Place {
+        is_bare,
+        ..Place::read(rows, ino, None)?
+    };
     of_place(rows, own_name(&place), &place, filter)
 }
 
@@ -76,12 +96,12 @@ pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter)
         return Ok(of_place(rows, own_name(&place), &place, filter)?);
     };
     let path = absolute(rows, base, path)?;
-    Ok(match snapshots::resolve(rows, &path, FinalSymlink::Keep)? {
+    Ok(match snapshots::resolve_visible(rows, &path, FinalSymlink::Keep)? {
         ResolvedEntry::Entry(place) => of_place(rows, name, &place, filter)?,
         ResolvedEntry::List { root } => Metadata {
             entry: snapshot_list(rows, root)?,
             parent: Some(root),
-            ..of_inode(rows, root, &AttributeFilter::None)?
+            ..of_inode(rows, root, false, &AttributeFilter::None)?
         },
     })
 }

@@ -4,7 +4,9 @@
 mod handles;
 pub mod key_listing;
 pub mod metadata;
+pub mod rights;
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::{
@@ -13,6 +15,8 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::path::FsPath;
 
+use super::access::inodes;
+use super::access::paths::{self, Need};
 use super::commands::reply::Refusal;
 use super::history;
 use super::key::{
@@ -100,7 +104,7 @@ pub fn resolve(rows: &dyn Rows, path: &FsPath) -> Result<Place, ReadError> {
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn stat(rows: &dyn Rows, path: &FsPath) -> Result<Entry, ReadError> {
     let name = path.name().unwrap_or("/");
-    Ok(match snapshots::resolve(rows, path, FinalSymlink::Keep)? {
+    Ok(match snapshots::resolve_visible(rows, path, FinalSymlink::Keep)? {
         ResolvedEntry::Entry(place) => place.entry(rows, name)?,
         ResolvedEntry::List { root } => snapshot_list(rows, root)?,
     })
@@ -121,7 +125,7 @@ fn snapshot_list(rows: &dyn Rows, root: Ino) -> Result<Entry, RowsError> {
 /// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn follow(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, Entry), ReadError> {
-    let path = symlinks::walk(rows, path, FinalSymlink::Follow)?.path;
+    let path = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?.0.path;
     let entry = stat(rows, &path)?;
     Ok((path, entry))
 }
@@ -133,7 +137,7 @@ pub fn follow(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, Entry), ReadErr
 /// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn place(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, bool), ReadError> {
-    let way = symlinks::walk(rows, path, FinalSymlink::Follow)?;
+    let (way, _) = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?;
     match way.end {
         PathEnd::Missing(path) if path != way.path => Err(Refusal::NotFound { path }.into()),
         PathEnd::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
@@ -149,9 +153,17 @@ pub fn place(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, bool), ReadError
 /// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn attributes(rows: &dyn Rows, path: &FsPath) -> Result<Attributes, ReadError> {
-    let row = match snapshots::resolve(rows, path, FinalSymlink::Keep)? {
-        ResolvedEntry::Entry(Place { ino, at, .. }) => history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default(),
-        ResolvedEntry::List { .. } => key::Attributes::default(),
+    let row = match snapshots::resolve_visible(rows, path, FinalSymlink::Keep)? {
+        ResolvedEntry::Entry(Place {
+            ino,
+            at,
+            is_bare: false,
+            ..
+        }) => {
+            let stored = history::get(rows, &AttributesKey(ino), at)?;
+            inodes::without_secrets(rows, ino, stored.unwrap_or_default())?
+        }
+        ResolvedEntry::Entry(_) | ResolvedEntry::List { .. } => key::Attributes::default(),
     };
     Ok(Attributes {
         owner: row.owner,
@@ -186,7 +198,8 @@ type Children = (Vec<(String, Place)>, bool);
 /// Returns the names and inodes of a page of [`list`].
 fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
     let limit = page_limit(limit, LIST_PAGE_MAX);
-    let (directory, at) = match snapshots::resolve(rows, path, FinalSymlink::Follow)? {
+    let (directory, at) = match snapshots::resolve_visible(rows, path, FinalSymlink::Follow)? {
+        ResolvedEntry::Entry(place) if place.is_bare => return list_ancestor(rows, path, place.ino, after, limit),
         ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at),
         ResolvedEntry::Entry(_) => return Err(Refusal::NotDirectory { path: path.clone() }.into()),
         ResolvedEntry::List { root } => return Ok(list_snapshots(rows, root, after, limit)?),
@@ -200,11 +213,50 @@ fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
     let mut scanned = super::lookup::neighbouring_inodes(rows, live.collect())?;
     for (DentryKey { name, .. }, key::Dentry { ino, .. }) in names {
         let place = match scanned.remove(&ino) {
-            Some(inode) => Place { ino, inode, at },
+            Some(inode) => Place {
+                ino,
+                inode,
+                at,
+                is_bare: false,
+            },
             None => Place::read(rows, ino, at)?,
         };
         entries.push((name, place));
     }
+    Ok((entries, more))
+}
+
+/// Returns a page of the directory `ancestor` at `path`, with only the names that lead to a confined key's grants.
+fn list_ancestor(
+    rows: &dyn Rows,
+    path: &FsPath,
+    ancestor: Ino,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Children, ReadError> {
+    let path = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?.0.path;
+    let names = rows
+        .rights()
+        .map(|rights| rights.names_below(&path))
+        .unwrap_or_default();
+    let mut entries = Vec::new();
+    for name in names.into_iter().filter(|name| after.is_none_or(|after| *name > after)) {
+        let Some(dentry) = key::get(rows, &DentryKey::new(ancestor, name))? else {
+            continue;
+        };
+        let reach = inodes::reach(rows, dentry.ino)?;
+        if reach != Reach::Outside {
+            let is_bare = reach == Reach::Ancestor;
+            entries.push((
+                name.to_owned(),
+                Place {
+                    is_bare,
+                    ..Place::read(rows, dentry.ino, None)?
+                },
+            ));
+        }
+    }
+    let more = key::cut(&mut entries, limit);
     Ok((entries, more))
 }
 
@@ -246,7 +298,8 @@ pub fn quota(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ReadError> {
     Ok(quotas::report(rows, path)?)
 }
 
-/// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first.
+/// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first. A
+/// confined key gets only the entries that it may read, but the totals are those of the whole trash.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
@@ -258,12 +311,22 @@ pub fn trash(rows: &dyn Rows, after: Option<TrashAfter>, limit: u32) -> Result<T
     if let Some(TrashAfter { goes, ino }) = after {
         from = from.max(key::after(&ReclaimKey { deadline: goes, ino }));
     }
-    let mut found = key::scan::<ReclaimKey>(rows, &from, &key::prefix_end(ReclaimKey::ALL), limit + 1)?;
-    let more = key::cut(&mut found, limit);
-    let mut entries = Vec::with_capacity(found.len());
-    for (row, _) in found {
-        entries.push(trash_entry(rows, row.ino, key::require(rows, &TrashKey(row.ino))?)?);
-    }
+    let (mut entries, end) = (Vec::new(), key::prefix_end(ReclaimKey::ALL));
+    // Clients take an empty page for the end, so the scan continues past the entries of other keys.
+    let more = loop {
+        let mut found = key::scan::<ReclaimKey>(rows, &from, &end, limit + 1)?;
+        let more = key::cut(&mut found, limit);
+        for (row, _) in found {
+            let removal = key::require(rows, &TrashKey(row.ino))?;
+            if paths::allows(rows, Need::READ, &removal.path) {
+                entries.push(trash_entry(rows, row.ino, removal)?);
+            }
+            from = key::after(&row);
+        }
+        if !more || !entries.is_empty() {
+            break more;
+        }
+    };
     let total = trash::total(rows)?;
     Ok(TrashPage {
         entries,

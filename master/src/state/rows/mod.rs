@@ -12,6 +12,8 @@ pub(super) mod row_key;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use gabion_protocol::access::Rights;
+
 pub use row_key::RowKey;
 
 /// Text that only the message of [`RowsError::Newer`] contains.
@@ -77,6 +79,46 @@ pub trait Rows {
     /// # Errors
     /// [`RowsError::Read`] if the store fails.
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError>;
+
+    /// Returns the rights of the confined key for which these rows are being read; `None` if the reader may do everything.
+    ///
+    /// The rights travel with the rows so that no function that resolves a path or an inode can be called without them. See
+    /// [`super::access`].
+    fn rights(&self) -> Option<&Rights> {
+        None
+    }
+}
+
+/// Rows that are read on behalf of a confined key.
+pub struct Confined<'a> {
+    /// The rows.
+    pub rows: &'a dyn Rows,
+    /// The rights of the key.
+    pub rights: &'a Rights,
+}
+
+impl std::fmt::Debug for Confined<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Confined").field(self.rights).finish()
+    }
+}
+
+impl Rows for Confined<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
+        self.rows.get(key)
+    }
+
+    fn lend(&self, key: &RowKey, read: &mut dyn FnMut(&[u8])) -> Result<(), RowsError> {
+        self.rows.lend(key, read)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
+        self.rows.scan(from, to, limit)
+    }
+
+    fn rights(&self) -> Option<&Rights> {
+        Some(self.rights)
+    }
 }
 
 /// Rows in memory, for models and tests.
@@ -197,6 +239,10 @@ impl<'a> Batch<'a> {
 }
 
 impl Rows for Batch<'_> {
+    fn rights(&self) -> Option<&Rights> {
+        self.base.rights()
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
         match self.changes.get(key) {
             Some(value) => Ok(value.clone()),

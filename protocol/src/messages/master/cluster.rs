@@ -140,6 +140,10 @@ pub enum Admin {
         /// Whether to make the change. Otherwise it is only validated and described.
         apply: bool,
     },
+    /// A request about keys. Each says what it is answered with.
+    Keys(super::KeyRequest),
+    /// Reads a page of the audit trail. Answer: `Response::Audit`.
+    Audit(super::AuditQuery),
 }
 
 impl Admin {
@@ -149,7 +153,9 @@ impl Admin {
         match self {
             Self::Backup(request) => *request != BackupRequest::Record,
             Self::Restore(request) => *request != RestoreRequest::Finish,
-            Self::ScrubStatus
+            Self::Keys(request) => !matches!(request, super::KeyRequest::Change { apply: true, .. }),
+            Self::Audit(_)
+            | Self::ScrubStatus
             | Self::InventoryStatus
             | Self::DiskStatus
             | Self::InspectChunk { .. }

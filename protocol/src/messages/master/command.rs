@@ -406,10 +406,10 @@ impl Op {
                 ClientCommand::GrantChunks { upload, generation, placements, abandoned }
             }
             Self::ResumeUpload { path, options, owner: (), keep_ms } => {
-                ClientCommand::ResumeUpload { path, options, owner: owner.clone(), keep_ms }
+                ClientCommand::ResumeUpload { path, options, owner: owner.holder(), keep_ms }
             }
             Self::ResumeSized { path, options, owner: (), keep_ms, length } => {
-                ClientCommand::ResumeSized { path, options, owner: owner.clone(), keep_ms, length }
+                ClientCommand::ResumeSized { path, options, owner: owner.holder(), keep_ms, length }
             }
             Self::SetCondition { server, change, .. } => ClientCommand::SetCondition { server, change, force: () },
         )

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod attributes;
+mod audit;
 mod balance;
 mod change;
 mod chunk;
@@ -20,6 +21,7 @@ mod fleet;
 mod freshness;
 mod inventory;
 mod key_listing;
+mod keys;
 mod links;
 mod metadata;
 mod namespace;
@@ -45,6 +47,7 @@ use crate::path::FsPath;
 
 pub use addresses::AddressReport;
 pub use attributes::{AttributeChange, Attributes};
+pub use audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
 pub use balance::{BalancePlan, ServerFill, ServerMoves};
 pub use change::{Change, FileChange, SharedChunk, SpliceAt};
 pub use chunk::{ChunkReport, ReplicaRepairState, ReplicaReport};
@@ -67,6 +70,9 @@ pub use fleet::{
 pub use freshness::Freshness;
 pub use inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
 pub use key_listing::{KeyPage, KeyQuery, ListedKey};
+pub use keys::{
+    ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS, OwnRights,
+};
 pub use links::LinkChange;
 pub use metadata::{AttributeFilter, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
@@ -178,6 +184,13 @@ pub enum Request {
     /// A chunkserver reports its configured addresses to the leader every few seconds. Answer:
     /// [`Response::Reachability`]. Masters know it from [`crate::hello::LEVEL_ADDRESSES`] on.
     Addresses(Box<AddressReport>),
+    /// Does what [`Self::Command`] does, and names the user for the audit trail. Masters know it from [`LEVEL_ACCESS`] on.
+    CommandFor {
+        /// The user that the client acts for, at most [`crate::limits::AUDIT_USER_BYTES_MAX`] bytes. It decides nothing.
+        user: String,
+        /// The command.
+        command: Box<SessionCommand>,
+    },
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -212,6 +225,7 @@ impl Request {
     pub fn ops(&self) -> impl Iterator<Item = &Op> {
         let (one, many) = match self {
             Self::Command { op, .. } => (Some(op), [].as_slice()),
+            Self::CommandFor { command, .. } => (Some(&command.op), [].as_slice()),
             Self::Commands(commands) => (None, commands.as_slice()),
             _ => (None, [].as_slice()),
         };
@@ -546,4 +560,12 @@ pub enum Response {
         /// yet.
         failure: Option<String>,
     },
+    /// What the key that asks may do.
+    Rights(OwnRights),
+    /// A page of keys.
+    KeyList(KeyList),
+    /// A change to keys that was planned or made.
+    KeyPlan(KeyPlan),
+    /// A page of the audit trail.
+    Audit(AuditPage),
 }

@@ -202,6 +202,17 @@ pub enum Query {
         /// Which keys are listed.
         keys: super::KeyQuery,
     },
+    /// Reads what the key that asks may do. Masters know it from [`super::LEVEL_ACCESS`] on. Answer: `Response::Rights`.
+    Rights,
+    /// Checks that the key that asks has a right on a path, so that a mount can refuse to open a file whose writes would be
+    /// denied. Symlinks are followed. Masters know it from [`super::LEVEL_ACCESS`] on. Answer: `Response::Done`, or the
+    /// denial.
+    CheckRight {
+        /// The path.
+        path: FsPath,
+        /// The right.
+        right: crate::access::Right,
+    },
 }
 
 /// A replica of a chunk, and the right to use it.

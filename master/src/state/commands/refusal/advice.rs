@@ -9,6 +9,16 @@ impl Refusal {
     pub(super) fn help(&self) -> Option<&'static str> {
         let text = match self {
             Self::Level { .. } => "run `gabion admin upgrade status` to see how to raise the feature level",
+            Self::Denied { .. } | Self::NoGrant { .. } => {
+                "`gabion whoami` shows what this key may do; an operator can grant more with `gabion admin key grant`"
+            }
+            Self::KeyRevoked { .. } => "ask an operator for a new key, which must have a different name",
+            Self::TooManyGrants { .. } => {
+                "grant a common parent directory instead, or withdraw some of the key's grants"
+            }
+            Self::NotRevocable => {
+                "to revoke an operator's key, issue another operator key and run the command with that"
+            }
             Self::NotInTrash { .. } => "list the trash with `gabion trash list`",
             Self::NoPlaceToRestore { .. } => {
                 "add --parents to create the missing directories, or restore to another path with --to PATH"

@@ -9,7 +9,9 @@ impl Refusal {
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NotReady => ErrorCode::Busy,
+            Self::NotReady | Self::SenderUnknown => ErrorCode::Busy,
+            Self::Denied { .. } | Self::NoGrant { .. } | Self::ForeignSession => ErrorCode::WrongRole,
+            Self::KeyRevoked { .. } => ErrorCode::WrongKey,
             Self::Malformed => ErrorCode::Protocol,
             Self::Level { .. } => ErrorCode::WrongVersion,
             Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,
@@ -19,6 +21,7 @@ impl Refusal {
             | Self::TooManyPieces { .. }
             | Self::AttributesTooLarge { .. }
             | Self::TooManySnapshots
+            | Self::TooManyGrants { .. }
             | Self::TooManyBytes
             | Self::TooManyLinks { .. } => ErrorCode::LimitExceeded,
             Self::NotFound { .. }
@@ -46,6 +49,8 @@ impl Refusal {
             | Self::Mode { .. }
             | Self::MaintenanceTime { .. }
             | Self::NoSource
+            | Self::KeyName
+            | Self::NotRevocable
             | Self::ReplicaCountsDiffer { .. }
             | Self::OwnerName
             | Self::AttributeName

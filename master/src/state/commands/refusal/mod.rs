@@ -5,8 +5,10 @@
 mod advice;
 mod code;
 
+use gabion_protocol::access::Right;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ServerId, StateTime, UploadGeneration};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::{FileVersion, TrashRef};
 use gabion_protocol::path::FsPath;
@@ -529,6 +531,58 @@ pub enum Refusal {
         /// The chunk.
         chunk: ChunkId,
     },
+    /// The key lacks a right. The refusal is the same whether or not anything exists at the path.
+    #[error("the key {key} does not have {right} access to {}{path}",
+        if *.is_parent { "the parent directory of " } else { "" })]
+    Denied {
+        /// The name of the key.
+        key: String,
+        /// The path that the client asked for, never the target of a symlink.
+        path: FsPath,
+        /// The right that is needed.
+        right: Right,
+        /// Whether the right is needed on the directory that contains the path.
+        is_parent: bool,
+    },
+    /// The request needs a right on some directory, and the key has it on none.
+    #[error("the key {key} does not have {right} access to any directory")]
+    NoGrant {
+        /// The name of the key.
+        key: String,
+        /// The right that is needed.
+        right: Right,
+    },
+    /// An operator has revoked the key.
+    #[error("the key for {key} has been revoked")]
+    KeyRevoked {
+        /// The key.
+        key: Identity,
+    },
+    /// The command names a session that another key has opened.
+    #[error("the session belongs to another key")]
+    ForeignSession,
+    /// The command was logged without its sender's key, just as the feature level rose. The client sends it again.
+    #[error("the feature level of the cluster has just been raised")]
+    SenderUnknown,
+    /// A key would have more grants than the limits allow.
+    #[error(
+        "the key {key} would have more than {} grants, or their paths would total more than {} bytes",
+        limits::GRANTS_MAX,
+        limits::GRANT_PATH_BYTES_MAX
+    )]
+    TooManyGrants {
+        /// The name of the key.
+        key: String,
+    },
+    /// The text cannot be the name of a key.
+    #[error(
+        "a key's name must consist of 1 to {} letters, digits, dots, dashes or underscores",
+        limits::KEY_NAME_BYTES_MAX
+    )]
+    KeyName,
+    /// The key is a master's, or the one that sends the command.
+    #[error("a key cannot revoke itself, and the key of a master cannot be revoked")]
+    NotRevocable,
 }
 
 fn quota_limit(limit: &u64, is_bytes: &bool) -> String {
@@ -566,7 +620,7 @@ impl Refusal {
     /// such a command can do no harm.
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::TooFewServers { .. } | Self::NotReady)
+        matches!(self, Self::TooFewServers { .. } | Self::NotReady | Self::SenderUnknown)
     }
 
     /// Returns the error that is sent to the client. Its message begins with `cannot` ([`crate::state::Command::cannot`]).

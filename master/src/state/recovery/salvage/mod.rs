@@ -15,6 +15,7 @@ use gabion_protocol::messages::master::{
     AttributeChange, FoundChunk, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent, UNFINISHED_DIRECTORY, UploadOptions,
 };
 
+use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::files::{changes, uploads};
 use crate::state::key::{
@@ -76,7 +77,7 @@ fn create(tx: &mut Tx<'_>, step: &SalvageStep, wall_ms: i64) -> Result<Ino, Appl
 
 /// Returns the file that a later step continues. Refuses the step unless the file is as the previous step left it.
 fn unfinished(tx: &Tx<'_>, step: &SalvageStep) -> Result<Ino, ApplyError> {
-    let path = symlinks::resolve_writable(tx.rows(), &step.path, FinalSymlink::Keep)?;
+    let path = symlinks::resolve_writable(tx.rows(), &step.path, FinalSymlink::Keep, Need::WRITE)?;
     let file = names::find(tx.rows(), &path)?.ino;
     let content = names::reachable(tx, file)?;
     if path.names().nth_back(1) != Some(UNFINISHED_DIRECTORY) || content.length != step.start {

@@ -1,0 +1,88 @@
+//! Answers operators' requests about keys and the audit trail.
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::{AuditQuery, KeyChange, KeyList, KeyRequest, LEVEL_ACCESS, Response};
+use gabion_protocol::process::wall_ms;
+
+use super::plan;
+use crate::server::operators::events::note_event;
+use crate::server::shared::{Master, read_many};
+use crate::state::Command;
+use crate::state::access::{audit, keys};
+use crate::state::read::ReadError;
+use crate::store::state_db::View;
+
+/// Bytes of keys or audit records in one page. The rest of a message is left for one more key, or for the gaps.
+const PAGE_BYTES: usize = MESSAGE_BYTES_MAX / 2;
+
+impl Master {
+    /// Answers an operator's request about keys.
+    ///
+    /// # Errors
+    /// The reason why the request is refused, or a redirect to the leader.
+    pub(in crate::server) async fn key_request(
+        &self,
+        operator: &Identity,
+        request: KeyRequest,
+    ) -> Result<Response, WireError> {
+        self.require_level(LEVEL_ACCESS, "cannot manage keys").await?;
+        // The answer must include the keys that have only just connected.
+        self.record_key_uses().await?;
+        match request {
+            KeyRequest::List { after } => self.list_keys(after).await,
+            KeyRequest::Change { change, apply } => self.change_keys(operator, change, apply).await,
+        }
+    }
+
+    async fn list_keys(&self, after: Option<Identity>) -> Result<Response, WireError> {
+        read_many(self.view().await?, move |view| {
+            let mut keys = keys::page(view, after.as_ref(), LIST_PAGE_MAX + 1)?;
+            let (found, mut bytes) = (keys.len(), 0);
+            keys.truncate(LIST_PAGE_MAX);
+            keys.retain(|key| {
+                let fits = bytes < PAGE_BYTES;
+                bytes += encode(key).len();
+                fits
+            });
+            let default = keys::policy(view)?.unwrap_or_default().default;
+            let more = keys.len() < found;
+            Ok(Response::KeyList(KeyList { default, keys, more }))
+        })
+        .await
+    }
+
+    async fn change_keys(&self, operator: &Identity, change: KeyChange, apply: bool) -> Result<Response, WireError> {
+        let by = operator.holder();
+        let event = note_event("KEYS_CHANGED", &plan::event_text(&change), Some(operator));
+        let (command, plan) = read_many(self.view().await?, move |view| {
+            let planned =
+                plan::resolved(view, &change).and_then(|change| Ok((plan::describe(view, &by, &change)?, change)));
+            match planned {
+                Ok((plan, change)) => Ok((Command::ChangeKeys { by, change, event }, plan)),
+                Err(ReadError::Refused(refusal)) => {
+                    Err(refusal.to_wire(&Command::ChangeKeys { by, change, event }.cannot()))
+                }
+                Err(ReadError::Rows(error)) => Err(error.into()),
+            }
+        })
+        .await?;
+        if apply {
+            self.propose(&command).await?;
+            self.refresh_revoked().await?;
+        }
+        Ok(Response::KeyPlan(plan))
+    }
+
+    /// Returns a page of the audit trail.
+    ///
+    /// # Errors
+    /// A refusal below [`LEVEL_ACCESS`], where an empty page would say that nothing has happened; or a redirect to the leader.
+    pub(in crate::server) async fn audit_page(&self, query: AuditQuery) -> Result<Response, WireError> {
+        self.require_level(LEVEL_ACCESS, "cannot read the audit trail").await?;
+        let read = move |view: &View| Ok(Response::Audit(audit::page(view, &query, wall_ms(), PAGE_BYTES)?));
+        read_many(self.view().await?, read).await
+    }
+}

@@ -1,0 +1,197 @@
+//! Describes a change to keys before it is made: what it does, and what the operator may not expect.
+
+use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::limits::{HEALTH_TEXT_BYTES_MAX, SNAPSHOTS_MAX};
+use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan};
+use gabion_protocol::path::FsPath;
+use gabion_protocol::text::{count, cut};
+
+use crate::state::Refusal;
+use crate::state::access::changes::KeyEffect;
+use crate::state::access::keys;
+use crate::state::key::{self, Key as _, TrashPathKey};
+use crate::state::read::{self, ReadError};
+use crate::state::rows::{Rows, RowsError};
+
+/// Names that one sentence lists at most.
+const NAMES_MAX: usize = 10;
+/// Entries of the trash that are counted at most.
+const TRASH_COUNTED_MAX: usize = 10_000;
+
+/// Returns `change` with the symlinks in the path of a new grant resolved. Refuses a grant on anything but a directory.
+pub(super) fn resolved(rows: &dyn Rows, change: &KeyChange) -> Result<KeyChange, ReadError> {
+    let mut change = change.clone();
+    if let KeyChange::Grant { path, .. } = &mut change {
+        let (found, entry) = read::follow(rows, path)?;
+        if !entry.is_directory() {
+            return Err(Refusal::NotDirectory { path: found }.into());
+        }
+        *path = found;
+    }
+    Ok(change)
+}
+
+/// Returns the text of the event that reports `change`. Events appear on the status page, so it contains no path.
+pub(super) fn event_text(change: &KeyChange) -> String {
+    let text = match change {
+        KeyChange::Grant { names, right, .. } => format!("granted {right} access to a directory to {}", listed(names)),
+        KeyChange::Withdraw { names, .. } => format!("withdrew a grant from {}", listed(names)),
+        KeyChange::Default(DefaultAccess::Full) => "gave full access to client keys without grants".to_owned(),
+        KeyChange::Default(DefaultAccess::None) => "removed all access from client keys without grants".to_owned(),
+        KeyChange::Revoke(key) => format!("revoked the key for {key}"),
+    };
+    cut(&text, HEALTH_TEXT_BYTES_MAX).to_owned()
+}
+
+/// Returns what `change` by the operator `by` would do, or why it would be refused.
+pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<KeyPlan, ReadError> {
+    let effects = read::rights::effects(rows, by, change)?;
+    let (known, default) = (keys::all(rows)?, keys::policy(rows)?.unwrap_or_default().default);
+    let mut plan = KeyPlan::default();
+    for KeyEffect { holder, old, new } in &effects {
+        let name = &holder.id;
+        if !known.iter().any(|key| key.identity == *holder && !key.uses.is_empty()) {
+            plan.warnings.push(format!(
+                "no {} key named {name} has been used yet; check the spelling",
+                holder.role
+            ));
+        }
+        if old.is_revoked {
+            plan.warnings.push(format!(
+                "the key for {holder} is already revoked, and cannot be used again"
+            ));
+        }
+        match change {
+            KeyChange::Grant { path, right, .. } if old != new => {
+                plan.changes.push(format!("{name} gets {right} access to {path}"));
+                if old.grants.is_none() && default == DefaultAccess::Full {
+                    plan.warnings.push(format!(
+                        "this is the first grant for {name}, who loses access to everything else"
+                    ));
+                }
+            }
+            KeyChange::Withdraw { path, .. } if old != new => {
+                plan.changes.push(format!("{name} loses the grant on {path}"));
+            }
+            KeyChange::Revoke(_) if old != new => {
+                plan.changes
+                    .push(format!("the key for {holder} stops working permanently"));
+            }
+            _ => {}
+        }
+        if let KeyChange::Withdraw { path, .. } = change {
+            plan.warnings
+                .extend(access_left(name, new.grants.clone(), default, path));
+        }
+    }
+    match change {
+        KeyChange::Grant { path, .. } if !plan.changes.is_empty() => plan.warnings.extend(exposed(rows, path)?),
+        KeyChange::Default(wanted) if *wanted != default => describe_default(&mut plan, *wanted, &known),
+        KeyChange::Revoke(key) if key.role == Role::Chunkserver && !plan.changes.is_empty() => {
+            plan.warnings.push(format!(
+                "chunkserver {} will be marked as lost, and its chunks will be re-replicated from the other chunkservers; if \
+                 it is still trusted, drain it first",
+                key.id
+            ));
+        }
+        _ => {}
+    }
+    Ok(plan)
+}
+
+/// Returns a warning if a key can still use `path` after its grant there is withdrawn.
+fn access_left(
+    name: &str,
+    grants: Option<Vec<DirectoryGrant>>,
+    default: DefaultAccess,
+    path: &FsPath,
+) -> Option<String> {
+    let Some(grants) = grants else {
+        return (default == DefaultAccess::Full)
+            .then(|| format!("{name} has no grants, and keeps the default of full access to everything"));
+    };
+    let covering = grants.into_iter().filter(|grant| grant.path.holds(path));
+    let widest = covering.max_by_key(|grant| grant.right)?;
+    Some(format!(
+        "{name} keeps {} access to {path} through the grant on {}",
+        widest.right, widest.path
+    ))
+}
+
+fn describe_default(plan: &mut KeyPlan, wanted: DefaultAccess, known: &[KeyInfo]) {
+    let (what, effect) = match wanted {
+        DefaultAccess::Full => ("full access to everything", "gain full access"),
+        DefaultAccess::None => ("no access", "lose all access"),
+    };
+    plan.changes.push(format!(
+        "client keys that have never been granted a directory get {what}"
+    ));
+    let is_affected = |key: &&KeyInfo| key.identity.role == Role::Client && key.grants.is_none() && !key.is_revoked;
+    let affected: Vec<String> = known
+        .iter()
+        .filter(is_affected)
+        .map(|key| key.identity.id.clone())
+        .collect();
+    if !affected.is_empty() {
+        plan.warnings.push(format!(
+            "these keys have been used, and {effect}: {}",
+            listed(&affected)
+        ));
+    }
+}
+
+/// Returns warnings about the old contents of `directory` that a grant exposes: its snapshots, and its entries in the trash.
+fn exposed(rows: &dyn Rows, directory: &FsPath) -> Result<Vec<String>, ReadError> {
+    let mut warnings = Vec::new();
+    let mut snapshots = read::snapshots(rows, None, None, SNAPSHOTS_MAX as u32)?.snapshots;
+    snapshots.retain(|snapshot| directory.holds(&snapshot.directory));
+    if !snapshots.is_empty() {
+        let names: Vec<_> = snapshots
+            .iter()
+            .map(|found| format!("{}@{}", found.directory, found.name))
+            .collect();
+        warnings.push(format!(
+            "the grant includes {}: {}",
+            count(names.len() as u64, "snapshot"),
+            listed(&names)
+        ));
+    }
+    let removed = removed_below(rows, directory)?;
+    if !removed.is_empty() {
+        let at_least = if removed.len() >= TRASH_COUNTED_MAX {
+            "at least "
+        } else {
+            ""
+        };
+        let number = count(removed.len() as u64, "item");
+        warnings.push(format!(
+            "the grant includes {at_least}{number} in the trash: {}",
+            listed(&removed)
+        ));
+    }
+    Ok(warnings)
+}
+
+/// Returns the former paths of the entries in the trash that were `directory` or were below it.
+fn removed_below(rows: &dyn Rows, directory: &FsPath) -> Result<Vec<String>, RowsError> {
+    let below = [
+        TrashPathKey::ALL,
+        directory.as_str().trim_end_matches('/').as_bytes(),
+        b"/",
+    ]
+    .concat();
+    let mut found =
+        key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(directory.clone()), TRASH_COUNTED_MAX)?;
+    found.extend(key::scan_prefix::<TrashPathKey>(rows, &below, TRASH_COUNTED_MAX)?);
+    Ok(found.into_iter().map(|(row, _)| row.path.to_string()).collect())
+}
+
+/// Joins the first of `names` with commas, and says how many more there are.
+fn listed(names: &[String]) -> String {
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

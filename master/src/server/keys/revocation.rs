@@ -1,0 +1,84 @@
+//! Refuses revoked keys, and ends their connections.
+//!
+//! Commands and queries are checked against the rows, so they fail from the moment of the revocation. Connections and all other
+//! requests are checked against a list in memory, which every master refreshes from its own rows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::keys::Identity;
+
+use crate::server::memory::keys::RevokedKeys;
+use crate::server::shared::{Master, read_many};
+use crate::state::Refusal;
+use crate::state::access::keys;
+use crate::timer::every;
+
+/// How often a master looks for new revocations.
+const REFRESH_PERIOD: Duration = Duration::from_millis(500);
+
+/// Returns the error for a peer whose key is revoked.
+pub(super) fn revoked(identity: &Identity) -> WireError {
+    let key = identity.holder();
+    Refusal::KeyRevoked { key }.to_wire("authentication failed")
+}
+
+/// Keeps the list of revoked keys up to date. Runs until it is cancelled.
+pub(in crate::server) async fn watch(master: Arc<Master>) {
+    let mut timer = every(REFRESH_PERIOD);
+    loop {
+        timer.tick().await;
+        if let Err(error) = master.refresh_revoked().await {
+            tracing::debug!(%error, "cannot read the revoked keys");
+        }
+    }
+}
+
+impl Master {
+    /// Reads the revoked keys from this master's rows, if the access policy has changed.
+    ///
+    /// # Errors
+    /// If this master cannot read its rows.
+    pub(in crate::server) async fn refresh_revoked(&self) -> Result<(), WireError> {
+        let known = &self.memory.keys.revoked;
+        let policy = self.read_stale(|view| keys::policy(view)).await?;
+        let version = policy.unwrap_or_default().version;
+        if version <= known.borrow().version {
+            return Ok(());
+        }
+        let all = read_many(self.raft.stale_view().await, |view| Ok(keys::all(view)?)).await?;
+        let holders = all
+            .into_iter()
+            .filter(|key| key.is_revoked)
+            .map(|key| key.identity)
+            .collect();
+        known.send_if_modified(|known| {
+            let is_newer = version > known.version;
+            if is_newer {
+                *known = RevokedKeys { version, holders };
+            }
+            is_newer
+        });
+        Ok(())
+    }
+
+    /// Refuses a peer whose key this master knows to be revoked.
+    ///
+    /// # Errors
+    /// [`gabion_protocol::ErrorCode::WrongKey`].
+    pub(in crate::server) fn check_not_revoked(&self, identity: &Identity) -> Result<(), WireError> {
+        let holders = &self.memory.keys.revoked.borrow().holders;
+        match !holders.is_empty() && holders.contains(&identity.holder()) {
+            true => Err(revoked(identity)),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until this master learns that the key of `identity` is revoked.
+    pub(in crate::server) async fn wait_until_revoked(&self, identity: &Identity) {
+        let (holder, mut revoked) = (identity.holder(), self.memory.keys.revoked.subscribe());
+        // The sender lives as long as this master.
+        let _ = revoked.wait_for(|revoked| revoked.holders.contains(&holder)).await;
+    }
+}

@@ -1,0 +1,78 @@
+//! Logs which keys are in use, so that operators can list them and see whom a change would affect.
+
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::{ConnectionKind, LEVEL_ACCESS};
+use gabion_protocol::net::Peer;
+use gabion_protocol::process::{monotonic, wall_ms};
+
+use crate::server::shared::Master;
+use crate::state::{Command, read};
+use crate::timer::every;
+
+/// How often the leader looks for uses to log. A use that it has not logged is lost if it fails.
+const PERIOD: Duration = Duration::from_secs(5);
+
+/// Counts a connection as a use of its key until it is dropped.
+pub(in crate::server) struct InUse<'a> {
+    master: &'a Master,
+    holder: Identity,
+    kind: ConnectionKind,
+}
+
+impl<'a> InUse<'a> {
+    pub(in crate::server) fn new(master: &'a Master, peer: &Peer) -> Self {
+        let identity = &peer.introduction.identity;
+        let kind = ConnectionKind {
+            level: peer.introduction.level,
+            root: identity.name_and_root().1,
+            is_encrypted: false,
+        };
+        let host = peer
+            .address
+            .rsplit_once(':')
+            .map_or(peer.address.as_str(), |(host, _)| host);
+        let holder = identity.holder();
+        master.memory.keys.uses.lock().connected(holder.clone(), kind, host);
+        Self { master, holder, kind }
+    }
+}
+
+impl Drop for InUse<'_> {
+    fn drop(&mut self) {
+        let mut uses = self.master.memory.keys.uses.lock();
+        uses.disconnected(self.holder.clone(), self.kind, wall_ms());
+    }
+}
+
+/// Logs the uses of keys while this master leads. Runs until it is cancelled.
+pub(in crate::server) async fn lead(master: &Master) {
+    let mut timer = every(PERIOD);
+    loop {
+        timer.tick().await;
+        if let Err(error) = master.record_key_uses().await {
+            tracing::debug!(%error, "cannot record the use of keys");
+        }
+    }
+}
+
+impl Master {
+    /// Logs the uses of keys that are new, or were last logged an hour ago. Does nothing below [`LEVEL_ACCESS`].
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(in crate::server) async fn record_key_uses(&self) -> Result<(), WireError> {
+        let due = self.memory.keys.uses.lock().due(monotonic(), wall_ms());
+        if due.is_empty() || read::level(&*self.grant_rows().await?)? < LEVEL_ACCESS {
+            return Ok(());
+        }
+        for batch in due.chunks(BATCH_ROWS_MAX) {
+            self.propose(&Command::KeysUsed(batch.to_vec())).await?;
+            self.memory.keys.uses.lock().recorded(batch, monotonic());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,30 @@
+//! What each key may do, and the audit trail of what it did.
+//!
+//! A command is checked when it is applied, so the log orders grants, renames and writes, and all masters decide alike. A
+//! query is checked in the view that answers it. In both cases the rights of a confined key travel with the rows
+//! ([`super::rows::Rows::rights`]), and the two ways to reach a file consult them:
+//!
+//! * A **path** is resolved only by `namespace::symlinks`. It refuses every step that is neither inside a grant nor on the way
+//!   to one, before it looks the name up. A command must say which right it needs on the result ([`paths::Need`]).
+//! * An **inode number** is checked by `inodes`, which finds the inode's path. An inode that the key cannot see is reported as
+//!   gone.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`keys`] | the grants and revocations of keys |
+//! | [`changes`] | the operator's changes to them |
+//! | `uses` | when keys were last used |
+//! | [`requests`] | the table with the rule for every command and query |
+//! | [`paths`], `inodes` | the checks of paths and of inode numbers |
+//! | [`audit`] | who removed, replaced or renamed what |
+//!
+//! Invariants: a confined key changes nothing outside its `write` grants, except the totals of the directories above them; and
+//! its answers, including errors, do not depend on names, attributes or checksums that it may not read.
+
+pub mod audit;
+pub mod changes;
+pub(super) mod inodes;
+pub mod keys;
+pub mod paths;
+pub mod requests;
+pub(super) mod uses;
