@@ -28,7 +28,7 @@ use gabion_protocol::{Action, ErrorCode, FsPath, WireError};
 /// * [`ErrorCode::Unreachable`], [`ErrorCode::NoQuorum`], [`ErrorCode::NoLeader`] or [`ErrorCode::Timeout`] if no
 ///   leader has answered when [`Config::wait`](crate::Config::wait) is over;
 /// * [`ErrorCode::WrongKey`], [`ErrorCode::WrongRole`], [`ErrorCode::WrongCluster`] or [`ErrorCode::WrongVersion`] if
-///   the masters refuse this client or its request;
+///   the masters refuse this client or its request: a revoked key causes the first, and a missing grant the second;
 /// * [`ErrorCode::OutcomeUnknown`] if a command was sent and may have run, but no master has confirmed it: look before
 ///   you repeat it;
 /// * [`ErrorCode::NoSpace`] if the command adds metadata and the disks of the masters are nearly full;
@@ -143,7 +143,7 @@ impl Error {
         self.code() == ErrorCode::Exists
     }
 
-    /// Whether the key of this client does not permit the call, or is not one of this cluster.
+    /// Whether the key of this client does not permit the call, has been revoked, or is not one of this cluster.
     #[must_use]
     pub fn is_permission_denied(&self) -> bool {
         matches!(

@@ -42,6 +42,8 @@
 //! * A **lease** makes a client the only writer of a file ([`Client::open_exclusive`]). The client renews it, and it
 //!   ends by itself when the client is gone.
 //! * The **trash** keeps what was removed for a while: [`Client::move_to_trash`], [`Client::restore`].
+//! * A **grant** gives a key a right on a directory. A call outside the key's grants fails with
+//!   [`Error::is_permission_denied`], and [`Client::rights`] lists them.
 //! * [`Client::operator`] has the calls that watch and change the cluster itself.
 //!
 //! # What is promised
@@ -87,6 +89,7 @@
 // it, `write` sends bytes down a chain of chunkservers, `read` brings them back. `policy` holds the decisions as
 // functions without input or output, `inner` what all clones of a client and its open files share.
 
+mod access;
 mod admin;
 mod at;
 mod attributes;
@@ -134,9 +137,10 @@ pub use copy::CopyOptions;
 pub use deprecated::{LinkTold, Merges, Resumed, Verdict};
 pub use error::Error;
 pub use file::File;
+pub use gabion_protocol::access::{DirectoryGrant, Right, Rights};
 pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::health;
-pub use gabion_protocol::keys::{KeyFile, KeyFileError};
+pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::data::ReplicaCheck;
 pub use gabion_protocol::messages::master::{
     Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
@@ -148,6 +152,10 @@ pub use gabion_protocol::messages::master::{
 };
 pub use gabion_protocol::messages::master::{
     AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition, SourceRange,
+};
+pub use gabion_protocol::messages::master::{
+    AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, ConnectionKind, DefaultAccess, KeyChange,
+    KeyInfo, KeyList, KeyPlan, KeyUse, OwnRights,
 };
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::messages::master::{
@@ -161,6 +169,7 @@ pub use gabion_protocol::{
 };
 pub use kept_open::KeptOpen;
 pub use local::local_crc;
+pub use masters::on_behalf_of;
 pub use options::DirOptions;
 pub use read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
 pub use snapshots::snapshot_path;

@@ -1,5 +1,6 @@
 //! Calls for operators.
 
+mod access;
 mod disks;
 mod fleet;
 mod health;

@@ -36,7 +36,7 @@ impl Masters {
             if let Some(position) = asking.next() {
                 attempts.push(asking.attempt(position));
             }
-            if asking.route.is_hopeless() {
+            if asking.route.is_hopeless() || asking.refused_key().is_some() {
                 return Err(asking.failure());
             }
             let pause = asking.pause();
@@ -279,11 +279,20 @@ impl<'a> PendingRequest<'a> {
         }
     }
 
+    /// Returns a refusal of this client's key if a majority of the masters has refused it, as they do once it is revoked. The
+    /// other masters cannot serve the key alone, so the request does not wait for those that are down.
+    fn refused_key(&self) -> Option<&WireError> {
+        let errors = self.tried.iter().filter_map(|tried| tried.error.as_ref());
+        let mut refusals = errors.filter(|error| error.code == ErrorCode::WrongKey);
+        refusals.nth(self.tried.len() / 2)
+    }
+
     /// Returns the error for a request that was not answered in time.
     fn failure(&self) -> WireError {
         let endpoints = self.masters.fleet.lock().endpoints.clone();
         let refusals = || self.tried.iter().filter_map(|tried| tried.error.as_ref());
-        if let Some(error) = refusals().find(|_| self.route.is_hopeless()) {
+        let hopeless = refusals().find(|_| self.route.is_hopeless());
+        if let Some(error) = self.refused_key().or(hopeless) {
             return self.with_tried(error.clone(), &endpoints);
         }
         // What a master has said before it fell silent does not hold any more.

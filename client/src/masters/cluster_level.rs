@@ -1,4 +1,5 @@
-//! The cluster's feature level, as far as this client knows it. It decides whether writes carry hints.
+//! The cluster's feature level, as far as this client knows it. It decides whether writes carry hints, and whether
+//! commands name a user.
 
 use std::time::{Duration, Instant};
 
@@ -39,10 +40,15 @@ impl ClusterLevel {
 }
 
 impl Masters {
-    /// Returns whether the cluster is known to store hints. It never waits: if the answer may be outdated, the masters are
-    /// asked in the background.
+    /// Returns whether the cluster is known to store hints.
     pub(crate) fn stores_hints(&self) -> bool {
-        if self.level.0.lock().0 >= LEVEL_HINTS {
+        self.has_reached(LEVEL_HINTS)
+    }
+
+    /// Returns whether the cluster is known to have reached `level`. It never waits: if the answer may be outdated, the masters
+    /// are asked in the background.
+    pub(super) fn has_reached(&self, level: u32) -> bool {
+        if self.level.0.lock().0 >= level {
             return true;
         }
         if self.level.is_due()

@@ -10,6 +10,7 @@ mod cluster_level;
 mod command_batcher;
 mod endpoint;
 mod in_doubt;
+mod on_behalf;
 mod request;
 mod session;
 
@@ -19,8 +20,10 @@ use std::time::{Duration, Instant};
 use futures_util::Stream;
 use futures_util::stream::FuturesUnordered;
 use gabion_protocol::ids::{Ino, MasterId};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
-    Admin, AppendCommand, Freshness, Op, Query, QueryOptions, Request, Response, SessionCommand, SignedAppend,
+    Admin, AppendCommand, Freshness, LEVEL_ACCESS, Op, Query, QueryOptions, Request, Response, SessionCommand,
+    SignedAppend,
 };
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{ErrorCode, WireError};
@@ -31,6 +34,7 @@ use command_batcher::CommandBatches;
 use endpoint::Endpoint;
 use in_doubt::InDoubt;
 pub(crate) use in_doubt::outcome_unknown;
+pub use on_behalf::on_behalf_of;
 use request::is_seen;
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
@@ -110,6 +114,16 @@ impl Masters {
         })
     }
 
+    /// Returns the identity that this client's key proves.
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.dialer.identity
+    }
+
+    /// Returns the user that `op` must name for the audit trail, if there is one.
+    fn user_for(&self, op: &Op) -> Option<String> {
+        on_behalf::user_for(op).filter(|_| self.has_reached(LEVEL_ACCESS))
+    }
+
     /// Returns the highest feature level that the leader supports, if it is known which master leads.
     fn leader_level(&self) -> Option<u32> {
         let fleet = self.fleet.lock();
@@ -153,6 +167,13 @@ impl Masters {
     /// Runs a command once, in a given session: an upload belongs to the session that opened it. Fails with
     /// [`ErrorCode::Fenced`] if the session has expired and the command has certainly not run.
     pub(crate) async fn command_in(&self, session: &Arc<Session>, op: Op) -> Result<Response, WireError> {
+        if let Some(creating) = self.user_for(&op).and_then(|_| on_behalf::without_replacing(&op)) {
+            // Boxed, so that the future of every other command stays small.
+            match Box::pin(self.command_within(session, creating, self.wait)).await {
+                Err(error) if on_behalf::may_succeed_by_replacing(error.code) => {}
+                answer => return answer,
+            }
+        }
         self.command_within(session, op, self.wait).await
     }
 
@@ -177,21 +198,32 @@ impl Masters {
     /// Runs a command once under the number that `turn` stands for. If a command with that number has run already, its
     /// answer is returned.
     ///
-    /// After a timeout the command may have run all the same. If others could see its effect, the error is
-    /// [`ErrorCode::OutcomeUnknown`].
+    /// A command that was not answered may have run anyway. If the time is then up or the key is refused, and others could
+    /// see the command's effect, the error is [`ErrorCode::OutcomeUnknown`].
     pub(crate) async fn command_as(&self, turn: &CommandPermit, op: Op, wait: Duration) -> Result<Response, WireError> {
-        let is_seen = is_seen(&op);
+        let (is_seen, user) = (is_seen(&op), self.user_for(&op));
         let command = SessionCommand {
             request: turn.request(),
             answered_below: turn.answered_below(),
             op,
         };
         let (doubts, until) = (turn.doubts(), Instant::now() + wait);
-        let answer = match self.answer_in_batch(&command, doubts, wait).await {
+        let batched = match user {
+            Some(_) => None,
+            None => self.answer_in_batch(&command, doubts, wait).await,
+        };
+        let answer = match batched {
             Some(answer) => answer,
             None => {
+                let request = match user {
+                    Some(user) => Request::CommandFor {
+                        user,
+                        command: Box::new(command),
+                    },
+                    None => command.into(),
+                };
                 let left = until.saturating_duration_since(Instant::now());
-                self.ask_within(command.into(), left, doubts.clone()).await
+                self.ask_within(request, left, doubts.clone()).await
             }
         };
         match &answer {
@@ -205,7 +237,9 @@ impl Masters {
             Ok(_) => turn.ran(),
             Err(_) => {}
         }
-        answer.map_err(|error| match is_seen && can_retry_elsewhere(error.code) {
+        // A revoked key is refused before the masters look for a stored answer.
+        let is_undecided = |code| can_retry_elsewhere(code) || code == ErrorCode::WrongKey;
+        answer.map_err(|error| match is_seen && is_undecided(error.code) {
             true => turn.final_error(error),
             false => error,
         })

@@ -239,9 +239,10 @@ impl Failure {
         }
     }
 
+    /// Whether the cluster refuses the key altogether. A denial is different, because the key may be granted other paths.
     fn is_about_keys(&self) -> bool {
-        use ErrorCode::{WrongCluster, WrongKey, WrongRole, WrongVersion};
-        matches!(self, Self::Cluster(error) if matches!(error.code, WrongKey | WrongRole | WrongCluster | WrongVersion))
+        use ErrorCode::{WrongCluster, WrongKey, WrongVersion};
+        matches!(self, Self::Cluster(error) if matches!(error.code, WrongKey | WrongCluster | WrongVersion))
     }
 
     /// Whether the user stopped the command.

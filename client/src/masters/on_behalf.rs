@@ -1,0 +1,89 @@
+//! The user that commands name for the audit trail, and the commands that need one.
+
+use gabion_protocol::ErrorCode;
+use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
+use gabion_protocol::messages::master::{EditAction, LinkChange, Op, Precondition};
+use gabion_protocol::text::cut;
+
+tokio::task_local! {
+    static USER: String;
+}
+
+/// Runs `work`, and names `user` in the audit records of everything that it removes, renames, restores or replaces. A program
+/// that serves several users with one key calls this for each of their requests.
+///
+/// The masters cannot verify the name, so it grants nothing, and the audit trail shows it as a claim. A name is cut to 128
+/// bytes. It does not apply to tasks that `work` spawns, and it is ignored below feature level 3.
+///
+/// ```no_run
+/// # async fn example(client: gabion_client::Client, path: gabion_client::FsPath) -> Result<(), gabion_client::Error> {
+/// gabion_client::on_behalf_of("ann", client.move_to_trash(&path)).await?;
+/// # Ok(()) }
+/// ```
+pub fn on_behalf_of<F: Future>(user: &str, work: F) -> impl Future<Output = F::Output> + use<F> {
+    USER.scope(cut(user, AUDIT_USER_BYTES_MAX).to_owned(), work)
+}
+
+/// Returns the user that the current task acts for, if there is one and `op` may be audited.
+pub(super) fn user_for(op: &Op) -> Option<String> {
+    USER.try_with(|user| may_be_audited(op).then(|| user.clone())).ok()?
+}
+
+/// Returns whether `op` may remove, rename, restore or replace something.
+fn may_be_audited(op: &Op) -> bool {
+    match op {
+        Op::Remove { .. }
+        | Op::MoveToTrash { .. }
+        | Op::Rename { .. }
+        | Op::Restore { .. }
+        | Op::EmptyTrash { .. }
+        | Op::RemoveSnapshot { .. }
+        // Only the upload knows whether it replaces a file.
+        | Op::Commit { .. } => true,
+        Op::CreateFile { options, .. } | Op::PutFile { options, .. } => options.replace,
+        Op::Copy(copy) => copy.replace,
+        Op::Link(LinkChange::Make { replace, .. }) => *replace,
+        Op::Edit(edit) => {
+            let may_exist = edit.options.precondition != Some(Precondition::Absent);
+            match &edit.action {
+                EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. } => true,
+                EditAction::CreateFile { options, .. } => options.replace && may_exist,
+                EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
+                EditAction::Update
+                | EditAction::Mkdir { .. }
+                | EditAction::Symlink { .. }
+                | EditAction::Write(_)
+                | EditAction::KeepOpen
+                | EditAction::Release => false,
+            }
+        }
+        _ => false,
+    }
+}
+
+/// If `op` creates a small file in place of whatever is there, returns the same command for a name that is free.
+///
+/// A command that names a user cannot travel in a batch, and most small files are new. So the command that is returned is
+/// tried first, in a batch, and `op` follows only if [`may_succeed_by_replacing`] says so.
+pub(super) fn without_replacing(op: &Op) -> Option<Op> {
+    let mut creating = op.clone();
+    let options = match &mut creating {
+        Op::CreateFile { options, .. } | Op::PutFile { options, .. } => options,
+        Op::Edit(edit) if edit.options.precondition.is_none() => match &mut edit.action {
+            EditAction::CreateFile { options, .. } => options,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    options.replace = false;
+    Some(creating)
+}
+
+/// Returns whether a file that could not be created because of `code` may still replace another. A replacement needs less
+/// quota, and it follows a symlink, which may lead out of a directory that cannot be written.
+pub(super) fn may_succeed_by_replacing(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::Exists | ErrorCode::QuotaExceeded | ErrorCode::ReadOnly | ErrorCode::WrongRole
+    )
+}
