@@ -4,6 +4,7 @@
 //! sources and a remote target last, `download` takes remote sources and a local target last, everything else takes
 //! remote paths. Remote paths are absolute; `gabion:/path` says the same.
 
+pub(crate) mod access;
 mod admin;
 mod attributes;
 pub(crate) mod balance;
@@ -201,6 +202,8 @@ pub(crate) enum Verb {
     /// Run a gateway for another protocol, such as S3
     #[command(subcommand)]
     Serve(Serve),
+    /// Show the name of your key and the directories that it may use
+    Whoami(access::Whoami),
     /// Monitor and administer the cluster
     #[command(subcommand)]
     Admin(Admin),

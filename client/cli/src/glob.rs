@@ -141,33 +141,50 @@ pub(crate) async fn expand_with(context: &Context, paths: &[FsPath], may_miss: b
 
 /// Returns the paths that one argument names.
 pub(crate) async fn expand_one(context: &Context, path: &FsPath) -> Result<Vec<FsPath>, Failure> {
-    if path.names().all(|name| pattern_of(name).is_none()) || context.find_or_nothing(path).await?.is_some() {
+    if path.names().all(|name| pattern_of(name).is_none()) {
         return Ok(vec![path.clone()]);
     }
+    match context.find_or_nothing(path).await {
+        Ok(Some(_)) => return Ok(vec![path.clone()]),
+        // Taken literally, `/teams/*` lies outside a grant on `/teams/a`.
+        Err(failure) if !is_denial(&failure) => return Err(failure),
+        Ok(None) | Err(_) => {}
+    }
+    // As in a shell, a pattern does not match what the user may not see. A denial is reported only if nothing matches.
+    let mut denial = None;
     let mut found = vec![FsPath::root()];
     for (depth, name) in path.names().enumerate() {
         let is_last = depth + 1 == path.names().count();
         let mut next = Vec::new();
         for directory in &found {
-            if let Some(pattern) = pattern_of(name) {
-                children(context, directory, &pattern, is_last, &mut next).await?;
+            let searched = if let Some(pattern) = pattern_of(name) {
+                children(context, directory, &pattern, is_last, &mut next).await
             } else {
                 let path = directory.join(name).map_err(gabion_client::Error::from)?;
-                if context.find_or_nothing(&path).await?.is_some() {
-                    next.push(path);
-                }
+                let entry = context.find_or_nothing(&path).await;
+                entry.map(|entry| next.extend(entry.map(|_| path)))
+            };
+            match searched {
+                Err(failure) if is_denial(&failure) => denial = denial.or(Some(failure)),
+                searched => searched?,
             }
         }
         found = next;
     }
     if found.is_empty() {
-        return Err(Failure::code(
-            ErrorCode::NotFound,
-            format!("no path matches {path}"),
-            "use `gabion list` to see which paths exist",
-        ));
+        return Err(denial.unwrap_or_else(|| {
+            Failure::code(
+                ErrorCode::NotFound,
+                format!("no path matches {path}"),
+                "use `gabion list` to see which paths exist",
+            )
+        }));
     }
     Ok(found)
+}
+
+fn is_denial(failure: &Failure) -> bool {
+    failure.name() == ErrorCode::WrongRole.name()
 }
 
 /// Adds the entries of a directory that match: all of them at the end of a path, only directories before it. As in a

@@ -18,7 +18,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Modify files", &["touch", "truncate", "chmod", "chown", "xattr"]),
     ("Protect and recover", &["snapshot", "trash", "setrep"]),
     ("Verify", &["check", "checksum", "chunks"]),
-    ("Manage the cluster and its space", &["du", "df", "quota", "admin"]),
+    (
+        "Manage the cluster and its space",
+        &["du", "df", "quota", "whoami", "admin"],
+    ),
 ];
 /// The heading of the commands that no group names.
 const OTHERS: &str = "Other";

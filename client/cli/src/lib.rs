@@ -43,6 +43,7 @@ pub mod tree;
 mod tree_size;
 mod upload;
 mod usage;
+mod whoami;
 mod xattr;
 
 use std::process::ExitCode;
@@ -174,6 +175,7 @@ async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failur
         Verb::Cat(cat) => Box::pin(content::cat(&context, cat)),
         Verb::Checksum(checksum) => Box::pin(content::checksum(&context, checksum)),
         Verb::Chunks(chunks) => Box::pin(content::chunks(&context, chunks)),
+        Verb::Whoami(whoami) => Box::pin(whoami::run(&context, whoami)),
         Verb::Mount(_) | Verb::Umount(_) | Verb::Serve(_) => unreachable!("another program has taken over"),
         Verb::Admin(admin) => admin::run(&context, admin),
         Verb::Completions { .. } => unreachable!("it needs no cluster"),

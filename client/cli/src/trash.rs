@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gabion_client::Removed;
 use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, text};
+use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
 use gabion_protocol::process::wall_ms;
@@ -24,7 +25,8 @@ struct Listing<'a> {
     /// How long entries that are removed at this moment can be restored; 0 if not at all.
     keep_ms: u64,
     total_entries: u64,
-    total_files: u64,
+    /// `null` for a key that sees only a part of the trash, because entries do not count their files.
+    total_files: Option<u64>,
     total_bytes: u64,
 }
 
@@ -70,7 +72,9 @@ fn left(page: &TrashPage, entry: &TrashEntry) -> Duration {
 }
 
 pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failure> {
-    let page = context.client.trash_all().await?;
+    let (page, own) = tokio::try_join!(context.client.trash_all(), context.client.rights())?;
+    // The totals of the page are those of the whole cluster.
+    let totals = own.rights.allows(Right::Read, &FsPath::root()).then_some(page.totals);
     let now_ms = wall_ms();
     let records = page.entries.iter();
     let records: Vec<_> = records
@@ -79,9 +83,9 @@ pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failu
     let listing = Listing {
         entries: &records,
         keep_ms: page.keep_ms,
-        total_entries: page.totals.entries,
-        total_files: page.totals.files,
-        total_bytes: page.totals.bytes,
+        total_entries: totals.map_or(records.len() as u64, |totals| totals.entries),
+        total_files: totals.map(|totals| totals.files),
+        total_bytes: totals.map_or_else(|| records.iter().map(|one| one.bytes).sum(), |totals| totals.bytes),
     };
     print(list.printing.output, &listing, &records, || table(&page, &list, now_ms))?;
     if page.keep_ms == 0 {

@@ -1,6 +1,7 @@
 //! `gabion admin`: commands about the cluster itself, a file for each noun. Lasting changes print a plan first, and are
 //! made with `--apply`.
 
+mod audit;
 mod backup;
 mod balance;
 mod chunk;
@@ -9,6 +10,7 @@ mod disk;
 mod events;
 pub(crate) mod health;
 mod inventory;
+mod key;
 mod lookup;
 mod monitoring;
 mod raft;
@@ -74,6 +76,8 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Restore(Restore::Status(status)) => Box::pin(restore::status(context, status)),
         Admin::Restore(Restore::Finish(finish)) => Box::pin(restore::finish(context, finish)),
         Admin::Config(command) => Box::pin(config::run(context, command)),
+        Admin::Key(command) => Box::pin(key::run(context, command)),
+        Admin::Audit(args) => Box::pin(audit::run(context, args)),
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {

@@ -236,7 +236,11 @@ struct Asked {
 /// Asks for all that is shown, except for the `overview` if the caller has one.
 async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Asked, gabion_client::Error> {
     let operator = &context.operator;
-    let (status, copying) = tokio::try_join!(operator.status(), operator.replicas_in_progress())?;
+    let (status, copying) = match tokio::join!(operator.status(), operator.replicas_in_progress()) {
+        // A confined key may read the status, but not the repairs.
+        (status, Err(error)) if error.code() == ErrorCode::WrongRole => (status?, 0),
+        (status, copying) => (status?, copying?),
+    };
     // Masters of an older release do not know this query.
     let merges = operator.compaction_status().await.unwrap_or_default();
     // For operators only; other users see the rest.

@@ -5,7 +5,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 
 use super::common::{Printing, PrintingSizes, remote_path};
-use super::{Chunk, Disk, Server, balance, config, health, inventory, monitoring, recovery, salvage, upgrade};
+use super::{Chunk, Disk, Server, access, balance, config, health, inventory, monitoring, recovery, salvage, upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
@@ -65,6 +65,11 @@ Examples:
     /// Show the masters' settings, and change them at runtime
     #[command(subcommand)]
     Config(config::Config),
+    /// List keys, grant them directories, and revoke them
+    #[command(subcommand)]
+    Key(access::Key),
+    /// Show who removed, replaced or renamed which files
+    Audit(access::Audit),
 }
 
 impl Admin {

@@ -1,0 +1,224 @@
+//! `gabion admin audit`: who removed, replaced or renamed what.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::time::{Duration, Instant};
+
+use gabion_client::terminal::{Failure, Format, Output, text};
+use gabion_protocol::FsPath;
+use gabion_protocol::config::Span;
+use gabion_protocol::keys::Role;
+use gabion_protocol::messages::master::{AuditAction, AuditGap, AuditQuery, AuditRecord};
+use gabion_protocol::output::note;
+use serde::Serialize;
+
+use crate::args::access::Audit;
+use crate::context::Context;
+
+/// Time between two requests for new records.
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Default, Serialize)]
+struct Listing {
+    records: Vec<Record>,
+    gaps: Vec<GapRecord>,
+}
+
+#[derive(Serialize)]
+struct Record {
+    number: u64,
+    time: String,
+    key: String,
+    role: Role,
+    /// The user that the holder of the key claimed to act for.
+    claimed_user: Option<String>,
+    action: AuditAction,
+    path: FsPath,
+    to: Option<FsPath>,
+    files: u64,
+    directories: u64,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
+struct GapRecord {
+    key: String,
+    role: Role,
+    /// The time of the newest record that was dropped.
+    until: String,
+}
+
+impl From<AuditRecord> for Record {
+    fn from(AuditRecord { number, key, entry }: AuditRecord) -> Self {
+        Self {
+            number,
+            time: text::rfc3339(entry.time_ms),
+            key: key.id,
+            role: key.role,
+            claimed_user: entry.user,
+            action: entry.action,
+            path: entry.path,
+            to: entry.to,
+            files: entry.files,
+            directories: entry.directories,
+            bytes: entry.bytes,
+        }
+    }
+}
+
+impl From<AuditGap> for GapRecord {
+    fn from(gap: AuditGap) -> Self {
+        Self {
+            key: gap.key.id,
+            role: gap.key.role,
+            until: text::rfc3339(gap.until_ms),
+        }
+    }
+}
+
+pub(super) async fn run(context: &Context, arguments: Audit) -> Result<(), Failure> {
+    if arguments.follow && arguments.printing.output == Format::Json {
+        return Err(Failure::usage(
+            "--follow cannot be used with -o json, because the output never ends",
+            "use -o jsonl, which prints one record per line",
+        ));
+    }
+    context.until_stopped(list(context, &arguments)).await
+}
+
+async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
+    let (mut output, format) = (Output::stdout(), arguments.printing.output);
+    let (began, mut after) = (Instant::now(), 0);
+    let (mut listing, mut incomplete) = (Listing::default(), BTreeSet::new());
+    loop {
+        // The age grows with the time that has passed, so that an outage does not make records too old to be shown.
+        let age = arguments.since.map(|since| since.0.saturating_add(began.elapsed()));
+        let query = AuditQuery {
+            after,
+            age_ms: age.map(|age| Span(age).millis()),
+            path: arguments.path.clone(),
+            key: arguments.key.clone(),
+        };
+        match context.operator.audit(query).await {
+            Ok(page) => {
+                for gap in page.gaps.into_iter().filter(|gap| incomplete.insert(gap.key.clone())) {
+                    // Even with --quiet: a missing record must not be taken as proof that nothing happened.
+                    note(warning(&gap));
+                    listing.gaps.push(gap.into());
+                }
+                for record in page.records {
+                    match format {
+                        Format::Table => output.line(&line(&record, arguments.printing.bytes))?,
+                        Format::Jsonl => output.object(format, &Record::from(record))?,
+                        Format::Json => listing.records.push(record.into()),
+                    }
+                }
+                after = page.last;
+                if page.more {
+                    continue;
+                }
+            }
+            Err(error) if arguments.follow && error.is_retryable() => note(error.report()),
+            Err(error) => return Err(error.into()),
+        }
+        if format == Format::Json {
+            output.object(format, &listing)?;
+        }
+        output.flush()?;
+        if !arguments.follow {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn warning(gap: &AuditGap) -> String {
+    let (key, until) = (&gap.key, text::table_time(gap.until_ms));
+    let line =
+        format!("warning: the trail of {key} is incomplete, because its records up to {until} have been dropped");
+    text::printable(&line).into_owned()
+}
+
+/// Formats a record in columns of fixed widths, because later ones are not known yet. What the masters have verified comes first.
+fn line(AuditRecord { key, entry, .. }: &AuditRecord, exact: bool) -> String {
+    let (time, key, action) = (text::table_time(entry.time_ms), key.to_string(), name(entry.action));
+    let mut line = format!("{time}  {key:<20}  {action:<15}  {}", one_word(entry.path.as_str()));
+    // Writing to a string does not fail.
+    if let Some(to) = &entry.to {
+        let _ = write!(line, " -> {}", one_word(to.as_str()));
+    }
+    let (files, bytes) = (
+        text::count(entry.files, "file"),
+        text::size_or_bytes(entry.bytes, exact),
+    );
+    let _ = match entry.directories {
+        0 => write!(line, "  ({files}, {bytes})"),
+        count => write!(line, "  ({files}, {}, {bytes})", text::count(count, "directory")),
+    };
+    if let Some(user) = &entry.user {
+        let _ = write!(line, "  claimed user: {user:?}");
+    }
+    text::printable(&line).into_owned()
+}
+
+/// Quotes a path that contains white space, so that it cannot imitate the rest of a line.
+fn one_word(path: &str) -> Cow<'_, str> {
+    match path.contains(char::is_whitespace) {
+        true => format!("{path:?}").into(),
+        false => path.into(),
+    }
+}
+
+fn name(action: AuditAction) -> &'static str {
+    match action {
+        AuditAction::Remove => "remove",
+        AuditAction::Trash => "trash",
+        AuditAction::Replace => "replace",
+        AuditAction::Rename => "rename",
+        AuditAction::Restore => "restore",
+        AuditAction::EmptyTrash => "empty-trash",
+        AuditAction::RemoveSnapshot => "remove-snapshot",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::keys::Identity;
+    use gabion_protocol::messages::master::AuditEntry;
+
+    use super::*;
+
+    #[test]
+    fn paths_and_users_stay_text_and_the_formats_are_pinned() {
+        let key = Identity {
+            role: Role::Client,
+            id: "ann".to_owned(),
+        };
+        let record = AuditRecord {
+            number: 7,
+            key: key.clone(),
+            entry: AuditEntry {
+                time_ms: 1000,
+                user: Some("x\"\n\u{202e}".to_owned()),
+                action: AuditAction::Rename,
+                path: FsPath::parse("/a -> /b").unwrap(),
+                to: FsPath::parse("/c\u{1b}[2J").ok(),
+                files: 1,
+                directories: 2,
+                bytes: 2048,
+            },
+        };
+        let expected = r#"1970-01-01 00:00:01  client ann            rename           "/a -> /b" -> /c\u{1b}[2J  (1 file, 2 directories, 2.0 KiB)  claimed user: "x\"\n\u{202e}""#;
+        assert_eq!(line(&record, false), expected);
+        let gap = AuditGap { key, until_ms: 0 };
+        assert!(warning(&gap).contains("client ann is incomplete, because its records up to 1970-01-01 00:00:00"));
+        let mut listing = Listing {
+            records: vec![record.into()],
+            gaps: vec![gap.into()],
+        };
+        listing.records[0].claimed_user = Some("x".to_owned());
+        let expected = r#"{"records":[{"number":7,"time":"1970-01-01T00:00:01Z","key":"ann","role":"client","claimed_user":"x","action":"rename","path":"/a -> /b","to":"/c\u001b[2J","files":1,"directories":2,"bytes":2048}],"gaps":[{"key":"ann","role":"client","until":"1970-01-01T00:00:00Z"}]}"#;
+        assert_eq!(serde_json::to_string(&listing).unwrap(), expected);
+    }
+}

@@ -1,0 +1,48 @@
+//! `gabion whoami`: shows a key its own name and rights.
+
+use gabion_client::terminal::{Failure, text};
+use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::keys::Role;
+use serde::Serialize;
+
+use crate::args::access::Whoami;
+use crate::context::Context;
+use crate::print::print_record;
+
+#[derive(Serialize)]
+struct Record<'a> {
+    name: &'a str,
+    role: Role,
+    /// The number of the root key that the key was issued from.
+    root: u32,
+    grants: &'a [DirectoryGrant],
+    /// Whether the grants are the cluster's default, because the key has never been granted a directory.
+    default: bool,
+}
+
+pub(crate) async fn run(context: &Context, arguments: Whoami) -> Result<(), Failure> {
+    let own = context.client.rights().await?;
+    let (name, root) = own.identity.name_and_root();
+    let record = Record {
+        name,
+        role: own.identity.role,
+        root,
+        grants: &own.rights.grants,
+        default: own.is_default,
+    };
+    print_record(arguments.printing.output, &record, &|output| {
+        output.line(&format!("key     {}", text::printable(name)))?;
+        output.line(&format!("role    {}", record.role))?;
+        for grant in record.grants {
+            let (right, path) = (grant.right.to_string(), text::printable(grant.path.as_str()));
+            output.line(&format!("{right:<6}  {path}"))?;
+        }
+        Ok(())
+    })?;
+    if record.grants.is_empty() {
+        context.say("this key has no access; an operator can grant it a directory with `gabion admin key grant`");
+    } else if record.default {
+        context.say("this key has never been granted a directory, so the cluster's default applies");
+    }
+    Ok(())
+}
