@@ -86,6 +86,14 @@ impl Owners {
         (uid, gid)
     }
 
+    /// Returns how the audit trail names the user `uid`. The number is included, because names differ between machines.
+    pub(crate) fn describe(&self, uid: u32) -> String {
+        match self.names.users.name(uid) {
+            name if name == uid.to_string() => format!("uid {uid}"),
+            name => format!("{name} (uid {uid})"),
+        }
+    }
+
     /// Returns the change that sets the given ones of user and group.
     pub(crate) fn change(&self, uid: Option<u32>, gid: Option<u32>) -> AttributeChange {
         AttributeChange::Owner {

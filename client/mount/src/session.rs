@@ -18,7 +18,7 @@ use fuser::{
 };
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use gabion_client::EntryKind;
+use gabion_client::{EntryKind, on_behalf_of};
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::mounts::SOURCE_PREFIX;
 use nix::fcntl::OFlag;
@@ -123,6 +123,18 @@ impl Requests {
         work: impl Future<Output = errors::Result<T>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T>> {
         killable(request, waiting::limited(self.fs.context.wait, work.boxed()).boxed()).boxed()
+    }
+
+    /// Does what [`Self::serve`] does, and names the program's user in the audit trail.
+    fn serve_for_user<'a>(
+        &self,
+        request: &'a Request,
+        work: impl Future<Output = errors::Result<()>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<()>> {
+        match request.uid() {
+            Some(uid) => self.serve(request, on_behalf_of(&self.fs.context.owners.describe(uid), work)),
+            None => self.serve(request, work),
+        }
     }
 
     fn handle(&self, handle: FileHandle) -> Result<Arc<Handle>> {
@@ -339,12 +351,12 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve(request, self.fs.remove(Node(parent.0), text(name)?, false))
+        self.serve_for_user(request, self.fs.remove(Node(parent.0), text(name)?, false))
             .await
     }
 
     async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve(request, self.fs.remove(Node(parent.0), text(name)?, true))
+        self.serve_for_user(request, self.fs.remove(Node(parent.0), text(name)?, true))
             .await
     }
 
@@ -362,7 +374,8 @@ impl AsyncFilesystem for Requests {
             return Err(Errno::EINVAL);
         }
         let (from, to) = ((Node(parent.0), text(name)?), (Node(new_parent.0), text(new_name)?));
-        self.serve(request, self.fs.rename(from, to, flags.is_empty())).await
+        self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty()))
+            .await
     }
 
     async fn open(

@@ -93,9 +93,10 @@ async fn left_under_quotas(client: &Client, directory: Ino) -> Result<u64, Error
 }
 
 async fn left_on_disks(client: &Client, replicas: u8) -> Result<u64, Error> {
-    let servers = client.operator().servers().await?.1;
-    let serving = servers.iter().filter(|server| server.info.health != Health::Lost);
-    let free: Vec<_> = serving.map(|server| server.info.load.bytes_free).collect();
+    // Unlike the list of chunkservers, the status is open to confined keys.
+    let servers = client.operator().status().await?.servers;
+    let serving = servers.iter().filter(|server| server.health != Health::Lost);
+    let free: Vec<_> = serving.map(|server| server.load.bytes_free).collect();
     Ok(storable(&free, replicas))
 }
 

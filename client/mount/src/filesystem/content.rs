@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use gabion_client::AttributeUpdate;
+use gabion_client::{AttributeUpdate, Right};
 use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
@@ -61,22 +61,36 @@ impl Filesystem {
         Ok(handle)
     }
 
-    /// Returns a handle of `node`, after one query.
+    /// Returns a handle of `node`, after one round trip. Fails with `EACCES` if it is for writing and the key may not write,
+    /// because a buffered write would be denied only at `close`.
     pub(super) async fn handle(&self, node: Node, flags: OFlag) -> Result<Handle> {
         let mut place = self.context.nodes.place(node)?;
-        if flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC) {
+        let will_write = flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC);
+        if will_write {
             place = place.writable()?;
         }
         let _not_removed = self.removal(node).read().await;
         let open = self.files.get(node);
         let asked = Instant::now();
-        let (reader, found) = if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-            let found = self.context.stat(&place, stat_filter()).await;
-            (None, found.map_err(by_inode)?)
-        } else {
-            let (reader, found) = self.context.open(&place).await.map_err(by_inode)?;
-            (Some(reader), found)
+        let finding = async {
+            if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
+                return Ok((None, self.context.stat(&place, stat_filter()).await?));
+            }
+            let (reader, found) = self.context.open(&place).await?;
+            Ok((Some(reader), found))
         };
+        let checking = async {
+            if !will_write {
+                return Ok(());
+            }
+            let client = &self.context.client;
+            match client.check_right(place.base, &place.path, Right::Write).await {
+                // The file may be kept open without a name. The other query tells whether it still exists.
+                Err(error) if error.is_not_found() => Ok(()),
+                checked => checked,
+            }
+        };
+        let ((reader, found), ()) = tokio::try_join!(finding, checking).map_err(by_inode)?;
         if found.parent.is_none() && !place.is_in_snapshot() && !open.as_ref().is_some_and(|file| file.is_kept()) {
             // Another client has removed it, and its name may lead to another file.
             return Err(Errno::ESTALE);
