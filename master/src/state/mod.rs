@@ -175,6 +175,10 @@ fn once(
     request: &ClientRequest,
 ) -> Result<Reply, RowsError> {
     let key = sender.map(|sender| &sender.key);
+    // Without a sender the session's owner cannot be checked, so not even a stored reply is returned.
+    if key.is_none() && access::keys::policy(batch)?.is_some() {
+        return Ok(Reply(Err(Refusal::SenderUnknown)));
+    }
     let session = match sessions::admit(batch, world, key, request)? {
         sessions::Admission::New(session) => session,
         sessions::Admission::Ran(reply) => return Ok(reply),
@@ -187,7 +191,6 @@ fn once(
             Standing::Confined(rights) => Some(rights),
             Standing::Revoked => return Ok(Reply(Err(Refusal::KeyRevoked { key: key.clone() }))),
         },
-        None if access::keys::policy(batch)?.is_some() => return Ok(Reply(Err(Refusal::SenderUnknown))),
         None => None,
     };
     let rows = &*batch;

@@ -20,7 +20,7 @@ use crate::state::tx::Tx;
 
 /// Bytes that a record counts for besides its paths and its user **[format]**.
 const RECORD_OVERHEAD: u64 = 48;
-/// Records that one command drops at most **[format]**. A full trail drops this many at once, because finding the oldest
+/// Records that are dropped at most for one new record **[format]**. A full trail drops this many at once, because finding the oldest
 /// record costs more than deleting it. They make room for the largest possible record.
 const DROP_BATCH: usize = 256;
 /// Records that one query examines at most.
@@ -67,7 +67,9 @@ pub(in crate::state) fn record(
         },
         &StoredAudit { at, entry },
     );
-    if trail.bytes > AUDIT_BYTES_MAX || trail.oldest_at.plus(AUDIT_KEEP_MS) <= at {
+    // A command that empties the trash writes up to a thousand records. Only its first one drops expired records.
+    let has_expired = trail.oldest_at.plus(AUDIT_KEEP_MS) <= at && !tx.changes().contains_key(&row.encode()[..]);
+    if trail.bytes > AUDIT_BYTES_MAX || has_expired {
         drop_oldest(tx, &mut trail)?;
     }
     tx.put(&row, &trail);

@@ -48,7 +48,7 @@ pub(in crate::state) fn apply(
     if !has_changed && policy == old_policy {
         return Ok(Outcome::Done);
     }
-    policy.version += 1;
+    policy.version = tx.moment().0;
     tx.put(&AccessPolicyKey, &policy);
     events::record(tx, event, &HealthChange::Nothing)
 }

@@ -17,6 +17,7 @@ use gabion_protocol::path::FsPath;
 
 use super::holes;
 use super::uploads::{self, Owner};
+use crate::state::access::keys;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::history::preserve;
 use crate::state::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
@@ -192,6 +193,17 @@ pub(in crate::state) fn end(tx: &mut Tx<'_>, upload: Ino) -> Result<(), RowsErro
     Ok(())
 }
 
+/// Returns whether the sender may read `version`, which the file at `path` had at the revision `moment`. A confined key could
+/// keep an upload open until it is granted another directory, and then copy what was deleted there before the grant. So if any
+/// key has been changed since that revision, the file must still be the same.
+fn may_read_past(tx: &Tx<'_>, path: &FsPath, moment: Revision, version: FileVersion) -> Result<bool, RowsError> {
+    if tx.rows().rights().is_none() || keys::policy(tx.rows())?.is_none_or(|policy| policy.version < moment.0) {
+        return Ok(true);
+    }
+    let live = if_allowed(source(tx.rows(), path, None))?;
+    Ok(live.is_some_and(|live| (live.ino, live.inode.generation) == (version.ino, version.generation)))
+}
+
 /// Appends a part of the file at `path` to an upload, from `offset` on.
 pub(in crate::state) fn add_part(
     tx: &mut Tx<'_>,
@@ -207,7 +219,7 @@ pub(in crate::state) fn add_part(
         ino: source.ino,
         generation: source.inode.generation,
     };
-    if version.is_some_and(|version| version != found) {
+    if version.is_some_and(|version| version != found) || !may_read_past(tx, path, moment, found)? {
         return Err(Refusal::SourceChanged { path: path.clone() }.into());
     }
     source.fits(&upload.content, path)?;

@@ -4,6 +4,7 @@
 //! [`upload_targets`] for directories that were renamed meanwhile). Missing directories above are created by the
 //! commit, so that an upload that is given up leaves nothing behind.
 
+use gabion_protocol::access::Right;
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, SessionId, UploadGeneration};
 use gabion_protocol::limits;
@@ -11,6 +12,8 @@ use gabion_protocol::messages::master::{Seal, SizeHint, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::upload_targets;
+use crate::state::access::inodes;
+use crate::state::access::paths::{self, Need};
 use crate::state::commands::reply::{GrantedChunk, Outcome, Refusal};
 use crate::state::key::{
     Body, Content, Extent, ExtentKey, Inode, InodeKey, KeyOnly, Parent, Settings, Upload, UploadLeaseKey,
@@ -70,7 +73,7 @@ impl Owner {
     }
 
     /// Returns the inode and its upload if the client owns it and `fits` accepts it, or else the refusal that says what
-    /// became of it.
+    /// became of it. To a confined key, the files and uploads of other teams are gone.
     fn claim_if(self, tx: &Tx<'_>, fits: fn(&Upload) -> bool) -> Result<(Inode, Upload), ApplyError> {
         let upload = self.upload;
         let gone = Refusal::UploadGone { upload };
@@ -78,7 +81,13 @@ impl Owner {
         match &inode.body {
             Body::Directory | Body::Link { .. } => Err(gone.into()),
             Body::File(_) if inode.parent.ino == Parent::NOWHERE => Err(gone.into()),
+            Body::File(_) if !inodes::allows(tx.rows(), upload, Right::Read)? => Err(gone.into()),
             Body::File(_) => Err(Refusal::UploadCommitted { upload }.into()),
+            Body::Upload(state)
+                if state.session != self.session && !paths::allows(tx.rows(), Need::READ, &state.path) =>
+            {
+                Err(gone.into())
+            }
             Body::Upload(state) if state.session != self.session || state.generation != self.generation => {
                 let generation = state.generation;
                 Err(Refusal::UploadFenced { upload, generation }.into())

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The cluster's access policy. The row exists once an operator has confined or revoked a key, or changed the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AccessPolicy {
-    /// Counts the changes to this row and to every [`KeyRestriction`], so that a master can cache them.
+    /// The revision of the last change to this row or to any [`KeyRestriction`], so that a master can cache them.
     pub version: u64,
     /// What client keys may do that have never been granted a directory.
     pub default: DefaultAccess,

@@ -11,7 +11,7 @@
 //! Invariants: what a directory holds and has reserved grows only up to its quota, and can only shrink if it is above
 //! that already; a reservation lives as long as its upload, and no longer than the upload's lease.
 
-use gabion_protocol::access::Reach;
+use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, SizeHint};
@@ -19,6 +19,7 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::{names, totals};
+use crate::state::access::inodes;
 use crate::state::access::paths::{self, Need};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{
@@ -225,7 +226,7 @@ pub(in crate::state) fn open(
     }
     let place = place(tx.rows(), &upload.path)?;
     let way = way_up(tx.rows(), place.directory)?.unwrap_or_default();
-    if bytes_left(tx.rows(), &way)?.is_none() {
+    if bytes_left(tx.rows(), &way)?.is_none() || !may_reserve(tx, place.directory)? {
         return Ok(());
     }
     let (replaced, entries) = match room {
@@ -273,6 +274,9 @@ fn fit(tx: &mut Tx<'_>, ino: Ino, upload: &Upload, is_granted: bool) -> Result<(
     let Some(old) = tx.get(&ReservationKey(ino))? else {
         return Ok(());
     };
+    if !may_reserve(tx, old.directory)? {
+        return release(tx, ino);
+    }
     let (wanted, least) = needs(&old, upload);
     let mut bytes = old.bytes;
     if bytes < wanted {
@@ -285,6 +289,12 @@ fn fit(tx: &mut Tx<'_>, ino: Ino, upload: &Upload, is_granted: bool) -> Result<(
     }
     let bytes = bytes.min(wanted).max(least);
     put(tx, ino, &old, Reservation { bytes, ..old })
+}
+
+/// Returns whether the sender may reserve space in `directory`. An upload can come to point at a directory that its key may not
+/// write, through a new symlink, a rename or a withdrawn grant. It must not use up the quota there.
+fn may_reserve(tx: &Tx<'_>, directory: Ino) -> Result<bool, RowsError> {
+    inodes::allows(tx.rows(), directory, Right::Write)
 }
 
 /// Stores a reservation, and changes the totals of the directories above by the difference.
