@@ -17,6 +17,9 @@ use crate::timer::every;
 
 /// How often a master looks for new revocations.
 const REFRESH_PERIOD: Duration = Duration::from_millis(500);
+/// How long a connection with a revoked key stays open. Its requests are refused meanwhile, which tells the peer the reason: a
+/// connection that was simply closed would be dialled again until the peer timed out.
+const NOTICE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Returns the error for a peer whose key is revoked.
 pub(super) fn revoked(identity: &Identity) -> WireError {
@@ -75,10 +78,11 @@ impl Master {
         }
     }
 
-    /// Waits until this master learns that the key of `identity` is revoked.
+    /// Waits until this master has known for [`NOTICE_PERIOD`] that the key of `identity` is revoked.
     pub(in crate::server) async fn wait_until_revoked(&self, identity: &Identity) {
         let (holder, mut revoked) = (identity.holder(), self.memory.keys.revoked.subscribe());
         // The sender lives as long as this master.
         let _ = revoked.wait_for(|revoked| revoked.holders.contains(&holder)).await;
+        tokio::time::sleep(NOTICE_PERIOD).await;
     }
 }
