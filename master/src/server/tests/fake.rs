@@ -270,7 +270,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    async fn begin(mut peer: Peer) -> Self {
+    pub(super) async fn begin(mut peer: Peer) -> Self {
         let Response::Session { now, .. } = peer.ask(&Request::OpenSession).await.unwrap() else {
             panic!("no session");
         };

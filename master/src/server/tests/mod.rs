@@ -1,5 +1,6 @@
 //! A whole master, or three, in one process, spoken to over TCP.
 
+mod access;
 mod balance;
 mod batches;
 mod cluster;

@@ -11,7 +11,7 @@ use super::merges::stat;
 use super::repair::store;
 
 /// A chunk of the client's, with room for records of 10 bytes.
-async fn shared(client: &mut Client, records: u64) -> SharedChunk {
+pub(super) async fn shared(client: &mut Client, records: u64) -> SharedChunk {
     let open = Op::OpenChunkPool {
         replicas: Some(2),
         placements: PlacementRequest {
@@ -46,7 +46,7 @@ async fn shared(client: &mut Client, records: u64) -> SharedChunk {
 }
 
 /// A writer's order for its next record.
-fn order(client: &mut Client, file: Ino) -> AppendCommand {
+pub(super) fn order(client: &mut Client, file: Ino) -> AppendCommand {
     let Request::Command {
         request,
         answered_below,

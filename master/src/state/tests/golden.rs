@@ -17,6 +17,7 @@ use crate::state::check::row_decodes;
 use crate::state::key::{Upload, *};
 use crate::state::replication::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
+mod access;
 mod balance;
 mod edits;
 mod events;
@@ -965,6 +966,7 @@ fn bytes_are_frozen() {
         salvage::all,
         recovery::all,
         settings::all,
+        access::all,
     ] {
         part(&mut golden);
     }
@@ -982,7 +984,12 @@ fn bytes_are_frozen() {
 
 #[test]
 fn refusals_are_numbered_in_order_and_say_what_to_do() {
-    for (number, refusal) in refusals().into_iter().chain(edits::refusals()).enumerate() {
+    let mut all = refusals();
+    all.extend(edits::refusals());
+    all.push(Refusal::NotSalvageable { chunk: CHUNK });
+    all.extend(access::refusals());
+    assert_eq!(all.len(), super::access::variants::<Refusal>());
+    for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(
             gabion_protocol::messages::encode(&refusal)[0] as usize,
             number,
@@ -997,7 +1004,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
 
 proptest! {
     #[test]
-    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=50) {
+    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=51) {
         let mut framed = vec![1];
         framed.extend(&bytes);
         for bytes in [&bytes, &framed] {

@@ -10,6 +10,7 @@ use super::check::check;
 use super::rows::{Batch, MemoryRows};
 use super::*;
 
+pub(crate) mod access;
 mod attributes;
 mod balance;
 mod changes;
