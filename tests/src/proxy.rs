@@ -67,6 +67,7 @@ impl Asked {
                 text: format!("{op:?}"),
                 requests: vec![request],
             }),
+            Request::CommandFor { command, .. } => Self::of((*command).into()),
             Request::Append(carried) => Some(Self {
                 kind: CARRIED.to_owned(),
                 text: format!("{carried:?}"),

@@ -18,6 +18,7 @@ mod releases;
 mod replication;
 mod s3;
 mod s3_clients;
+mod security;
 mod transfers;
 
 use std::path::PathBuf;

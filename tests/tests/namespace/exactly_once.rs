@@ -11,7 +11,7 @@ use gabion_tests::load::{connect, get, put};
 use gabion_tests::proxy::{CARRIED, Loss, Proxies};
 use gabion_tests::{DEADLINE, Detect, scaled, until};
 
-fn with_proxies(plan: Plan) -> (Cluster, Proxies) {
+pub(crate) fn with_proxies(plan: Plan) -> (Cluster, Proxies) {
     let mut cluster = plan.prepare();
     let proxies = Proxies::default();
     for (number, master) in cluster.masters().iter().enumerate() {

@@ -1,0 +1,91 @@
+//! A mount with a confined or revoked key reports denials at once, and loses no write.
+
+use gabion_tests::mount::{Mount, is_possible};
+use gabion_tests::{Cluster, DEADLINE, until};
+
+use super::{User, operate, start, trail, two_teams};
+
+pub(super) fn mount(cluster: &Cluster, user: &User, arguments: &[&str]) -> Mount {
+    let key = ["--key-file", user.0.key_file.to_str().unwrap()];
+    Mount::start(cluster, &[&key, arguments].concat())
+}
+
+/// Works in a mount of `/` with the key of Ann from [`two_teams`].
+pub(super) fn everyday_work(mount: &Mount) {
+    mount.run(
+        r#"
+        [[ $(ls) == $'shared\nteams' && $(ls teams) == a && $(cat shared/notes) == text ]]
+        (( $(stat -f -c %b .) > 0 ))
+        fails 'Permission denied' cat teams/b/secret
+        fails 'Permission denied' touch shared/new
+        fails 'Permission denied' rm shared/notes
+        fails 'Permission denied' mkdir teams/c
+        mkdir teams/a/m; cd teams/a/m
+        head -c 3000000 /dev/urandom > $L/large; cp $L/large one; cmp $L/large one
+        echo a > two; echo b >> two; mv two one; [[ $(cat one) == $'a\nb' ]]
+        exec 3<> kept; rm kept; cat $L/large >&3; cmp $L/large /dev/fd/3; echo more >> /dev/fd/3; exec 3>&-
+        rm one"#,
+    );
+}
+
+#[test]
+fn a_confined_key_can_mount_the_root_and_its_own_directory() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    let root = mount(&cluster, &ann, &[]);
+    everyday_work(&root);
+    let mut program = root.program();
+    for flags in ["O_WRONLY", "O_RDWR", "O_WRONLY | O_APPEND", "O_RDONLY | O_TRUNC"] {
+        program.fails(&format!("open('shared/notes', {flags})"), "EACCES");
+    }
+    program.fails("truncate('shared/notes', 0)", "EACCES");
+    assert_eq!(cluster.stat("/shared/notes").unwrap().length, 4);
+
+    let user = "for root (uid 0)";
+    let expected = [
+        format!("ann replace /teams/a/m/one {user}"),
+        format!("ann rename /teams/a/m/two /teams/a/m/one {user}"),
+        format!("ann remove /teams/a/m/one {user}"),
+    ];
+    assert_eq!(trail(&cluster, "--path /teams/a/m/one"), expected);
+
+    operate(&cluster, "quota set /teams/a --bytes 4MiB");
+    let own = mount(&cluster, &ann, &["/teams/a"]);
+    own.run("[[ $(stat -f -c %b .) == 1024 ]]; echo text > f; [[ $(cat f) == text ]]");
+}
+
+#[test]
+fn an_open_file_fails_once_it_leaves_the_grant_or_the_key_is_revoked() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    // With this timeout, a mount that retried a denial would exceed every deadline.
+    let mount = mount(&cluster, &ann, &["--wait", "1h", "/teams/a"]);
+    let mut program = mount.program();
+    for name in ["moved", "denied", "revoked"] {
+        program.run(&format!(
+            "{name} = open('{name}', O_CREAT | O_RDWR); write({name}, b'old'); fsync({name})"
+        ));
+    }
+    operate(&cluster, "mv /teams/a/moved /teams/b/moved");
+    program.fails("write(moved, b'new'); fsync(moved)", "ESTALE");
+    operate(&cluster, "admin key grant ann /teams/a --read --apply");
+    program.fails("write(denied, b'new'); fsync(denied)", "EACCES");
+    operate(&cluster, "admin key grant ann /teams/a --write --apply");
+
+    operate(&cluster, "admin key revoke ann --role client --apply");
+    // The mount cannot know the outcome of a request that is in flight while its connection is closed.
+    until("the mount has noticed", DEADLINE, || {
+        program.begin("open('revoked', O_RDONLY)");
+        program.finish().err().map(|errno| assert_eq!(errno, "EACCES"))
+    });
+    program.fails("write(revoked, b'new'); fsync(revoked)", "EACCES");
+    program.fails("mkdir('d')", "EACCES");
+    let stored = operate(&cluster, "cat /teams/b/moved /teams/a/denied /teams/a/revoked");
+    assert_eq!(stored.text(), "oldoldold");
+}
