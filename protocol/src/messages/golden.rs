@@ -9,6 +9,7 @@ use crate::path::FsPath;
 use crate::token::{Grant, Mode, Token};
 use proptest::prelude::*;
 
+mod access;
 mod addresses;
 mod balance;
 mod batches;
@@ -158,6 +159,7 @@ fn golden_messages() {
     all.extend(settings::settings());
     all.extend(addresses::addresses());
     all.extend(salvage::hints());
+    all.extend(access::access());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);
