@@ -390,7 +390,11 @@ fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_risen()
             address: old.address.clone(),
             rack: String::new(),
         };
-        let old_process = process_of(&old, LEVEL_KNOWN - 1);
+        // Another process than the one that answers probes could be refused as a duplicate first.
+        let old_process = PeerInfo {
+            incarnation: old.peer.dialer.incarnation,
+            ..process_of(&old, LEVEL_KNOWN - 1)
+        };
         for answer in [
             master.register(&old_process, registration).await,
             master.heartbeat(&old_process, old.beat.clone()).await,
