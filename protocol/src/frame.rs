@@ -52,6 +52,12 @@ kinds! {
     Welcome = 4,
     /// A frame without a message, which shows that the connection is alive.
     KeepAlive = 5,
+    /// The acceptor's answer to a plain hello, without a message: begin again with TLS, on this socket.
+    StartTls = 6,
+    /// A frame without a message, with which the acceptor asks the dialer to replace a plain connection.
+    Retire = 7,
+    /// A master's [`crate::tls::TlsSetting`]. It counts only on an encrypted connection.
+    TlsSetting = 8,
     /// A request to a master: [`crate::messages::master::Request`].
     MasterRequest = 16,
     /// The answer to a [`Self::MasterRequest`].

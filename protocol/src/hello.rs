@@ -10,7 +10,8 @@
 //! Both peers prove that they hold the same key: the dialer's own key (masters derive it from the root key), or,
 //! towards a chunkserver, the key that belongs to the ticket. The MACs cover both nonces, so a recorded handshake
 //! proves nothing on another connection. They also cover the whole exchange, so an attacker on the path cannot make the
-//! peers choose an older version.
+//! peers choose an older version, or make one look too old for TLS. On an encrypted connection they also cover a value
+//! that is exported from TLS, so a relay that decrypts the traffic cannot pass them on.
 
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,9 @@ pub const LEVEL_ADDRESSES: u32 = 3;
 
 /// The first feature level at which hints are stored beside chunks.
 pub const LEVEL_HINTS: u32 = 3;
+
+/// The first feature level at which connections can use TLS.
+pub const LEVEL_TLS: u32 = 3;
 
 /// The feature level from which on chunkservers take several small chunks in one request, and masters several commands.
 pub const LEVEL_BATCHES: u32 = 2;
@@ -142,6 +146,13 @@ impl Transcript {
         let (first, second) = (encode(hello), encode(&(version, acceptor)));
         let len = (first.len() as u64).to_be_bytes();
         Self(sha256(&[&len, &first, &second]))
+    }
+
+    /// Returns the transcript of the same messages on the TLS connection that has the channel binding `binding`.
+    #[must_use]
+    pub fn bound_to(&self, binding: &[u8; 32]) -> Self {
+        // No plain transcript has the same input, because that begins with a small length.
+        Self(sha256(&[b"gabion tls binding v1", binding, &self.0]))
     }
 
     /// Returns the MAC by which the holder of `key` proves its identity.
@@ -263,6 +274,11 @@ mod tests {
         let transcript = Transcript::new(&hello(), 1, &hello().from);
         let proof = transcript.prove(&Key::from_bytes([8; 32]), Purpose::ProofOfDialer);
         assert_eq!(crate::keys::hex(&proof), include_str!("golden/hello_proof.hex").trim());
+        let bound = Transcript([1; 32]).bound_to(&[2; 32]);
+        assert_eq!(
+            crate::keys::hex(&bound.0),
+            "fc18123a021f0c273eac4a62950bd055489947409dc38b529b52dc012b294aeb"
+        );
     }
 
     #[test]

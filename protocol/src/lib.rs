@@ -46,6 +46,7 @@ pub mod net;
 pub mod path;
 pub mod text;
 mod timeline;
+pub mod tls;
 pub mod token;
 
 pub use error::{Action, ErrorCode, WireError};

@@ -1,26 +1,31 @@
 //! A connection after its handshake: calls with one answer, and streams of many frames.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::link::Link;
 use super::reader::FrameReader;
+use super::tls::{ReadHalf, TlsPolicy, Verdict};
 use super::writer::{self, Outgoing};
 use crate::error::{ErrorCode, WireError};
 use crate::frame::{Frame, FrameLimits, Kind};
 use crate::hello::PeerInfo;
 use crate::limits::{SEND_QUEUE_FRAMES, STREAMS_PER_CONNECTION_MAX};
-use crate::messages::{Answer, decode, encode_for};
+use crate::messages::{Answer, decode, encode, encode_for};
+use crate::tls::TlsSetting;
+
+/// How long a retired plain connection may complete its work. No request to a master takes longer.
+const RETIREMENT: Duration = Duration::from_secs(30);
 
 /// The peer at the other end, whose identity the handshake has proved.
 #[derive(Debug, Clone)]
@@ -31,6 +36,8 @@ pub struct Peer {
     pub version: u16,
     /// The peer's address, for messages.
     pub address: String,
+    /// Whether the connection uses TLS.
+    pub is_encrypted: bool,
 }
 
 impl std::fmt::Display for Peer {
@@ -55,6 +62,8 @@ struct Shared {
     slots: Mutex<Option<HashMap<u64, Slot>>>,
     next_stream: AtomicU64,
     closed: CancellationToken,
+    /// Cancelled when the connection should get no new requests, at the latest when it is closed.
+    retired: CancellationToken,
 }
 
 /// A connection to a peer; clones share it. It ends when [`Connection::close`] is called, when the peer closes it, or
@@ -77,15 +86,23 @@ pub(super) enum Side {
     Acceptor,
 }
 
+/// The place of this process on a connection.
+#[derive(Debug, Clone)]
+pub(super) struct Setup {
+    pub(super) side: Side,
+    pub(super) policy: TlsPolicy,
+    /// Whether this process is a master, and so tells its peer the TLS mode.
+    pub(super) is_master: bool,
+    /// Whether the peer is a master, and so may tell this process the TLS mode.
+    pub(super) is_peer_master: bool,
+}
+
 impl Connection {
     /// Starts the two tasks of a connection. They put the frames of streams that the peer opens into `incoming`.
-    pub(super) fn start(
-        peer: Peer,
-        side: Side,
-        reader: FrameReader<OwnedReadHalf>,
-        write_half: OwnedWriteHalf,
-        incoming: Option<mpsc::Sender<Frame>>,
-    ) -> Self {
+    pub(super) fn start(peer: Peer, setup: Setup, link: Link, incoming: Option<mpsc::Sender<Frame>>) -> Self {
+        let (side, reader, write_half) = (setup.side, link.reader, link.writer);
+        // Anybody on the path could forge a setting on a plain connection.
+        let learner = (setup.is_peer_master && peer.is_encrypted).then(|| setup.policy.clone());
         let (queue, frames) = mpsc::channel(SEND_QUEUE_FRAMES);
         let closed = CancellationToken::new();
         let shared = Arc::new(Shared {
@@ -94,7 +111,9 @@ impl Connection {
             slots: Mutex::new(Some(HashMap::new())),
             next_stream: AtomicU64::new(if side == Side::Dialer { 1 } else { 2 }),
             closed: closed.clone(),
+            retired: closed.child_token(),
         });
+        let following = follow_policy(&shared, setup);
         let about = shared.peer.to_string();
         let stop = closed.clone();
         tokio::spawn(async move {
@@ -104,6 +123,7 @@ impl Connection {
             }
             stop.cancel();
         });
+        tokio::spawn(closed.clone().run_until_cancelled_owned(following));
         let weak = Arc::downgrade(&shared);
         let about = shared.peer.to_string();
         tokio::spawn(async move {
@@ -111,6 +131,7 @@ impl Connection {
                 shared: weak,
                 ours: if side == Side::Dialer { 1 } else { 0 },
                 incoming,
+                learner,
             };
             if let Some(Err(error)) = closed.run_until_cancelled(routes.read_all(reader)).await {
                 tracing::debug!(peer = %about, %error, "cannot read from the connection");
@@ -155,6 +176,18 @@ impl Connection {
     /// Waits until the connection has ended.
     pub async fn closed(&self) {
         self.0.closed.cancelled().await;
+    }
+
+    /// Returns whether new requests belong on a new connection, because this one has ended or does not fit the cluster's TLS
+    /// mode. Drop a retired connection instead of closing it, so that its calls and streams can complete.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.0.retired.is_cancelled()
+    }
+
+    /// Waits until the connection [is retired](Self::is_retired).
+    pub async fn retired(&self) {
+        self.0.retired.cancelled().await;
     }
 
     /// Sends `request`, waits for its answer, and returns the response with its payload.
@@ -311,6 +344,63 @@ impl Connection {
     }
 }
 
+/// Returns a frame about the connection itself.
+fn notice(kind: Kind, message: Vec<u8>) -> Outgoing {
+    Outgoing::Frame {
+        kind,
+        stream: 0,
+        message,
+        payload: Bytes::new(),
+    }
+}
+
+/// Returns the task that keeps a connection in line with the TLS mode. It does not keep the connection open.
+fn follow_policy(shared: &Arc<Shared>, setup: Setup) -> impl Future<Output = ()> + use<> {
+    let (is_encrypted, level) = (shared.peer.is_encrypted, shared.peer.introduction.level);
+    let (queue, closed, retired) = (shared.queue.downgrade(), shared.closed.clone(), shared.retired.clone());
+    let announces = setup.is_master && is_encrypted;
+    let mut changes = setup.policy.subscribe();
+    let mut known = *changes.borrow_and_update();
+    if announces && known.setting != TlsSetting::UNSET {
+        // The queue is still empty, so the peer knows the mode before it receives anything else.
+        let _ = shared.queue.try_send(notice(Kind::TlsSetting, encode(&known.setting)));
+    }
+    async move {
+        let send = async |outgoing| {
+            if let Some(queue) = queue.upgrade() {
+                // If this fails, the connection has ended.
+                let _ = queue.send(outgoing).await;
+            }
+        };
+        loop {
+            match (setup.side, is_encrypted, known.verdict(level)) {
+                (Side::Dialer, false, _) if known.dials_tls() => retired.cancel(),
+                (Side::Acceptor, false, Verdict::Refuse) => return closed.cancel(),
+                (Side::Acceptor, false, Verdict::Encrypt) => {
+                    // The time runs even if the peer does not read.
+                    let asked = async {
+                        send(notice(Kind::Retire, Vec::new())).await;
+                        std::future::pending::<()>().await;
+                    };
+                    let _ = tokio::time::timeout(RETIREMENT, asked).await;
+                    return closed.cancel();
+                }
+                _ => {}
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+            let before = std::mem::replace(&mut known, *changes.borrow_and_update());
+            if announces && known.setting != before.setting {
+                send(notice(Kind::TlsSetting, encode(&known.setting))).await;
+            }
+            if setup.side == Side::Dialer && before.dials_tls() && !known.dials_tls() {
+                retired.cancel();
+            }
+        }
+    }
+}
+
 /// Frees the id of a stream when the caller is done with it, also when the caller is cancelled.
 #[derive(Debug)]
 struct SlotGuard {
@@ -366,19 +456,20 @@ impl Stream {
 
 /// Distributes the frames that the reader receives.
 struct Routes {
-    shared: std::sync::Weak<Shared>,
+    shared: Weak<Shared>,
     /// Parity of the stream ids that this side uses.
     ours: u64,
     incoming: Option<mpsc::Sender<Frame>>,
+    /// Where the peer's TLS settings go; `None` if they are not trusted.
+    learner: Option<TlsPolicy>,
 }
 
 impl Routes {
-    async fn read_all(&self, mut reader: FrameReader<OwnedReadHalf>) -> Result<(), crate::frame::FrameError> {
+    async fn read_all(&self, mut reader: FrameReader<ReadHalf>) -> Result<(), crate::frame::FrameError> {
         while let Some(frame) = reader.next(FrameLimits::FULL).await? {
-            if frame.kind == Kind::KeepAlive {
-                continue;
-            }
-            if frame.stream % 2 == self.ours {
+            if matches!(frame.kind, Kind::KeepAlive | Kind::Retire | Kind::TlsSetting) {
+                self.take_notice(&frame);
+            } else if frame.stream % 2 == self.ours {
                 self.to_stream(frame);
             } else if let Some(incoming) = &self.incoming {
                 if incoming.send(frame).await.is_err() {
@@ -389,6 +480,20 @@ impl Routes {
             }
         }
         Ok(())
+    }
+
+    /// Handles a frame about the connection itself.
+    fn take_notice(&self, frame: &Frame) {
+        if frame.kind == Kind::Retire
+            && let Some(shared) = self.shared.upgrade()
+        {
+            shared.retired.cancel();
+        }
+        if frame.kind == Kind::TlsSetting
+            && let (Some(policy), Ok(setting)) = (&self.learner, decode(&frame.message))
+        {
+            policy.learn(setting);
+        }
     }
 
     fn to_stream(&self, frame: Frame) {

@@ -1,40 +1,25 @@
-//! Opening and accepting connections: TCP, then the handshake of [`crate::hello`].
+//! Opening and accepting connections: TCP, then TLS if either end wants it, then the handshake of [`crate::hello`].
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 
-use super::connection::{Connection, Incoming, Peer, Side};
+use super::connection::{Connection, Incoming, Peer, Setup, Side};
 use super::first;
-use super::reader::FrameReader;
-use crate::buffer::Pool;
+use super::link::Link;
+use super::tls::{TlsPolicy, Verdict};
 use crate::error::{ErrorCode, WireError};
-use crate::frame::{FrameLimits, Head, Kind};
+use crate::frame::Kind;
 use crate::hello::{
-    Challenge, Hello, LEVEL_FIRST, LEVEL_MAX, PeerInfo, Proof, Target, Transcript, VERSION_MAX, VERSION_MIN,
-    check_target, choose_version,
+    Challenge, Hello, LEVEL_MAX, PeerInfo, Proof, Target, VERSION_MAX, VERSION_MIN, check_target, choose_version,
 };
 use crate::ids::{ClusterId, Incarnation};
-use crate::keys::{Identity, Key, Purpose, Ticket};
-use crate::limits::{HANDSHAKE_MS_MAX, SEND_QUEUE_FRAMES, UNACKNOWLEDGED_MS_MAX};
-use crate::messages::{Answer, decode, encode_for};
-
-/// Bytes of unused payload buffers that each process keeps: the windows of a few streams.
-const POOL_BYTES: usize = 32 << 20;
-
-/// Returns the pool of the process: buffers must outlive connections, or each new connection pays the first touch
-/// again.
-fn pool() -> &'static Pool {
-    static POOL: std::sync::OnceLock<Pool> = std::sync::OnceLock::new();
-    POOL.get_or_init(|| Pool::new(POOL_BYTES))
-}
+use crate::keys::{Identity, Key, Purpose, Role, Ticket};
+use crate::limits::{HANDSHAKE_MS_MAX, SEND_QUEUE_FRAMES};
+use crate::messages::Answer;
 
 /// How a process introduces itself when it opens a connection, which peer it wants, and the key that it proves.
 #[derive(Debug, Clone)]
@@ -53,10 +38,15 @@ pub struct Dialer {
     pub ticket: Option<Ticket>,
     /// The peer that it wants to reach.
     pub target: Target,
+    /// Decides whether connections begin with TLS. Masters keep it up to date.
+    pub tls: TlsPolicy,
 }
 
 /// Returns the key that the sender of a [`Hello`] must prove, or the reason why it may not connect, which is sent to it.
 pub type Admit = dyn Fn(&Hello) -> Result<Key, WireError> + Send + Sync;
+
+/// Returns the reason why a peer that has proved this identity may not connect, if there is one. It is sent to the peer.
+pub type Check = dyn Fn(&Identity) -> Result<(), WireError> + Send + Sync;
 
 /// How a server introduces itself when it accepts a connection, and which peers may connect.
 #[derive(Clone)]
@@ -71,6 +61,10 @@ pub struct Acceptor {
     pub incarnation: Incarnation,
     /// Decides which peers may connect.
     pub admit: Arc<Admit>,
+    /// Can still refuse a peer after its proof, for example because its key is revoked.
+    pub check: Option<Arc<Check>>,
+    /// Decides what happens to peers that connect without TLS. TLS is accepted in every mode.
+    pub tls: TlsPolicy,
 }
 
 impl std::fmt::Debug for Acceptor {
@@ -130,7 +124,7 @@ async fn dial_within(address: &str, dialer: &Dialer, deadline: Duration) -> Resu
 }
 
 async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> Result<Connection, WireError> {
-    let mut link = HandshakeSocket::new(socket, address)?;
+    let mut link = Link::dial(socket, address, dialer.tls.knowledge().dials_tls()).await?;
     let hello = Hello {
         version_min: VERSION_MIN,
         version_max: VERSION_MAX,
@@ -140,8 +134,14 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         ticket: dialer.ticket.clone(),
     };
     link.send(Kind::Hello, &hello).await?;
-    let challenge: Challenge = link.receive::<Answer<Challenge>>(Kind::Challenge).await??;
-    let transcript = Transcript::new(&hello, challenge.version, &challenge.from);
+    let mut answer = link.next().await?;
+    if answer.kind == Kind::StartTls && !link.is_encrypted() {
+        link = Link::dial(link.into_socket()?, address, true).await?;
+        link.send(Kind::Hello, &hello).await?;
+        answer = link.next().await?;
+    }
+    let challenge = link.decode::<Answer<Challenge>>(&answer, Kind::Challenge)??;
+    let transcript = link.transcript(&hello, challenge.version, &challenge.from);
     if !transcript.proves(&dialer.key, Purpose::ProofOfAcceptor, &challenge.proof) {
         return Err(WireError::new(
             ErrorCode::WrongKey,
@@ -150,7 +150,14 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
                 dialer.identity
             ),
         )
-        .why("the key file belongs to another cluster or another id, or was not issued with this cluster's root key")
+        .why(match link.is_encrypted() {
+            true => {
+                "the key file was not issued for this cluster and id, or a proxy on the way decrypts the connection"
+            }
+            false => {
+                "the key file belongs to another cluster or another id, or was not issued with this cluster's root key"
+            }
+        })
         .help("use the key file that was issued for this cluster"));
     }
     let proof = transcript.prove(&dialer.key, Purpose::ProofOfDialer);
@@ -160,8 +167,16 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         introduction: challenge.from,
         version: challenge.version,
         address: address.to_owned(),
+        is_encrypted: link.is_encrypted(),
     };
-    Ok(Connection::start(peer, Side::Dialer, link.reader, link.writer, None))
+    let setup = Setup {
+        side: Side::Dialer,
+        policy: dialer.tls.clone(),
+        is_master: dialer.identity.role == Role::Master,
+        // The key proves the role that was dialled, not the one that the peer names.
+        is_peer_master: dialer.target.role == Role::Master,
+    };
+    Ok(Connection::start(peer, setup, link, None))
 }
 
 /// Runs the handshake with a peer that has connected. Returns the connection and the frames of the streams that the
@@ -199,9 +214,9 @@ async fn server_handshake<T>(
     let address = socket
         .peer_addr()
         .map_or_else(|_| "an unknown address".to_owned(), |address| address.to_string());
-    let mut link = HandshakeSocket::new(socket, &address)?;
-    let hello: Hello = link.receive(Kind::Hello).await?;
+    let (mut link, hello) = receive_hello(socket, &address, &acceptor.tls).await?;
     let admitted = check_target(&hello, acceptor.cluster, &acceptor.identity)
+        .and_then(|()| check_encryption(&link, &hello, &acceptor.tls))
         .and_then(|()| choose_version(&hello))
         .and_then(|version| Ok((version, (acceptor.admit)(&hello)?)));
     let (version, key) = match admitted {
@@ -209,7 +224,7 @@ async fn server_handshake<T>(
         Err(error) => return Err(link.refuse(Kind::Challenge, error).await),
     };
     let from = introduction(&acceptor.identity, acceptor.boot, acceptor.incarnation);
-    let transcript = Transcript::new(&hello, version, &from);
+    let transcript = link.transcript(&hello, version, &from);
     let proof = transcript.prove(&key, Purpose::ProofOfAcceptor);
     link.send(Kind::Challenge, &Answer::Ok(Challenge { version, from, proof }))
         .await?;
@@ -222,79 +237,57 @@ async fn server_handshake<T>(
         let error = WireError::new(ErrorCode::WrongKey, message);
         return Err(link.refuse(Kind::Welcome, error).await);
     }
-    let taken = match take(&hello.from.identity) {
+    let identity = &hello.from.identity;
+    let checked = acceptor.check.as_ref().map_or(Ok(()), |check| check(identity));
+    let taken = match checked.and_then(|()| take(identity)) {
         Ok(taken) => taken,
         Err(error) => return Err(link.refuse(Kind::Welcome, error).await),
     };
     link.send(Kind::Welcome, &Answer::Ok(())).await?;
+    let setup = Setup {
+        side: Side::Acceptor,
+        policy: acceptor.tls.clone(),
+        is_master: acceptor.identity.role == Role::Master,
+        is_peer_master: identity.role == Role::Master,
+    };
     let peer = Peer {
         introduction: hello.from,
         version,
         address,
+        is_encrypted: link.is_encrypted(),
     };
     let (sender, incoming) = mpsc::channel(SEND_QUEUE_FRAMES);
-    let connection = Connection::start(peer, Side::Acceptor, link.reader, link.writer, Some(sender));
+    let connection = Connection::start(peer, setup, link, Some(sender));
     Ok((connection, incoming, taken))
 }
 
-/// A socket during its handshake.
-struct HandshakeSocket {
-    reader: FrameReader<OwnedReadHalf>,
-    writer: OwnedWriteHalf,
-    address: String,
+/// Returns the peer's hello, and the link on which it came. A plain peer that should use TLS is asked to begin again.
+async fn receive_hello(socket: TcpStream, address: &str, policy: &TlsPolicy) -> Result<(Link, Hello), WireError> {
+    let mut link = Link::accept(socket, address).await?;
+    let mut hello: Hello = link.receive(Kind::Hello).await?;
+    if !link.is_encrypted() && policy.knowledge().verdict(hello.from.level) == Verdict::Encrypt {
+        link.send(Kind::StartTls, &()).await?;
+        link = Link::accept(link.into_socket()?, address).await?;
+        hello = link.receive(Kind::Hello).await?;
+    }
+    Ok((link, hello))
 }
 
-impl HandshakeSocket {
-    fn new(socket: TcpStream, address: &str) -> Result<Self, WireError> {
-        // The writer puts small frames together already; if the kernel waited for more, that would only add latency.
-        socket.set_nodelay(true).map_err(|error| broken(address, &error))?;
-        // A machine that is gone answers nothing at all: without this the kernel repeats the bytes for a quarter of an
-        // hour.
-        rustix::net::sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_MS_MAX)
-            .map_err(|error| broken(address, &error))?;
-        let (read_half, writer) = socket.into_split();
-        Ok(Self {
-            reader: FrameReader::new(read_half, pool().clone()),
-            writer,
-            address: address.to_owned(),
-        })
+/// Refuses a plain peer, unless the mode allows it. Such a peer never gets a proof that it could pass on.
+fn check_encryption(link: &Link, hello: &Hello, policy: &TlsPolicy) -> Result<(), WireError> {
+    let who = &hello.from.identity;
+    match policy.knowledge().verdict(hello.from.level) {
+        _ if link.is_encrypted() => Ok(()),
+        Verdict::Serve => Ok(()),
+        // The mode has changed this moment, or the peer has ignored the request to begin again.
+        Verdict::Encrypt => Err(WireError::new(
+            ErrorCode::Unreachable,
+            format!("{who} must connect again with TLS"),
+        )),
+        Verdict::Refuse => Err(WireError::new(
+            ErrorCode::WrongVersion,
+            format!("this cluster requires TLS, but {who} uses a release of Gabion that does not support it"),
+        )
+        .help("upgrade this program, or ask an operator to run `gabion admin tls prefer --apply`")),
     }
-
-    async fn send<M: Serialize>(&mut self, kind: Kind, message: &M) -> Result<(), WireError> {
-        let mut bytes = bytes::BytesMut::new();
-        // The peer's level is not proved yet, so it gets only error codes that every release knows.
-        Head::write(kind, 0, 0, &encode_for(LEVEL_FIRST, message), 0, &mut bytes);
-        let written = self.writer.write_all(&bytes).await;
-        written.map_err(|error| broken(&self.address, &error))
-    }
-
-    /// Sends `error` as the answer of this kind, and returns it, or why it could not be sent. An error has the same
-    /// bytes in every answer.
-    async fn refuse(&mut self, kind: Kind, error: WireError) -> WireError {
-        let sent = self.send(kind, &Answer::<()>::Err(error.clone())).await;
-        sent.err().unwrap_or(error)
-    }
-
-    async fn receive<M: DeserializeOwned>(&mut self, kind: Kind) -> Result<M, WireError> {
-        let frame = self
-            .reader
-            .next(FrameLimits::HELLO)
-            .await
-            .map_err(|error| broken(&self.address, &error))?
-            .ok_or_else(|| broken(&self.address, &"the peer closed the connection"))?;
-        if frame.kind != kind {
-            return Err(broken(
-                &self.address,
-                &format!("expected a {kind:?} frame, but received {:?}", frame.kind),
-            ));
-        }
-        decode(&frame.message).map_err(|error| broken(&self.address, &error))
-    }
-}
-
-fn broken(address: &str, why: &dyn std::fmt::Display) -> WireError {
-    WireError::new(
-        ErrorCode::Unreachable,
-        format!("cannot complete the handshake with {address}: {why}"),
-    )
 }

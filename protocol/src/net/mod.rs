@@ -8,23 +8,31 @@
 //! open; a frame error ends the connection, because the beginning of the next frame is then unknown; when a connection
 //! ends, every call and stream on it fails at once.
 //!
+//! A connection is plain or uses TLS, as the [`TlsPolicy`] of its two ends decides. When the cluster's mode changes, a
+//! connection that no longer fits is retired: it completes its work, and its dialer opens another for new requests.
+//!
 //! Start reading at [`dial`] and [`accept`], which both return a [`Connection`].
 
 mod connection;
 mod connection_limits;
 mod first;
 mod handshake;
+mod link;
 mod listener;
 mod pause;
 mod reader;
 mod timeout;
+mod tls;
 mod writer;
 
 pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
-pub use handshake::{Acceptor, Admit, Dialer, Dialing, accept, dial};
+pub use handshake::{Acceptor, Admit, Check, Dialer, Dialing, accept, dial};
 pub use listener::{Accepting, next_socket};
+pub use tls::TlsPolicy;
 pub use writer::Outgoing;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tls_tests;

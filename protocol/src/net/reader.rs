@@ -19,7 +19,6 @@ const READ_BYTES_HEAD: usize = 4 << 10;
 /// Length from which on a payload is large, bytes.
 const LARGE_BYTES: usize = 32 << 10;
 
-#[derive(Debug)]
 pub(super) struct FrameReader<R> {
     half: R,
     buffer: BytesMut,
@@ -38,6 +37,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             pool,
             patience: CoarseTimeout::new(Duration::from_millis(IDLE_MS_MAX)),
         }
+    }
+
+    /// Returns the read half, and discards what was read ahead.
+    pub(super) fn into_half(self) -> R {
+        self.half
     }
 
     /// Returns the next frame; `None` if the peer has closed the connection between two frames. Fails if the peer sends

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Acceptor, Connection, Dialer, Incoming, Outgoing, accept, dial};
+use super::{Acceptor, Connection, Dialer, Incoming, Outgoing, TlsPolicy, accept, dial};
 use crate::error::{ErrorCode, WireError};
 use crate::frame::Kind;
 use crate::hello::{Hello, Target};
@@ -18,7 +18,7 @@ use crate::limits::{SEND_QUEUE_FRAMES, UNACKNOWLEDGED_MS_MAX};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 /// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
-const HANG_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn identity(role: Role, id: &str) -> Identity {
     Identity { role, id: id.into() }
@@ -28,7 +28,7 @@ fn root() -> Key {
     Key::from_bytes([5; 32])
 }
 
-fn dialer(key: Key) -> Dialer {
+pub(super) fn dialer(key: Key) -> Dialer {
     Dialer {
         cluster: CLUSTER,
         identity: identity(Role::Client, "a"),
@@ -40,14 +40,15 @@ fn dialer(key: Key) -> Dialer {
             role: Role::Master,
             id: None,
         },
+        tls: TlsPolicy::default(),
     }
 }
 
-fn client_key() -> Key {
+pub(super) fn client_key() -> Key {
     root().identity_key(CLUSTER, &identity(Role::Client, "a"))
 }
 
-fn acceptor() -> Acceptor {
+pub(super) fn acceptor() -> Acceptor {
     Acceptor {
         cluster: CLUSTER,
         identity: identity(Role::Master, "1"),
@@ -56,10 +57,12 @@ fn acceptor() -> Acceptor {
         admit: Arc::new(|hello: &Hello| -> Result<Key, WireError> {
             Ok(root().identity_key(CLUSTER, &hello.from.identity))
         }),
+        check: None,
+        tls: TlsPolicy::default(),
     }
 }
 
-async fn meet(
+pub(super) async fn meet(
     dialer: &Dialer,
     acceptor: &Acceptor,
 ) -> (Result<Connection, WireError>, Result<(Connection, Incoming), WireError>) {
@@ -70,7 +73,18 @@ async fn meet(
 }
 
 async fn pair() -> (Connection, Connection, Incoming) {
-    let (dialed, accepted) = meet(&dialer(client_key()), &acceptor()).await;
+    pair_with(TlsPolicy::default()).await
+}
+
+async fn pair_with(tls: TlsPolicy) -> (Connection, Connection, Incoming) {
+    let (dialed, accepted) = meet(
+        &Dialer {
+            tls,
+            ..dialer(client_key())
+        },
+        &acceptor(),
+    )
+    .await;
     let (accepted, incoming) = accepted.unwrap();
     (dialed.unwrap(), accepted, incoming)
 }
@@ -251,7 +265,12 @@ async fn a_stream_beyond_its_credits_ends_and_others_go_on() {
 
 #[tokio::test]
 async fn a_file_is_sent_whole_or_the_connection_ends() {
-    let (dialed, accepted, mut incoming) = pair().await;
+    send_files(TlsPolicy::default()).await;
+    send_files(TlsPolicy::insisting()).await;
+}
+
+async fn send_files(tls: TlsPolicy) {
+    let (dialed, accepted, mut incoming) = pair_with(tls).await;
     let mut file = tempfile::tempfile().unwrap();
     let content: Vec<u8> = (0..3_000_000u32).map(|n| n as u8).collect();
     file.write_all(&content).unwrap();

@@ -1,4 +1,5 @@
 //! Writes frames to the write half of a socket: small ones together, payloads without a copy, files by `sendfile`.
+//! With TLS, all of them are copied into records instead.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -13,6 +14,8 @@ use tokio::sync::{Notify, mpsc};
 
 use super::pause;
 use super::timeout::CoarseTimeout;
+use super::tls::{Body, Plaintext, Sealer};
+use crate::buffer::Pool;
 use crate::frame::{Head, Kind};
 use crate::limits::KEEP_ALIVE_MS;
 
@@ -37,8 +40,8 @@ pub enum Outgoing {
         /// The payload.
         payload: Bytes,
     },
-    /// A frame whose payload is a range of a file, sent by `sendfile`. If the file turns out to be shorter, the
-    /// connection is closed: the length in the header cannot be taken back.
+    /// A frame whose payload is a range of a file, sent by `sendfile` unless it must be encrypted. If the file turns out
+    /// to be shorter, the connection is closed: the length in the header cannot be taken back.
     File {
         /// The family of the message.
         kind: Kind,
@@ -65,20 +68,55 @@ impl Outgoing {
     }
 }
 
+/// The write half of a connection's socket.
+pub(super) struct WriteHalf {
+    pub(super) socket: OwnedWriteHalf,
+    /// `None` on a plain connection.
+    pub(super) sealer: Option<Sealer>,
+    pub(super) pool: Pool,
+}
+
+impl WriteHalf {
+    /// Writes a frame of the handshake.
+    pub(super) async fn write(&mut self, frame: &[u8]) -> std::io::Result<()> {
+        let Some(sealer) = &mut self.sealer else {
+            return self.socket.write_all(frame).await;
+        };
+        let (head, body) = (frame, Body::Bytes(Bytes::new()));
+        let mut plaintext = Plaintext { head, body };
+        while let Some(records) = plaintext.seal_next(sealer, &self.pool).await? {
+            self.socket.write_all(&records).await?;
+        }
+        Ok(())
+    }
+}
+
 /// Writes the frames from `queue` to the socket until the queue is closed or the socket fails.
-pub(super) async fn write_all(mut half: OwnedWriteHalf, queue: mpsc::Receiver<Outgoing>) -> std::io::Result<()> {
+pub(super) async fn write_all(half: WriteHalf, queue: mpsc::Receiver<Outgoing>) -> std::io::Result<()> {
+    let WriteHalf {
+        socket: mut half,
+        sealer,
+        pool,
+    } = half;
     let wrote = Notify::new();
     tokio::select! {
         biased;
-        written = write_frames(half.as_ref(), queue, &wrote) => written?,
+        written = write_frames(half.as_ref(), (sealer, pool), queue, &wrote) => written?,
         () = pause::allow(half.as_ref(), &wrote) => {}
     }
     half.shutdown().await
 }
 
-async fn write_frames(socket: &TcpStream, mut queue: mpsc::Receiver<Outgoing>, wrote: &Notify) -> std::io::Result<()> {
+async fn write_frames(
+    socket: &TcpStream,
+    (sealer, pool): (Option<Sealer>, Pool),
+    mut queue: mpsc::Receiver<Outgoing>,
+    wrote: &Notify,
+) -> std::io::Result<()> {
     let mut writer = Writer {
         socket,
+        sealer,
+        pool,
         gathered: BytesMut::with_capacity(GATHER_BYTES),
         patience: CoarseTimeout::new(STALL),
         wrote,
@@ -108,11 +146,16 @@ async fn write_frames(socket: &TcpStream, mut queue: mpsc::Receiver<Outgoing>, w
         }
         writer.flush(Bytes::new()).await?;
     }
-    Ok(())
+    match writer.sealer.take() {
+        Some(sealer) => writer.flush(sealer.close()?).await,
+        None => Ok(()),
+    }
 }
 
 struct Writer<'a> {
     socket: &'a TcpStream,
+    sealer: Option<Sealer>,
+    pool: Pool,
     /// Headers and small frames that wait for a system call.
     gathered: BytesMut,
     patience: CoarseTimeout,
@@ -146,6 +189,9 @@ impl Writer<'_> {
                 len,
             } => {
                 Head::write(kind, 0, stream, &message, len, &mut self.gathered);
+                if self.sealer.is_some() {
+                    return self.flush_sealed(Body::File { file, offset, len }).await;
+                }
                 self.send_before_more().await?;
                 self.send_file(&file, offset, len).await
             }
@@ -154,6 +200,9 @@ impl Writer<'_> {
 
     /// Writes `gathered` and then `payload`, in one system call where the socket takes both.
     async fn flush(&mut self, mut payload: Bytes) -> std::io::Result<()> {
+        if self.sealer.is_some() {
+            return self.flush_sealed(Body::Bytes(payload)).await;
+        }
         while self.gathered.has_remaining() || payload.has_remaining() {
             let slices = [IoSlice::new(&self.gathered), IoSlice::new(&payload)];
             let socket = self.socket;
@@ -167,6 +216,25 @@ impl Writer<'_> {
             let of_gathered = written.min(self.gathered.len());
             self.gathered.advance(of_gathered);
             payload.advance(written - of_gathered);
+        }
+        self.gathered.clear();
+        Ok(())
+    }
+
+    /// Encrypts and writes `gathered` and then `body`.
+    async fn flush_sealed(&mut self, body: Body) -> std::io::Result<()> {
+        let (socket, head) = (self.socket, &self.gathered[..]);
+        let mut plaintext = Plaintext { head, body };
+        while let Some(sealer) = &mut self.sealer
+            && let Some(mut records) = plaintext.seal_next(sealer, &self.pool).await?
+        {
+            while records.has_remaining() {
+                let sending = socket.async_io(Interest::WRITABLE, || {
+                    rustix::net::send(socket, &records, SendFlags::NOSIGNAL).map_err(Into::into)
+                });
+                let sent = progress(&mut self.patience, self.wrote, sending).await?;
+                records.advance(sent);
+            }
         }
         self.gathered.clear();
         Ok(())

@@ -1,0 +1,106 @@
+//! What a process knows about its cluster's TLS mode, and what follows from that for a connection.
+
+use tokio::sync::watch;
+
+use crate::hello::LEVEL_TLS;
+use crate::tls::{TlsMode, TlsSetting};
+
+/// The TLS mode as one process knows it. Clones share it, and so do all connections that are made with them.
+///
+/// Masters read the mode from their rows. Every other process learns it from the masters, over encrypted connections.
+#[derive(Debug, Clone)]
+pub struct TlsPolicy(watch::Sender<Knowledge>);
+
+/// The state of a [`TlsPolicy`] at one time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::net) struct Knowledge {
+    pub(in crate::net) setting: TlsSetting,
+    /// Whether this process dials with TLS in every mode.
+    insists: bool,
+    /// Whether this server invites peers to use TLS because it does not know the mode yet.
+    is_cautious: bool,
+}
+
+/// What a server does with a peer that is connected without TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::net) enum Verdict {
+    Serve,
+    Encrypt,
+    Refuse,
+}
+
+impl Knowledge {
+    /// Returns whether this process begins its connections with TLS. It never falls back from that.
+    pub(in crate::net) fn dials_tls(self) -> bool {
+        self.insists || self.setting.mode != TlsMode::Off
+    }
+
+    /// Returns what to do with a plain peer that supports the feature level `level`.
+    pub(in crate::net) fn verdict(self, level: u32) -> Verdict {
+        match (self.setting.mode, level >= LEVEL_TLS) {
+            (TlsMode::Off, true) if self.is_cautious => Verdict::Encrypt,
+            (TlsMode::Off, _) | (TlsMode::Prefer, false) => Verdict::Serve,
+            (TlsMode::Prefer | TlsMode::Require, true) => Verdict::Encrypt,
+            (TlsMode::Require, false) => Verdict::Refuse,
+        }
+    }
+}
+
+impl Default for TlsPolicy {
+    fn default() -> Self {
+        Self(watch::Sender::new(Knowledge {
+            setting: TlsSetting::UNSET,
+            insists: false,
+            is_cautious: false,
+        }))
+    }
+}
+
+impl TlsPolicy {
+    /// Returns the policy of a client that never connects without TLS, whatever the cluster's mode is.
+    #[must_use]
+    pub fn insisting() -> Self {
+        let policy = Self::default();
+        policy.0.send_modify(|known| known.insists = true);
+        policy
+    }
+
+    /// Makes a server invite peers to use TLS until it next [learns](Self::learn) the mode.
+    pub fn be_cautious(&self) {
+        self.0.send_modify(|known| known.is_cautious = true);
+    }
+
+    /// Returns the newest setting that is known.
+    #[must_use]
+    pub fn setting(&self) -> TlsSetting {
+        self.knowledge().setting
+    }
+
+    /// Puts `setting` into effect, unless a newer one is known. Connections that do not fit it are replaced.
+    pub fn learn(&self, setting: TlsSetting) {
+        self.0.send_if_modified(|known| {
+            let before = *known;
+            known.setting = known.setting.newest(setting);
+            known.is_cautious = false;
+            if known.setting.mode != before.setting.mode {
+                tracing::debug!(mode = %known.setting.mode, "learnt the cluster's TLS mode");
+            }
+            *known != before
+        });
+    }
+
+    /// Waits until the setting differs from `known`, and returns it.
+    pub async fn changed_from(&self, known: TlsSetting) -> TlsSetting {
+        // The sender lives in self, so waiting cannot fail.
+        let _ = self.subscribe().wait_for(|now| now.setting != known).await;
+        self.setting()
+    }
+
+    pub(in crate::net) fn knowledge(&self) -> Knowledge {
+        *self.0.borrow()
+    }
+
+    pub(in crate::net) fn subscribe(&self) -> watch::Receiver<Knowledge> {
+        self.0.subscribe()
+    }
+}
