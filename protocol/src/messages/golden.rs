@@ -35,6 +35,7 @@ mod samples;
 mod sessions;
 mod settings;
 mod sharing;
+mod tls;
 mod upgrades;
 
 use balance::{balance, balance_ops};
@@ -160,6 +161,7 @@ fn golden_messages() {
     all.extend(addresses::addresses());
     all.extend(salvage::hints());
     all.extend(access::access());
+    all.extend(tls::tls());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

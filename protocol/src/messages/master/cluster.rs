@@ -144,6 +144,17 @@ pub enum Admin {
     Keys(super::KeyRequest),
     /// Reads a page of the audit trail. Answer: `Response::Audit`.
     Audit(super::AuditQuery),
+    /// Reads the TLS mode. Masters know it from [`crate::hello::LEVEL_TLS`] on. Answer: `Response::Tls`.
+    TlsStatus,
+    /// Changes the TLS mode. It needs [`crate::hello::LEVEL_TLS`]. Answer: `Response::Tls`, from before the change.
+    SetTls {
+        /// The new mode.
+        mode: crate::tls::TlsMode,
+        /// Whether to require TLS even if keys have recently connected without it.
+        force: bool,
+        /// Whether to make the change. Otherwise it is only checked.
+        apply: bool,
+    },
 }
 
 impl Admin {
@@ -165,8 +176,9 @@ impl Admin {
             | Self::Programs
             | Self::Events { .. }
             | Self::Settings { .. }
+            | Self::TlsStatus
             | Self::UpgradeStatus => true,
-            Self::ChangeSetting { apply, .. } => !apply,
+            Self::ChangeSetting { apply, .. } | Self::SetTls { apply, .. } => !apply,
             Self::MarkHash
             | Self::AddMaster { .. }
             | Self::RemoveMaster { .. }

@@ -35,6 +35,7 @@ mod salvage;
 mod scrub;
 mod settings;
 mod snapshots;
+mod tls;
 mod trash;
 mod tree;
 mod upgrade;
@@ -96,6 +97,7 @@ pub use salvage::{
 pub use scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
 pub use settings::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
 pub use snapshots::{SnapshotAfter, SnapshotInfo, SnapshotPage};
+pub use tls::{PlainKey, TlsStatus};
 pub use trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use tree::{TreeCopy, TreeProgress};
 pub use upgrade::{MasterLevel, UpgradeStatus};
@@ -568,4 +570,6 @@ pub enum Response {
     KeyPlan(KeyPlan),
     /// A page of the audit trail.
     Audit(AuditPage),
+    /// The cluster's TLS mode.
+    Tls(TlsStatus),
 }
