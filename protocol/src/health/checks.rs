@@ -180,6 +180,11 @@ checks! {
         "The last backup is older than `health.backup_age`. This check applies only after the cluster's first backup.",
         "If you lose the masters, all changes since that backup will be lost or will have to be salvaged.",
         "Run `gabion admin backup create`, and find out why your scheduled backup did not succeed.";
+    GRANTS_UNPROTECTED: Warning, exit EXIT_WARNING, grace 0,
+        "Some keys are confined to directories, but keys without a grant can still access everything, or TLS is \
+         not required.",
+        "Anyone who has such a key, or who can intercept a connection without TLS, can bypass the grants.",
+        "Grant every key its directories. Then run `gabion admin key default none` and `gabion admin tls require`.";
     SCRUB_LATE: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver has not completed a scrub pass within `health.scrub_age`.",
         "Damaged replicas on its disks may go unnoticed.",

@@ -5,15 +5,18 @@
 //! | [`checks`] | the table: when each check finds something, what that means, and what to do |
 //! | `rules` | [`findings`], the function |
 //! | `recovery` | the checks about backups and restores |
+//! | `access` | whether grants are effective |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
+mod access;
 pub mod checks;
 mod observations;
 mod recovery;
 mod report;
 mod rules;
 
+pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
 pub use observations::{Observations, Subjects};
 pub use recovery::{RecoveryFacts, describe_overruled};

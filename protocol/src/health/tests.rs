@@ -187,6 +187,11 @@ fn each_fault_has_its_finding_and_no_other() {
             .iter()
             .map(|finding| &finding.check().unwrap().code),
     );
+    let confined = AccessFacts {
+        confined_keys: 1,
+        ..AccessFacts::default()
+    };
+    covered.insert(&confined.finding().unwrap().check().unwrap().code);
     covered.extend(OBSERVED.iter().map(|case| &case.0));
     assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
 }
