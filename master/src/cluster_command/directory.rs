@@ -187,6 +187,7 @@ impl Directory {
             listen,
             members,
             replicas,
+            tls: None,
         };
         write(&machine.join("master.toml"), &file.to_string(), 0o644)
     }

@@ -20,7 +20,7 @@ use gabion_protocol::hello::{LEVEL_PROGRAMS, PeerInfo, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role};
 use gabion_protocol::messages::master::Program;
-use gabion_protocol::net::{self, Connection, Dialer};
+use gabion_protocol::net::{self, Connection, Dialer, TlsPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -55,6 +55,7 @@ pub(crate) struct Local {
     pub(crate) root_key: Key,
     pub(crate) boot: u64,
     pub(crate) incarnation: Incarnation,
+    pub(crate) tls: TlsPolicy,
 }
 
 impl Local {
@@ -82,6 +83,7 @@ impl Local {
                 role: Role::Master,
                 id: Some(target.to_string()),
             },
+            tls: self.tls.clone(),
         }
     }
 }
@@ -154,7 +156,7 @@ impl PeerConnections {
                     ..Slot::default()
                 };
             }
-            if let Some(open) = slot.open.as_ref().filter(|open| !open.is_closed()) {
+            if let Some(open) = slot.open.as_ref().filter(|open| !open.is_retired()) {
                 return Ok(open.clone());
             }
             let dial = || self.start_dial(target, node.raft_address.clone(), purpose);

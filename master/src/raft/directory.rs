@@ -8,6 +8,7 @@
 //! boot       number of starts
 //! complete   marks that log and rows exist, written once
 //! peers      what this master remembers of the other masters' starts
+//! tls        the cluster's TLS mode, once it has been set
 //! raft/      the log           state/<n>/  rows           snapshots/  incoming/  exports/
 //! ```
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ClusterId, Incarnation};
 use gabion_protocol::keys::Key;
+use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::process::byte_threads;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, SnapshotPolicy};
@@ -140,6 +141,8 @@ pub struct RaftOptions {
     pub root_key: Key,
     /// Identifies this run of the process.
     pub incarnation: Incarnation,
+    /// The cluster's TLS mode, as this master knows it.
+    pub tls: TlsPolicy,
     /// This master's directory.
     pub dir: PathBuf,
     /// A listener that is bound to this master's Raft address.
@@ -306,6 +309,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         root_key: options.root_key,
         boot: directory.boot(),
         incarnation: directory.incarnation(options.incarnation),
+        tls: options.tls,
     };
     let book = AddressBook::new(options.profile, options.listed);
     let links = Arc::new(PeerConnections::new(local, Arc::clone(&peers), book));

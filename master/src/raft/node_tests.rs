@@ -112,6 +112,7 @@ const CLUSTER: ClusterId = ClusterId([7; 16]);
 
 fn options(id: u64, dir: PathBuf, listener: TcpListener, members: BTreeMap<u64, MasterNode>) -> RaftOptions {
     RaftOptions {
+        tls: TlsPolicy::default(),
         id,
         cluster: CLUSTER,
         root_key: Key::from_bytes([9; 32]),

@@ -137,6 +137,11 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
             if self.input_ended && under_way == 0 {
                 return None;
             }
+            let is_retired = self.exchange.connection().is_retired();
+            if is_retired && under_way == 0 {
+                // openraft continues on a new connection.
+                return Some(read_answer(&self.exchange, None));
+            }
             tokio::select! {
                 biased;
                 frame = self.exchange.receive(), if under_way > 0 => {
@@ -149,7 +154,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
                 }
                 () = &mut give_up, if under_way > 0 => return Some(Err(no_progress(&self.exchange))),
                 request = next_append(&mut self.input, &mut self.readable, self.sent, self.news.due()),
-                    if !self.input_ended && under_way < WINDOW => match request {
+                    if !self.input_ended && !is_retired && under_way < WINDOW => match request {
                     Some(mut request) => {
                         let sent = Instant::now();
                         if under_way == 0 {

@@ -76,6 +76,8 @@ impl Service {
             boot: self.links.local.boot,
             incarnation: self.links.local.incarnation,
             admit: Arc::new(admit),
+            check: None,
+            tls: self.links.local.tls.clone(),
         }
     }
 

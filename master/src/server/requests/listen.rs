@@ -27,18 +27,21 @@ pub(in crate::server) async fn accept_all(master: Arc<Master>, listener: TcpList
     }
 }
 
-/// Returns what a handshake checks: the peer's role, and the key issued for its identity.
-fn acceptor(master: &Master) -> Acceptor {
+/// Returns what a handshake checks: the peer's role, the key issued for its identity, and that the key is not revoked.
+fn acceptor(master: &Arc<Master>) -> Acceptor {
     let keys = master.keys.clone();
     let admit = move |hello: &Hello| -> Result<Key, WireError> {
         roles::admit(&hello.from.identity)?;
         Ok(keys.of(&hello.from.identity))
     };
+    let checking = Arc::clone(master);
     Acceptor {
         cluster: master.keys.cluster,
         identity: master.identity(),
         boot: master.boot,
         incarnation: master.incarnation,
         admit: Arc::new(admit),
+        check: Some(Arc::new(move |identity| checking.check_not_revoked(identity))),
+        tls: master.tls.clone(),
     }
 }

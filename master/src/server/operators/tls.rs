@@ -1,0 +1,222 @@
+//! The cluster's TLS mode: its first value, operators' requests about it, and the copy in this master's directory.
+//!
+//! The mode is the setting `cluster.tls`. The copy lets a master that restarts use it before its rows are up to date.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::health::AccessFacts;
+use gabion_protocol::hello::LEVEL_TLS;
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::{KeyInfo, PlainKey, Response, TlsStatus};
+use gabion_protocol::net::TlsPolicy;
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::rough_span;
+use gabion_protocol::tls::{TlsMode, TlsSetting};
+
+use super::events::note_event;
+use crate::blocking::blocking;
+use crate::server::shared::{Master, read_many, read_view};
+use crate::settings::TLS_KEY;
+use crate::state::access::keys;
+use crate::state::settings::SettingUpdate;
+use crate::state::{Command, read, settings};
+use crate::store::durable;
+
+/// How long a use without TLS counts as recent: a day.
+const RECENT_MS: u64 = 24 * 60 * 60 * 1000;
+/// Wait before the next attempt to store the mode, for example on a full disk.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Returns the setting that is stored in the master's directory. A damaged file is ignored, because the rows have it too.
+fn stored(dir: &Path) -> Option<TlsSetting> {
+    TlsSetting::from_file(&durable::read_file(&dir.join(TlsSetting::FILE)).ok()??)
+}
+
+/// Returns the policy with which a master starts.
+pub(in crate::server) fn first_policy(dir: &Path) -> TlsPolicy {
+    let policy = TlsPolicy::default();
+    policy.learn(stored(dir).unwrap_or(TlsSetting::UNSET));
+    policy
+}
+
+/// Stores each new setting in the master's directory. Runs for ever.
+pub(in crate::server) async fn store_changes(master: Arc<Master>) {
+    let mut on_disk = stored(&master.config.dir).unwrap_or(TlsSetting::UNSET);
+    loop {
+        let setting = master.tls.changed_from(on_disk).await;
+        let path = master.config.dir.join(TlsSetting::FILE);
+        match blocking(move || durable::write_file(&path, setting.to_file().as_bytes())).await {
+            Ok(Ok(())) => on_disk = setting,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot store the cluster's TLS mode; retrying");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            Err(_) => return,
+        }
+    }
+}
+
+impl Master {
+    /// Puts the mode in the rows into effect. A master without rows, which is new or about to join, invites its peers to use
+    /// TLS until it knows the mode, unless its configuration rules that out.
+    pub(in crate::server) async fn load_tls_mode(&self) {
+        let cluster = &self.config.cluster;
+        if self.refresh_settings(self.raft.stale_view().await).await.is_err()
+            && cluster.tls != TlsMode::Off
+            && cluster.level.is_none_or(|level| level >= LEVEL_TLS)
+        {
+            self.tls.be_cautious();
+        }
+    }
+
+    /// Gives a new cluster the configured mode, if its feature level allows that and it has none yet.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(in crate::server) async fn set_first_tls_mode(&self) -> Result<(), WireError> {
+        let (level, set) = read_view(self.view().await?, |view| {
+            Ok((read::level(view)?, settings::stored(view)?))
+        })
+        .await?;
+        let mode = self.config.cluster.tls;
+        if level < LEVEL_TLS || mode == TlsMode::Off || set.values.contains_key(TLS_KEY) {
+            return Ok(());
+        }
+        let text = format!("{TLS_KEY}: {mode} (configured for the new cluster)");
+        self.propose(&change(set.version, mode, &text, None)).await.map(drop)
+    }
+
+    /// Answers an operator's request for the mode.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(super) async fn tls_status(&self) -> Result<TlsStatus, WireError> {
+        let cluster = self.refresh_settings(self.view().await?).await?;
+        let mut servers = self.server_programs().await?;
+        servers.retain(|server| server.is_too_old(LEVEL_TLS));
+        Ok(TlsStatus {
+            mode: cluster.tls().mode,
+            old_servers: servers.into_iter().map(|server| server.name).collect(),
+            plain_keys: self.plain_keys().await?,
+        })
+    }
+
+    /// Returns the keys that have recently connected without TLS. Those of chunkservers are left out, because the feature
+    /// level already guarantees that they can use it.
+    async fn plain_keys(&self) -> Result<Vec<PlainKey>, WireError> {
+        self.record_key_uses().await?;
+        let (all, now_ms) = (
+            read_many(self.view().await?, |view| Ok(keys::all(view)?)).await?,
+            wall_ms(),
+        );
+        let plain = all.into_iter().filter(|key| key.identity.role != Role::Chunkserver);
+        let mut plain: Vec<_> = plain.filter_map(|key| plain_use(key, now_ms)).collect();
+        plain.sort_by_key(|key| (key.level, key.ago_ms));
+        plain.truncate(BATCH_ROWS_MAX);
+        Ok(plain)
+    }
+
+    /// Returns what the health checks need to know about grants and TLS.
+    pub(super) async fn access_facts(&self) -> Result<AccessFacts, WireError> {
+        let policy = self.read_stale(|view| keys::policy(view)).await?.unwrap_or_default();
+        Ok(AccessFacts {
+            confined_keys: policy.confined_keys,
+            default: policy.default,
+            tls: self.tls.setting().mode,
+        })
+    }
+
+    /// Changes the mode, and returns the status before the change. Without `apply`, the change is only checked.
+    ///
+    /// # Errors
+    /// If peers are in the way, or the feature level is too low; or a redirect to the leader.
+    pub(super) async fn set_tls_mode(
+        &self,
+        operator: &Identity,
+        mode: TlsMode,
+        force: bool,
+        apply: bool,
+    ) -> Result<Response, WireError> {
+        let version = self.refresh_settings(self.view().await?).await?.set.version;
+        let status = self.tls_status().await?;
+        if status.mode == mode {
+            return Ok(Response::Tls(status));
+        }
+        let cannot = format!("cannot set the TLS mode to {mode}");
+        check_servers(&cannot, &status)?;
+        self.require_level(LEVEL_TLS, &cannot).await?;
+        if mode == TlsMode::Require && !force {
+            check_keys(&cannot, &status)?;
+        }
+        if apply {
+            let text = format!("{TLS_KEY}: {} -> {mode}", status.mode);
+            self.propose(&change(version, mode, &text, Some(operator))).await?;
+            if self.refresh_settings(self.view().await?).await?.tls().mode != mode {
+                let message = format!("{cannot} right now: a setting was changed at the same time");
+                return Err(WireError::new(ErrorCode::Busy, message));
+            }
+        }
+        Ok(Response::Tls(status))
+    }
+}
+
+/// Returns the recent use of `key` without TLS, if there is one. Of several, it returns that of the oldest release.
+fn plain_use(key: KeyInfo, now_ms: i64) -> Option<PlainKey> {
+    let plain = key.uses.into_iter().filter(|used| !used.kind.is_encrypted);
+    let plain = plain.map(|used| PlainKey {
+        identity: key.identity.clone(),
+        ago_ms: now_ms.saturating_sub(used.time_ms).try_into().unwrap_or(0),
+        address: used.address,
+        level: used.kind.level,
+    });
+    plain
+        .filter(|used| used.ago_ms < RECENT_MS)
+        .min_by_key(|used| (used.level, used.ago_ms))
+}
+
+/// Returns the command that sets `mode`, if the settings still have the version `after`.
+fn change(after: u64, mode: TlsMode, text: &str, operator: Option<&Identity>) -> Command {
+    Command::ChangeSetting {
+        update: SettingUpdate {
+            after,
+            key: TLS_KEY.to_owned(),
+            value: Some(mode.to_string()),
+            defaults: None,
+        },
+        event: note_event("OPERATOR_CHANGE", text, operator),
+    }
+}
+
+/// Refuses a change while a chunkserver cannot use TLS. Such a server exists only while the mode is `off`.
+fn check_servers(cannot: &str, status: &TlsStatus) -> Result<(), WireError> {
+    if status.old_servers.is_empty() || status.mode != TlsMode::Off {
+        return Ok(());
+    }
+    let names = status.old_servers.join(", ");
+    let message = format!("{cannot}: these chunkservers run a release without TLS: {names}");
+    Err(WireError::new(ErrorCode::Conflict, message)
+        .action(Action::GiveUp)
+        .help("upgrade or remove them, and then run `gabion admin upgrade finish --apply`"))
+}
+
+/// Refuses to require TLS while keys might be locked out.
+fn check_keys(cannot: &str, status: &TlsStatus) -> Result<(), WireError> {
+    if status.plain_keys.is_empty() {
+        return Ok(());
+    }
+    let message = format!("{cannot}: some keys have connected without TLS within the last day");
+    let error = WireError::new(ErrorCode::Conflict, message)
+        .action(Action::GiveUp)
+        .help(
+            "see `gabion admin tls status`; upgrade the programs that use these keys and wait for a day in the mode \
+         prefer, or add --force to refuse old programs now",
+        );
+    Err(status.plain_keys.iter().fold(error, |error, key| {
+        let ago = rough_span(Duration::from_millis(key.ago_ms));
+        error.tried(key.identity.to_string(), format!("{ago} ago, from {}", key.address))
+    }))
+}
