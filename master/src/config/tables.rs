@@ -3,6 +3,7 @@
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::health::Thresholds;
 use gabion_protocol::limits;
+use gabion_protocol::tls::TlsMode;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::Timings;
@@ -20,6 +21,8 @@ pub struct ClusterSettings {
     /// The feature level that it rises to by itself; by default the highest that this program knows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
+    /// Which connections are encrypted.
+    pub tls: TlsMode,
 }
 
 impl Default for ClusterSettings {
@@ -29,6 +32,7 @@ impl Default for ClusterSettings {
             chunk_size: Size(limits::CHUNK_BYTES_DEFAULT),
             trash: Span::from_millis(limits::TRASH_MS),
             level: None,
+            tls: TlsMode::Prefer,
         }
     }
 }

@@ -22,7 +22,7 @@ use super::chunkservers::peer_heartbeats;
 use super::memory::Memory;
 use super::memory::probes::Probes;
 use super::operators::http::{MasterSource, count_leader_changes};
-use super::operators::{overview, settings};
+use super::operators::{overview, settings, tls};
 use super::requests::listen;
 use super::shared::{Master, liveness_timeouts};
 use crate::config::Config;
@@ -174,11 +174,13 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let replica_digests = Arc::<ReplicaDigests>::default();
     let grant_rows = Arc::<GrantRowsCache>::default();
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
+    let tls = tls::first_policy(&config.dir);
     let raft = raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
         root_key: keys.root.clone(),
         incarnation,
+        tls: tls.clone(),
         dir: config.dir.clone(),
         listener: raft_listener,
         members: members(config),
@@ -204,6 +206,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         incarnation,
         config: config.clone(),
         in_effect: Mutex::new((0, Arc::new(config.clone()))),
+        tls,
         raft,
         fleet,
         memory: Memory {
@@ -220,6 +223,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     if let Err(error) = master.refresh_revoked().await {
         tracing::warn!(%error, "cannot read the revoked keys");
     }
+    master.load_tls_mode().await;
     let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
     let watching: [BoxFuture<'static, ()>; _] = [
@@ -233,6 +237,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(count_leader_changes(Arc::clone(&master))),
         Box::pin(settings::watch(Arc::clone(&master))),
         Box::pin(super::keys::revocation::watch(Arc::clone(&master))),
+        Box::pin(tls::store_changes(Arc::clone(&master))),
         Box::pin(probes::watch(Arc::clone(&master))),
     ];
     for task in watching {

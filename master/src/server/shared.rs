@@ -10,6 +10,7 @@ use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::{Epoch, Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::Defaults;
+use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,8 @@ pub(super) struct Master {
     pub(super) config: Config,
     /// The settings in effect, and the number of operators' changes that they include.
     pub(super) in_effect: Mutex<(u64, Arc<Config>)>,
+    /// The cluster's TLS mode, which all connections of this master follow.
+    pub(super) tls: TlsPolicy,
     pub(super) raft: RaftHandle,
     pub(super) fleet: Arc<FleetMonitor>,
     pub(super) memory: Memory,

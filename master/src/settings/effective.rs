@@ -1,7 +1,10 @@
 //! Combines a master's configuration with the settings that the cluster has stored.
 
 use gabion_protocol::config::{Size, Span};
+use gabion_protocol::ids::Timeline;
+use gabion_protocol::tls::{TlsMode, TlsSetting};
 
+use super::table::TLS_KEY;
 use super::values::with_values;
 use crate::config::Config;
 use crate::state::key::{FileDefaults, OperatorSettings};
@@ -18,6 +21,7 @@ pub(crate) struct ClusterState {
     /// What operators have set since.
     pub(crate) set: OperatorSettings,
     pub(super) level: u32,
+    pub(super) timeline: Timeline,
     /// Whether anything was ever stored. Until then, `cluster.level` can still raise the level.
     pub(crate) is_used: bool,
 }
@@ -33,9 +37,20 @@ impl ClusterState {
             periods: cluster.settings,
             created: set.initial.unwrap_or(settings::file_defaults(rows)?),
             set,
+            timeline: cluster.timeline,
             level: read::level(rows)?,
             is_used: !read::is_unused(rows)?,
         }))
+    }
+
+    /// Returns the TLS mode. A mode that only a newer program knows counts as the strictest.
+    pub(crate) fn tls(&self) -> TlsSetting {
+        let stored = self.set.values.get(TLS_KEY);
+        TlsSetting {
+            mode: stored.map_or(TlsMode::Off, |mode| mode.parse().unwrap_or(TlsMode::Require)),
+            timeline: self.timeline,
+            version: stored.map_or(0, |_| self.set.version),
+        }
     }
 }
 
@@ -46,6 +61,7 @@ pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
     config.cluster.chunk_size = Size(cluster.created.chunk_bytes);
     config.cluster.trash = Span::from_millis(cluster.created.trash_ms);
     config.cluster.level = Some(cluster.level);
+    config.cluster.tls = cluster.tls().mode;
     config.timing.session = Span::from_millis(cluster.periods.session_ms);
     config.timing.token = Span::from_millis(cluster.periods.token_ms);
     config.timing.upload_lease = Span::from_millis(cluster.periods.upload_lease_ms);

@@ -22,7 +22,7 @@ mod values;
 pub(crate) use effective::{ClusterState, effective};
 pub(crate) use members::member_warnings;
 pub(crate) use survey::Survey;
-pub(crate) use table::find;
+pub(crate) use table::{TLS_KEY, find};
 pub(crate) use values::stated;
 
 #[cfg(test)]

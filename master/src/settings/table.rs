@@ -32,6 +32,9 @@ const fn setting(key: &'static str, kind: Kind) -> Setting {
     Setting { key, kind }
 }
 
+/// The key of the TLS mode.
+pub(crate) const TLS_KEY: &str = "cluster.tls";
+
 /// Every setting in the tables of a master's configuration.
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
@@ -46,6 +49,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     )),
     setting("cluster.level", Fixed("The feature level cannot be lowered. To raise it, run `gabion admin upgrade \
         finish`")),
+    setting(TLS_KEY, Fixed("The TLS mode has commands of its own. To change it, see `gabion admin tls --help`")),
     setting("timing.suspect", Online),
     setting("timing.lost", Online),
     setting("timing.token", Fixed("Deleted data is kept until all access tokens for it have expired. The masters can \

@@ -46,6 +46,7 @@ fn survey(m1: Pairs<'_>, m2: Pairs<'_>, set: Pairs<'_>) -> Survey {
             ..OperatorSettings::default()
         },
         level: 3,
+        timeline: gabion_protocol::ids::Timeline::FIRST,
         is_used: true,
     };
     Survey::new(&config(m1), [(2, owned(m2))].into(), cluster)

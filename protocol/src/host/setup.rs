@@ -35,6 +35,8 @@ pub struct MasterFile<'a> {
     pub members: &'a [MasterAddresses],
     /// The number of replicas of new files.
     pub replicas: u16,
+    /// The first TLS mode; `None` for the default.
+    pub tls: Option<crate::tls::TlsMode>,
 }
 
 impl Display for MasterFile<'_> {
@@ -70,7 +72,14 @@ client_advertise = {client_advertise}
         write!(
             f,
             "\n[cluster]\n# The defaults for new files.\nreplicas = {replicas}\nchunk_size = \"64MiB\"\n"
-        )
+        )?;
+        match self.tls {
+            Some(mode) => write!(
+                f,
+                "# The first TLS mode. Change it with `gabion admin tls`.\ntls = \"{mode}\"\n"
+            ),
+            None => Ok(()),
+        }
     }
 }
 

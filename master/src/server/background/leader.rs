@@ -109,9 +109,11 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     }
     if read::trash_terms(&view)?.is_none() {
         master.rise_before_first_use().await?;
+        master.set_first_tls_mode().await?;
         // This comes last: sessions open after it.
         let keep_ms = master.config.cluster.trash.millis();
         run(Command::BeginTrash { keep_ms }).await?;
+        master.refresh_settings(master.view().await?).await?;
     }
     let elected = format!("m{} was elected leader in term {term}", master.id);
     master.log_note("LEADER_ELECTED", &elected, None).await;

@@ -162,6 +162,7 @@ impl Master {
         let level = self.reachable_level().await?;
         if level > self.cluster_level().await? {
             self.raise_level(level).await?;
+            self.set_first_tls_mode().await?;
         }
         Ok(())
     }

@@ -91,6 +91,7 @@ impl Master {
             incarnation: self.incarnation,
             ticket: None,
             target: Target { role, id },
+            tls: self.tls.clone(),
         }
     }
 

@@ -29,7 +29,7 @@ impl<'a> InUse<'a> {
         let kind = ConnectionKind {
             level: peer.introduction.level,
             root: identity.name_and_root().1,
-            is_encrypted: false,
+            is_encrypted: peer.is_encrypted,
         };
         let host = peer
             .address

@@ -86,6 +86,8 @@ impl Master {
             Admin::ChangeSetting { key, value, apply } => {
                 self.change_setting(operator, &key, value.as_deref(), apply).await
             }
+            Admin::TlsStatus => self.tls_status().await.map(Response::Tls),
+            Admin::SetTls { mode, force, apply } => self.set_tls_mode(operator, mode, force, apply).await,
             Admin::UpgradeStatus => Ok(Response::UpgradeStatus(self.upgrade_status().await?)),
             Admin::FinishUpgrade { level } => {
                 self.raise_level(level).await?;

@@ -178,6 +178,8 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::Audit(_)
         | Admin::Settings { .. }
         | Admin::ChangeSetting { .. }
+        | Admin::TlsStatus
+        | Admin::SetTls { .. }
         | Admin::ScrubStatus
         | Admin::InventoryStatus
         | Admin::DiskStatus

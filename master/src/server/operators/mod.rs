@@ -6,6 +6,7 @@
 //! | `audit`, `events` | logs an event for each change that an operator makes; logs and reads events |
 //! | `conditions` | changes the admin state of a chunkserver, after checking the effect on its chunks |
 //! | `settings` | the settings in effect, warnings about the configuration, and changes by operators |
+//! | `tls` | the cluster's TLS mode |
 //! | `overview`, `programs` | the overview of the cluster, on any master; the version of each server |
 //! | `chunk`, `unhealthy_chunks` | reports on one chunk; lists chunks with too few, damaged or unreachable replicas |
 //! | `http` | readiness, metrics and the overview for the HTTP port |
@@ -19,4 +20,5 @@ pub(super) mod http;
 pub(super) mod overview;
 pub(super) mod programs;
 pub(super) mod settings;
+pub(super) mod tls;
 pub(super) mod unhealthy_chunks;

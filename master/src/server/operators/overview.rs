@@ -147,7 +147,12 @@ impl Master {
         self.add_masters(&mut overview, &peers);
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
-        self.add_findings(&mut overview, &stored, self.recovery_facts().await?);
+        self.add_findings(
+            &mut overview,
+            &stored,
+            self.recovery_facts().await?,
+            self.access_facts().await?,
+        );
         Ok((overview, stored.log))
     }
 
@@ -228,7 +233,13 @@ impl Master {
     }
 
     /// Adds the findings, each as old as this master has seen it or as an earlier leader has logged it.
-    fn add_findings(&self, overview: &mut Overview, stored: &Stored, recovery: RecoveryFacts) {
+    fn add_findings(
+        &self,
+        overview: &mut Overview,
+        stored: &Stored,
+        recovery: RecoveryFacts,
+        access: health::AccessFacts,
+    ) {
         // A server that is about to get its number back must not be proposed for removal.
         let mut retired = stored.retired();
         retired.retain(|(_, server)| !self.memory.processes.lock().is_returning(*server, monotonic()));
@@ -251,7 +262,7 @@ impl Master {
         let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
-        for finding in recovery.findings() {
+        for finding in recovery.findings().into_iter().chain(access.finding()) {
             let age_ms = Span(age(&finding.code)).millis();
             findings.push(health::Finding { age_ms, ..finding });
         }

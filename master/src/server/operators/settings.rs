@@ -50,6 +50,7 @@ impl Master {
     pub(in crate::server) async fn refresh_settings(&self, view: View) -> Result<ClusterState, WireError> {
         let cluster = read_view(view, |view| Ok(ClusterState::read(view)?)).await?;
         let cluster = cluster.ok_or_else(just_beginning)?;
+        self.tls.learn(cluster.tls());
         let mut current = self.in_effect.lock();
         if cluster.set.version > current.0 {
             let config = effective(&self.config, &cluster);

@@ -182,6 +182,7 @@ impl Cluster {
                 role: Role::Master,
                 id: None,
             },
+            tls: net::TlsPolicy::default(),
         };
         Peer {
             dialer,
@@ -328,6 +329,8 @@ async fn answer_probes(host: &str, dialer: &Dialer) -> String {
         boot: dialer.boot,
         incarnation: dialer.incarnation,
         admit: Arc::new(move |hello: &Hello| Ok(connection_key(&key, hello.ticket.as_ref().unwrap()))),
+        check: None,
+        tls: net::TlsPolicy::default(),
     };
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
