@@ -171,6 +171,7 @@ impl ConnectionHandler {
                 order,
             } => {
                 let share = self.share.clone();
+                let writer = self.connection.peer().introduction.identity.clone();
                 let brought = AppendRequest {
                     spec,
                     stock,
@@ -181,7 +182,7 @@ impl ConnectionHandler {
                     Operation::SmallWrite,
                     (room, pipeline.clients.begin()),
                     stream,
-                    async move { Box::pin(pipeline.append(brought, crcs, frame.payload, &share)).await },
+                    async move { Box::pin(pipeline.append(writer, brought, crcs, frame.payload, &share)).await },
                 );
             }
             Request::Read { token, offset, length } => {

@@ -73,7 +73,7 @@ impl Peers {
         };
         // One caller connects, the others wait for its connection.
         let mut slot = slot.lock().await;
-        if let Some(connection) = slot.connection.as_ref().filter(|connection| !connection.is_closed()) {
+        if let Some(connection) = slot.connection.as_ref().filter(|connection| !connection.is_retired()) {
             return Ok(connection.clone());
         }
         let kept = slot.access.take().filter(|access| self.is_fresh(access));

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::hello::{Hello, Target};
 use gabion_protocol::keys::{Key, KeyFile, Role, connection_key};
-use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, next_socket};
+use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, TlsPolicy, next_socket};
 use gabion_protocol::{ErrorCode, Incarnation, WireError};
 use gabion_status::HttpPort;
 use tokio::net::TcpListener;
@@ -85,6 +85,8 @@ impl Server {
         let boot = store.identity()?.boot;
         let incarnation = Incarnation::random();
         let streams = Arc::new(AtomicU32::new(0));
+        let tls = TlsPolicy::default();
+        tls.learn(store.tls_setting().await);
         let dialer = Dialer {
             cluster: key.cluster,
             identity: config.identity(),
@@ -96,6 +98,7 @@ impl Server {
                 role: Role::Master,
                 id: None,
             },
+            tls: tls.clone(),
         };
         let options = MastersOptions {
             addresses: config.masters.clone(),
@@ -111,6 +114,8 @@ impl Server {
             boot,
             incarnation,
             admit: Arc::new(move |hello: &Hello| admit(&admitting, hello)),
+            check: None,
+            tls,
         };
         let pipeline = Pipeline::new(store, masters, config.write_memory.0, streams);
         Ok(Self {

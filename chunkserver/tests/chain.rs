@@ -191,6 +191,26 @@ async fn append(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn records_of_different_keys_never_share_a_chunk() {
+    let cluster = TestCluster::start(3).await;
+    let head = &cluster.nodes[0];
+    let connect = |number: usize| connect_as(["ann", "bob"][number % 2], &head.address, head.number);
+    let connections = join_all((1..=60).map(connect)).await;
+    let writers = (1..).zip(&connections);
+    let writers = writers.map(|(number, head)| append(&cluster, head.as_ref().unwrap(), number, false));
+    assert!(join_all(writers).await.iter().all(Result::is_ok));
+    let carried = cluster.master.script.lock().carried.clone();
+    assert!(carried.len() < 60, "no records were batched");
+    for AppendBatch { records, .. } in carried {
+        let keys: Vec<_> = records
+            .iter()
+            .map(|order| order.unverified().request.sequence % 2)
+            .collect();
+        assert!(keys.iter().all(|key| *key == keys[0]), "{keys:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn records_of_several_writers_share_chunks() {
     const RECORDS: u64 = 60;
     let cluster = TestCluster::start(3).await;
@@ -425,6 +445,8 @@ async fn played_server(cluster: &TestCluster, number: u32) -> (String, JoinHandl
         admit: std::sync::Arc::new(move |hello: &gabion_protocol::hello::Hello| {
             Ok(connection_key(&server_key(number), hello.ticket.as_ref().unwrap()))
         }),
+        check: None,
+        tls: gabion_protocol::net::TlsPolicy::default(),
     };
     let accepted = tokio::spawn(async move {
         let (socket, _) = listener.accept().await.unwrap();

@@ -56,6 +56,7 @@ impl Masters {
             let mut tasks = JoinSet::new();
             tasks.spawn(run_drop_orders(self.clone(), dropping, waiting));
             tasks.spawn(self.clone().run_rechecks());
+            tasks.spawn(self.clone().store_tls_changes());
             tasks.spawn(log_outages(self.clone()));
             let mut was_displaced = false;
             loop {
@@ -349,6 +350,8 @@ async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, ord
                 masters.report_highest_ids(server, &connection).await;
                 let led = Notify::new();
                 let error = tokio::select! {
+                    // Other requests use the old connection until the new one takes its place.
+                    () = retired_while_open(&connection) => continue,
                     error = send_heartbeats(&masters, server, &connection, &orders, &led) => error,
                     () = masters.send_reports(server, &connection, &led) => return,
                 };
@@ -365,9 +368,20 @@ async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, ord
                     tracing::debug!(%address, %error, "heartbeat to master failed");
                 }
             }
-            Err(error) => tracing::debug!(%address, %error, "cannot connect to master"),
+            Err(error) => {
+                masters.0.connections.lock().remove(&address);
+                tracing::debug!(%address, %error, "cannot connect to master");
+            }
         }
         sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Waits until `connection` is retired. If it is closed instead, the next heartbeat reports that.
+async fn retired_while_open(connection: &Connection) {
+    connection.retired().await;
+    if connection.is_closed() {
+        std::future::pending().await
     }
 }
 

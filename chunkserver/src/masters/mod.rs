@@ -23,6 +23,7 @@ mod recheck;
 mod reports;
 mod restored;
 mod scrub;
+mod tls;
 mod traffic;
 
 pub use clock::StateClock;

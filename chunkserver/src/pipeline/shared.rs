@@ -6,14 +6,16 @@
 //! each command for itself, and their reply goes to its writer.
 //!
 //! Invariants: a record's bytes have the CRCs of its writer until they are in the chunk, whose CRC follows from theirs; only
-//! writers that would use the same servers share a chunk, so that a failure concerns the servers of each of them; no state is
-//! kept here: a writer that gets no reply, or an error, asks the masters for the outcome of its command.
+//! writers that would use the same servers share a chunk, so that a failure concerns the servers of each of them; only writers
+//! with the same key share a chunk, because a token lets its holder read the whole chunk; no state is kept here:
+//! a writer that gets no reply, or an error, asks the masters for the outcome of its command.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_protocol::batcher::{self, BatchItem, SendBatch};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::data::{Response, WriteSpec};
 use gabion_protocol::messages::master::{AppendBatch, Seal, SharedChunk, SignedAppend};
 use gabion_protocol::token::Grant;
@@ -27,8 +29,8 @@ use crate::storage::Packet;
 /// flight: the next one starts when all of them have come, or else when the time is over. A single writer does not wait.
 const REFILL_WAIT: Duration = Duration::from_millis(1);
 
-/// Records that wait for a batch, by their file and the servers of their chain.
-pub(super) type Records = batcher::Batcher<(Ino, Vec<ServerId>), Record>;
+/// Records that wait for a batch, by their file, the servers of their chain and the key of their writer.
+pub(super) type Records = batcher::Batcher<(Ino, Vec<ServerId>, Identity), Record>;
 
 /// A writer's request to append a record, without its bytes.
 #[derive(Debug)]
@@ -62,9 +64,10 @@ impl BatchItem for Record {
 
 impl Pipeline {
     /// Stores a record here and on every later hop, in one batch with others if there are some, and has the masters append it.
-    /// Returns its position.
+    /// Returns its position. `writer` is the identity that the connection has proved.
     pub(crate) async fn append(
         &self,
+        writer: Identity,
         brought: AppendRequest,
         crcs: Vec<u32>,
         payload: Bytes,
@@ -72,7 +75,7 @@ impl Pipeline {
     ) -> Result<Response, WireError> {
         let (grant, packet, memory) = self.admit_small(&brought.spec, crcs, payload, share)?;
         let (reply, answer) = oneshot::channel();
-        let key = (brought.spec.owner, servers(&brought.spec));
+        let key = (brought.spec.owner, servers(&brought.spec), writer);
         let record = Record {
             brought,
             grant,

@@ -53,10 +53,6 @@ pub(crate) fn server_key(number: u32) -> Key {
     root().issue(identity(Role::Chunkserver, &format!("c{number}"))).key
 }
 
-fn client_key() -> Key {
-    root().issue(identity(Role::Client, "tester")).key
-}
-
 /// What the master answers and receives.
 #[derive(Debug, Default)]
 pub(crate) struct Script {
@@ -180,6 +176,8 @@ impl FakeMaster {
             admit: Arc::new(|hello: &Hello| -> Result<Key, WireError> {
                 Ok(root().issue(hello.from.identity.clone()).key)
             }),
+            check: None,
+            tls: gabion_protocol::net::TlsPolicy::default(),
         };
         let Ok((connection, mut incoming)) = accept(socket, &acceptor).await else {
             return;
@@ -467,9 +465,13 @@ impl TestCluster {
 }
 
 pub(crate) async fn connect(address: &str, number: u32) -> Result<Connection, WireError> {
-    let who = identity(Role::Client, "tester");
+    connect_as("tester", address, number).await
+}
+
+pub(crate) async fn connect_as(client: &str, address: &str, number: u32) -> Result<Connection, WireError> {
+    let who = identity(Role::Client, client);
     let access = access(&who, ServerId(number), address.to_owned());
-    let key = unwrap_connection_key(&client_key(), &access.ticket, &access.wrapped_key);
+    let key = unwrap_connection_key(&root().issue(who.clone()).key, &access.ticket, &access.wrapped_key);
     assert_eq!(key, connection_key(&server_key(number), &access.ticket));
     let dialer = Dialer {
         cluster: root().cluster,
@@ -482,6 +484,7 @@ pub(crate) async fn connect(address: &str, number: u32) -> Result<Connection, Wi
             role: Role::Chunkserver,
             id: Some(access.name),
         },
+        tls: gabion_protocol::net::TlsPolicy::default(),
     };
     dial(address, &dialer, HANG_TIMEOUT).await
 }
