@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::{Client, Config, Error, Settings};
+use crate::{Client, ClientTls, Config, Error, Settings};
 
 /// Configures and connects a [`Client`]. What is not set here comes from the environment and the configuration files
 /// ([`Config::discover`]), unless [`Self::without_env`] is called.
@@ -13,6 +13,7 @@ pub struct ClientBuilder {
     settings: Settings,
     bandwidth: Option<u64>,
     memory_bytes_max: Option<u64>,
+    tls: Option<ClientTls>,
     ignores_env: bool,
 }
 
@@ -47,6 +48,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets whether the client insists on TLS ([`Config::tls`]).
+    pub fn tls(mut self, tls: ClientTls) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
     /// Ignores the environment and the configuration files: masters and key file have to be set here.
     pub fn without_env(mut self) -> Self {
         self.ignores_env = true;
@@ -65,7 +72,7 @@ impl ClientBuilder {
         Ok(Config {
             bandwidth: self.bandwidth.unwrap_or(config.bandwidth),
             memory_bytes_max: self.memory_bytes_max.unwrap_or(config.memory_bytes_max),
-            ..config
+            ..config.with_tls(self.tls)
         })
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::config::{self, Size, Span};
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::{ErrorCode, WireError};
 use serde::Deserialize;
 
@@ -47,6 +48,57 @@ pub struct Config {
     /// Most bytes per second of files that all transfers of a [`crate::Client`] and its clones move together, in both
     /// directions; 0 for no limit.
     pub bandwidth: u64,
+    /// Whether the client insists on TLS.
+    pub tls: ClientTls,
+}
+
+/// When a client encrypts its connections.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+#[non_exhaustive]
+pub enum ClientTls {
+    /// As the cluster's TLS mode says.
+    #[default]
+    Auto,
+    /// Always. The client sends nothing without TLS, and fails if a server does not support it.
+    Require,
+}
+
+impl ClientTls {
+    pub(crate) fn policy(self) -> TlsPolicy {
+        match self {
+            Self::Auto => TlsPolicy::default(),
+            Self::Require => TlsPolicy::insisting(),
+        }
+    }
+}
+
+impl std::fmt::Display for ClientTls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(match self {
+            Self::Auto => "auto",
+            Self::Require => "require",
+        })
+    }
+}
+
+impl std::str::FromStr for ClientTls {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        [Self::Auto, Self::Require]
+            .into_iter()
+            .find(|tls| tls.to_string().eq_ignore_ascii_case(text.trim()))
+            .ok_or_else(|| "a client's TLS setting must be auto or require".to_owned())
+    }
+}
+
+impl TryFrom<String> for ClientTls {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
 }
 
 /// Settings a program was given by its user; they win over environment and files.
@@ -67,6 +119,7 @@ struct File {
     key_file: Option<PathBuf>,
     wait: Option<Span>,
     memory: Option<Size>,
+    tls: Option<ClientTls>,
     /// The cluster runs without keys, on loopback.
     #[serde(default)]
     insecure: bool,
@@ -84,7 +137,15 @@ impl Config {
             reads_in_flight: READS_IN_FLIGHT,
             memory_bytes_max: MEMORY_BYTES_MAX,
             bandwidth: 0,
+            tls: ClientTls::Auto,
         }
+    }
+
+    /// Sets whether the client insists on TLS. `None` keeps what the environment or the file says.
+    #[must_use]
+    pub fn with_tls(mut self, tls: Option<ClientTls>) -> Self {
+        self.tls = tls.unwrap_or(self.tls);
+        self
     }
 
     /// Limits all uploads and downloads of a [`crate::Client`] and its clones together to so many bytes per second; 0
@@ -96,8 +157,8 @@ impl Config {
         self
     }
 
-    /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE` and `GABION_WAIT`) and, for what
-    /// is not set there, from the first of these files that exists: `~/.config/gabion/config.toml`,
+    /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE`, `GABION_WAIT` and `GABION_TLS`)
+    /// and, for what is not set there, from the first of these files that exists: `~/.config/gabion/config.toml`,
     /// `/etc/gabion/client.toml`. A variable that is set to nothing counts as unset.
     ///
     /// # Errors
@@ -185,8 +246,11 @@ impl Config {
             }
             (None, None) => file.wait.map_or(WAIT, |span| span.0),
         };
+        let tls = variable("GABION_TLS").map(|text| text.parse()).transpose();
+        let tls = tls.map_err(|why: String| missing(&format!("GABION_TLS: {why}"), "correct or unset GABION_TLS"))?;
         Ok(Self {
             wait,
+            tls: tls.or(file.tls).unwrap_or_default(),
             memory_bytes_max: file.memory.map_or(MEMORY_BYTES_MAX, |size| size.0),
             ..Self::new(masters, key)
         })
@@ -351,6 +415,25 @@ mod tests {
         assert!(error.report().contains("remove \"http://\""), "{}", error.report());
         let error = Config::find(masters("h:1"), |_| None, &[]).unwrap_err();
         assert!(error.report().contains("GABION_KEY_FILE"), "{}", error.report());
+    }
+
+    #[test]
+    fn a_mistyped_tls_setting_is_never_taken_for_auto() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = [directory.path().join("config.toml")];
+        let find = |in_file: &str, in_environment: &str| {
+            let text = format!("masters = [\"f:1\"]\ninsecure = true\ntls = \"{in_file}\"");
+            std::fs::write(&files[0], text).unwrap();
+            let variable = |name: &str| (name == "GABION_TLS").then(|| in_environment.to_owned());
+            let found = Config::find(Settings::default(), variable, &files);
+            found.map(|config| config.tls).map_err(|error| error.report())
+        };
+        assert_eq!(find("Require", ""), Ok(ClientTls::Require));
+        assert_eq!(find("auto", "REQUIRE\r"), Ok(ClientTls::Require));
+        assert_eq!(find("require", "auto"), Ok(ClientTls::Auto));
+        for wrong in [find("required", ""), find("auto", "1")] {
+            assert!(wrong.unwrap_err().contains("auto or require"));
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ const DIAL: Duration = Duration::from_secs(3);
 
 type Dialed = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
 
-/// A connection that is made when it is first needed, and again when it has ended.
+/// A connection that is made when it is first needed, and again when it has ended or is retired.
 #[derive(Debug, Default)]
 pub(crate) struct CachedConnection(Mutex<Option<Dialed>>);
 
@@ -46,7 +46,7 @@ impl CachedConnection {
 fn is_useful(dialed: &Dialed) -> bool {
     match dialed.peek() {
         None => true,
-        Some(Ok(connection)) => !connection.is_closed(),
+        Some(Ok(connection)) => !connection.is_retired(),
         Some(Err(_)) => false,
     }
 }
