@@ -74,6 +74,7 @@ impl Client {
                 role: Role::Master,
                 id: None,
             },
+            tls: config.tls.policy(),
         };
         let inner = Arc::new(Inner::new(config, dialer));
         inner.keep_leases();

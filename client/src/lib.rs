@@ -131,7 +131,7 @@ pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport};
 pub use at::At;
 pub use builder::ClientBuilder;
 pub use client::{Client, Removed};
-pub use config::{Config, Settings};
+pub use config::{ClientTls, Config, Settings};
 pub use copy::CopyOptions;
 #[allow(deprecated, reason = "programs that use them get the warning")]
 pub use deprecated::{LinkTold, Merges, Resumed, Verdict};
@@ -159,9 +159,10 @@ pub use gabion_protocol::messages::master::{
 };
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::messages::master::{
-    SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource,
+    PlainKey, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource, TlsStatus,
 };
 pub use gabion_protocol::path::PathError;
+pub use gabion_protocol::tls::TlsMode;
 pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{
     Action, ChunkId, ClusterId, ErrorCode, FsPath, Generation, IdParseError, Ino, MasterId, ReplicaNumber, ServerId,

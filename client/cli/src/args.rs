@@ -26,6 +26,7 @@ pub(crate) mod salvage;
 mod server;
 mod sibling;
 mod snapshot;
+pub(crate) mod tls;
 mod transfer;
 mod trash;
 pub(crate) mod upgrade;
@@ -112,6 +113,9 @@ pub(crate) struct Connection {
     /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
     #[arg(long, global = true, value_name = "TIME")]
     pub(crate) wait: Option<Span>,
+    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
+    #[arg(long, global = true, value_name = "auto|require")]
+    pub(crate) tls: Option<gabion_client::ClientTls>,
     /// Do not print progress or summaries; errors are still printed
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,

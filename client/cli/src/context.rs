@@ -36,6 +36,7 @@ impl Context {
             key_file: connection.key_file.clone(),
             wait: connection.wait.map(|wait| wait.0),
         })?
+        .with_tls(connection.tls)
         .with_bandwidth(verb.bandwidth());
         let timeout = config.wait;
         let client = match verb {

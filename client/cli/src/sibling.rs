@@ -54,6 +54,9 @@ fn command(program: &str, connection: &Connection) -> Command {
     if let Some(wait) = connection.wait {
         command.env("GABION_WAIT", format!("{}ms", wait.millis()));
     }
+    if let Some(tls) = connection.tls {
+        command.env("GABION_TLS", tls.to_string());
+    }
     command.args(connection.quiet.then_some("--quiet"));
     command
 }

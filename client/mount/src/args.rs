@@ -75,6 +75,9 @@ pub(crate) struct Arguments {
     /// How long file operations wait for an unavailable cluster before they fail [env: GABION_WAIT] [default: 2m]
     #[arg(long, value_name = "TIME")]
     wait: Option<Span>,
+    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
+    #[arg(long, value_name = "auto|require")]
+    tls: Option<gabion_client::ClientTls>,
     /// Print only errors
     #[arg(short, long)]
     pub(crate) quiet: bool,
@@ -122,7 +125,8 @@ impl Arguments {
             masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
             key_file: self.key_file.clone(),
             wait: self.wait.map(|wait| wait.0).or_else(|| is_unset.then_some(WAIT)),
-        })?)
+        })?
+        .with_tls(self.tls))
     }
 }
 

@@ -80,7 +80,9 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
             ("noexec" | "suid" | "sync", "") => format!("--flags={flag}"),
             // Commas separate options here.
             ("masters", _) => format!("--masters={}", value.replace('+', ",")),
-            ("key-file" | "wait" | "cache" | "memory" | "uid" | "gid" | "log", _) => format!("--{flag}={value}"),
+            ("key-file" | "wait" | "tls" | "cache" | "memory" | "uid" | "gid" | "log", _) => {
+                format!("--{flag}={value}")
+            }
             _ if call.sloppy || IGNORED.contains(&name) || name.starts_with("x-") => continue,
             _ => {
                 return Err(Failure::usage(

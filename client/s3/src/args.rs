@@ -80,6 +80,9 @@ pub(crate) struct Common {
     /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
     #[arg(long, global = true, value_name = "TIME")]
     wait: Option<Span>,
+    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
+    #[arg(long, global = true, value_name = "auto|require")]
+    tls: Option<gabion_client::ClientTls>,
 }
 
 impl Common {
@@ -90,6 +93,7 @@ impl Common {
             key_file: self.key_file.clone(),
             wait: self.wait.map(|wait| wait.0),
         })
+        .map(|config| config.with_tls(self.tls))
     }
 
     /// Returns the region that clients are told.

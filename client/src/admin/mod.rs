@@ -10,6 +10,7 @@ mod recovery;
 mod salvage;
 mod scrub;
 mod settings;
+mod tls;
 mod upgrade;
 
 use std::sync::Arc;

@@ -1,7 +1,9 @@
 //! Kinds of requests: which masters can answer them, whether they may be sent twice, and whether others see their
 //! effect.
 
-use gabion_protocol::hello::{LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS};
+use gabion_protocol::hello::{
+    LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS, LEVEL_TLS,
+};
 use gabion_protocol::messages::master::{
     Admin, Change, FileChange, Freshness, LEVEL_ACCESS, Op, Query, Request, TreeCopy,
 };
@@ -16,6 +18,7 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
         Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } => level < LEVEL_ACCESS,
+        Request::Admin(Admin::TlsStatus | Admin::SetTls { .. }) => level < LEVEL_TLS,
         _ => level < LEVEL_ACCESS && matches!(request.query(), Some((Query::Rights | Query::CheckRight { .. }, _))),
     }
 }
@@ -85,8 +88,10 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::Events { .. }
             | Admin::Settings { .. }
             | Admin::Audit(_)
+            | Admin::TlsStatus
             // If it was done already, the result is the same.
             | Admin::Keys(_)
+            | Admin::SetTls { .. }
             | Admin::Restore(_)
             | Admin::FinishUpgrade { .. },
         ) => true,

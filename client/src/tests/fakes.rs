@@ -252,6 +252,8 @@ impl Cluster {
                         admit: Arc::new(move |hello: &Hello| -> Result<keys::Key, WireError> {
                             Ok(key_of.key.identity_key(key_of.cluster, &hello.from.identity))
                         }),
+                        check: None,
+                        tls: gabion_protocol::net::TlsPolicy::default(),
                     };
                     let Ok((connection, incoming)) = accept(socket, &acceptor).await else {
                         return;
@@ -282,6 +284,8 @@ impl Cluster {
                         admit: Arc::new(move |hello: &Hello| -> Result<keys::Key, WireError> {
                             Ok(keys::connection_key(&own, hello.ticket.as_ref().unwrap()))
                         }),
+                        check: None,
+                        tls: gabion_protocol::net::TlsPolicy::default(),
                     };
                     let Ok((connection, incoming)) = accept(socket, &acceptor).await else {
                         return;

@@ -107,6 +107,9 @@ struct Common {
     /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
     #[arg(long, global = true, value_name = "TIME")]
     wait: Option<Span>,
+    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
+    #[arg(long, global = true, value_name = "auto|require")]
+    tls: Option<gabion_client::ClientTls>,
     /// Output format: table, json or jsonl (one JSON document per line)
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
@@ -186,7 +189,8 @@ async fn ask(common: Common, check: Check) -> Result<(), Failure> {
         masters: (!common.masters.is_empty()).then_some(common.masters),
         key_file: common.key_file,
         wait: common.wait.map(|wait| wait.0),
-    })?;
+    })?
+    .with_tls(common.tls);
     let wait = config.wait;
     let client = Client::connect(config).await?;
     let (format, quiet) = (common.output, common.quiet);

@@ -20,6 +20,7 @@ mod salvage;
 mod scrub;
 mod server;
 mod status;
+mod tls;
 mod upgrade;
 
 use futures_util::future::LocalBoxFuture;
@@ -78,6 +79,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Config(command) => Box::pin(config::run(context, command)),
         Admin::Key(command) => Box::pin(key::run(context, command)),
         Admin::Audit(args) => Box::pin(audit::run(context, args)),
+        Admin::Tls(command) => Box::pin(tls::run(context, command)),
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {

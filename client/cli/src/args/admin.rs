@@ -70,6 +70,9 @@ Examples:
     Key(access::Key),
     /// Show who removed, replaced or renamed which files
     Audit(access::Audit),
+    /// Show and change which connections are encrypted
+    #[command(subcommand)]
+    Tls(super::tls::Tls),
 }
 
 impl Admin {
