@@ -79,7 +79,7 @@ impl Drop for Scratch {
 }
 
 /// The files of one run: the source, those of the roofline, and downloaded copies.
-struct Bench<'a> {
+pub(crate) struct Bench<'a> {
     scratch: Scratch,
     source: PathBuf,
     sizes: &'a Sizes,
@@ -87,14 +87,14 @@ struct Bench<'a> {
 
 /// The duration and CPU time of one step.
 #[derive(Debug, Clone, Copy)]
-struct Step {
-    seconds: f64,
+pub(crate) struct Step {
+    pub(crate) seconds: f64,
     /// CPU seconds of all processes that took part; `None` if they are not all known to be on this machine.
-    cpu: Option<f64>,
+    pub(crate) cpu: Option<f64>,
 }
 
 impl<'a> Bench<'a> {
-    fn new(sizes: &'a Sizes) -> Result<Self> {
+    pub(crate) fn new(sizes: &'a Sizes) -> Result<Self> {
         let bytes = sizes.size.0;
         ensure!(
             bytes > 0 && bytes.is_multiple_of(PACKET_BYTES as u64),
@@ -109,7 +109,7 @@ impl<'a> Bench<'a> {
         Ok(Self { scratch, source, sizes })
     }
 
-    fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         self.sizes.size.0 * self.sizes.streams as u64
     }
 
@@ -170,7 +170,7 @@ impl<'a> Bench<'a> {
         (0..self.sizes.streams).try_for_each(|stream| Ok(std::fs::remove_file(self.local(stream))?))
     }
 
-    async fn upload(&self, client: &Client) -> Result<Step> {
+    pub(crate) async fn upload(&self, client: &Client) -> Result<Step> {
         self.prepare()?;
         let uploads = self.tasks(|stream| {
             let (client, source) = (client.clone(), self.source.clone());
@@ -196,7 +196,7 @@ impl<'a> Bench<'a> {
         Ok(Step { seconds, cpu })
     }
 
-    async fn download(&self, client: &Client) -> Result<Step> {
+    pub(crate) async fn download(&self, client: &Client) -> Result<Step> {
         self.prepare()?;
         if self.sizes.cold {
             let cluster = self.sizes.cluster.as_ref().context(COLD_NEEDS_CLUSTER)?;
@@ -215,7 +215,7 @@ impl<'a> Bench<'a> {
         Ok(step)
     }
 
-    async fn remove_remote(&self, client: &Client) -> Result<()> {
+    pub(crate) async fn remove_remote(&self, client: &Client) -> Result<()> {
         for stream in 0..self.sizes.streams {
             client.delete(&remote(stream)?).await?;
         }
@@ -232,7 +232,7 @@ const COLD_NEEDS_CLUSTER: &str =
     "--cold requires --cluster DIR or --local, because it has to evict the chunkservers' files from the page cache";
 
 /// Returns the row for the rounds of one step, compared with `base`, if given.
-fn row(what: &str, bytes: u64, steps: &[Step], base: Option<&Row>) -> Row {
+pub(crate) fn row(what: &str, bytes: u64, steps: &[Step], base: Option<&Row>) -> Row {
     let seconds = steps.iter().map(|step| step.seconds).collect();
     let cpu: Option<Vec<f64>> = steps.iter().map(|step| step.cpu).collect();
     Row::new(what, bytes, seconds, base).with_cpu(cpu.as_deref(), base)

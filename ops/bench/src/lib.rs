@@ -13,6 +13,7 @@
 //! | [`mount`] | a mounted directory, beside the client library |
 //! | [`random`] | range reads at random places |
 //! | [`s3`] | the S3 gateway beside the client library |
+//! | [`tls`] | the same work with and without TLS |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
 //! | [`heal`] | repair after the loss of a chunkserver, and what that costs clients |
 //! | [`reclaim`] | reclaim of a removed tree of small files, and what that costs clients |
@@ -44,6 +45,7 @@ mod report;
 mod roofline;
 mod s3;
 mod small;
+mod tls;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -156,6 +158,13 @@ Examples:
     Heal(heal::RepairArguments),
     /// Delete a tree of small files, and measure how fast the space is reclaimed and how clients are affected
     Reclaim(reclaim::Reclaim),
+    /// Compare uploads, downloads and small files with and without TLS. This switches the cluster's TLS mode back and
+    /// forth, so it needs an operator key and a cluster whose mode is off
+    #[command(after_help = "\
+Examples:
+  # Measure the cost of TLS on a temporary cluster
+  gabion-bench --local 3x3 tls")]
+    Tls(tls::Tls),
     /// Show the CPU and memory usage of each node in a local cluster
     Usage(UsageArguments),
 }
@@ -251,6 +260,7 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Fill(files) => fill::show(format, &fill::run(&connect().await?, files, script).await?),
         Benchmark::Heal(sizes) => heal::show(format, &heal::run(&connect().await?, sizes, script).await?),
         Benchmark::Reclaim(tree) => reclaim::show(format, &reclaim::run(&connect().await?, tree).await?),
+        Benchmark::Tls(work) => report::throughput(format, &tls::run(&connect().await?, work).await?),
         Benchmark::Usage(usage) => show_usage(format, &watch(usage).await?),
     };
     gabion_protocol::output::data(&text).map_err(|_| anyhow::anyhow!("cannot write the report"))

@@ -7,21 +7,38 @@ use gabion_protocol::config::Size;
 use crate::fill::{PER_DIRECTORY, directory, file, put};
 use crate::rates::{self, Rates};
 
+/// The default size of a file, bytes.
+pub(crate) const DEFAULT_BYTES: u64 = 4 << 10;
+const DEFAULT_CLIENTS: usize = 64;
+const DEFAULT_SESSIONS: usize = 4;
+
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Small {
     /// Size of each file
-    #[arg(long, default_value = "4KiB")]
+    #[arg(long, default_value_t = Size(DEFAULT_BYTES))]
     size: Size,
     /// Number of files
     #[arg(long, default_value_t = 5000)]
     count: u64,
     /// Number of concurrent clients, each with one file in flight
-    #[arg(long, default_value_t = 64)]
+    #[arg(long, default_value_t = DEFAULT_CLIENTS)]
     clients: usize,
     /// Number of sessions to spread the clients over; each session has its own connections
-    #[arg(long, default_value_t = 4)]
+    #[arg(long, default_value_t = DEFAULT_SESSIONS)]
     sessions: usize,
+}
+
+impl Small {
+    /// Returns the default measurement with `count` files.
+    pub(crate) fn of_count(count: u64) -> Self {
+        Self {
+            size: Size(DEFAULT_BYTES),
+            count,
+            clients: DEFAULT_CLIENTS,
+            sessions: DEFAULT_SESSIONS,
+        }
+    }
 }
 
 /// Writes the files, reads them back, and removes them.

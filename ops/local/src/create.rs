@@ -13,6 +13,7 @@ use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 use gabion_protocol::setup::{
     CHUNKSERVER_PORTS, CLIENT_PORTS, ChunkserverFile, MasterAddresses, MasterFile, RAFT_PORTS,
 };
+use gabion_protocol::tls::TlsMode;
 
 use crate::args::Shape;
 use crate::cluster::{Cluster, GATEWAY, Node, cannot};
@@ -130,6 +131,7 @@ struct Layout<'a> {
     masters: u16,
     chunkservers: u16,
     replicas: u16,
+    tls: TlsMode,
     base_port: u16,
     addresses: &'a [(String, Ipv4Addr)],
 }
@@ -146,6 +148,7 @@ impl<'a> Layout<'a> {
             masters,
             chunkservers,
             replicas: shape.replicas.unwrap_or_else(|| chunkservers.min(3)),
+            tls: if shape.tls { TlsMode::Prefer } else { TlsMode::Off },
             base_port,
             addresses: &shape.addresses,
         };
@@ -199,6 +202,7 @@ impl<'a> Layout<'a> {
             listen: &members[id - 1],
             members: &members,
             replicas: self.replicas,
+            tls: Some(self.tls),
         };
         file.to_string()
     }

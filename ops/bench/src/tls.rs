@@ -1,0 +1,71 @@
+//! Measures what TLS costs: the same uploads, downloads and small files on one cluster, alternately with and without it.
+
+use anyhow::{Result, ensure};
+use gabion_client::{Client, ClientTls, Config, TlsMode};
+
+use crate::data::{Bench, Sizes, Step, row};
+use crate::report::Row;
+use crate::small::{self, Small};
+
+/// What is measured.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Tls {
+    #[command(flatten)]
+    sizes: Sizes,
+    /// Number of small files in each round
+    #[arg(long, default_value_t = 20_000)]
+    count: u64,
+}
+
+const STEPS: [&str; 4] = ["upload", "download", "small files, put", "small files, get"];
+const MODES: [TlsMode; 2] = [TlsMode::Off, TlsMode::Prefer];
+
+/// Returns two rows for each step. The ratio is that of TLS to plain.
+pub(crate) async fn run(client: &Client, arguments: &Tls) -> Result<Vec<Row>> {
+    let operator = client.operator();
+    ensure!(
+        operator.tls_status().await?.mode == TlsMode::Off && Config::discover()?.tls == ClientTls::Auto,
+        "this benchmark turns TLS off for half of its rounds, so it refuses a cluster or client that uses TLS; use \
+         --local 3x3"
+    );
+    let bench = Bench::new(&arguments.sizes)?;
+    let mut steps: [[Vec<Step>; MODES.len()]; STEPS.len()] = Default::default();
+    let rounds = async {
+        for round in 0..arguments.sizes.rounds {
+            // Each mode comes first in every other round, because each step leaves garbage for the next.
+            for side in [round % 2, 1 - round % 2] {
+                operator.set_tls_mode(MODES[side], false, true).await?;
+                for (all, step) in steps.iter_mut().zip(measure(&bench, arguments.count).await?) {
+                    all[side].push(step);
+                }
+            }
+        }
+        anyhow::Ok(())
+    };
+    let measured = rounds.await;
+    operator.set_tls_mode(TlsMode::Off, false, true).await?;
+    measured?;
+    let small = arguments.count * small::DEFAULT_BYTES;
+    let named = STEPS.into_iter().zip([bench.total(), bench.total(), small, small]);
+    let rows = named.zip(steps).flat_map(|((name, bytes), [plain, tls])| {
+        let plain = row(&format!("{name}, plain"), bytes, &plain, None);
+        let tls = row(&format!("{name}, TLS"), bytes, &tls, Some(&plain));
+        [plain, tls]
+    });
+    Ok(rows.collect())
+}
+
+/// Runs each of [`STEPS`] once, in the cluster's current mode.
+async fn measure(bench: &Bench<'_>, count: u64) -> Result<[Step; STEPS.len()]> {
+    let client = crate::connect().await?;
+    // This is not timed: the servers replace their connections meanwhile.
+    small::run(&client, &Small::of_count(count.div_ceil(10))).await?;
+    let (upload, download) = (bench.upload(&client).await?, bench.download(&client).await?);
+    bench.remove_remote(&client).await?;
+    let rates = small::run(&client, &Small::of_count(count)).await?;
+    let [put, get] = [0, 1].map(|step| Step {
+        seconds: rates[step].seconds,
+        cpu: None,
+    });
+    Ok([upload, download, put, get])
+}
