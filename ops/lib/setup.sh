@@ -72,6 +72,12 @@ need_mount_tools() {
   } || say "note: fsx or pjdfstest is missing; the tests that need them will be skipped"
 }
 
+# For the long test that searches a capture for names and content.
+need_tshark() {
+  have tshark || install_packages 'for the TLS capture test' tshark wireshark-cli wireshark-cli wireshark tshark \
+    || say "note: tshark is not installed; the TLS capture test will be skipped"
+}
+
 # For the long test of alerts, which runs a Prometheus of its own.
 need_prometheus() {
   { have prometheus && have promtool; } || install_packages 'for the alert test; you can disable any service that the package starts' \

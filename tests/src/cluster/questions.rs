@@ -39,6 +39,7 @@ impl Cluster {
                 role: Role::Master,
                 id: None,
             },
+            tls: gabion_protocol::net::TlsPolicy::default(),
         }
     }
 

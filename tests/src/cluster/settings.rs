@@ -1,5 +1,6 @@
 //! The servers' settings in tests: long timeouts by default, short ones on request, and the placement seed.
 
+use gabion_protocol::tls::TlsMode;
 use toml::{Table, Value};
 
 use super::{Node, Plan};
@@ -15,6 +16,9 @@ const LONG_LEADER_TIMEOUTS: &str = "[raft]\nheartbeat = \"500ms\"";
 const SHORT_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"3s\"\nlost = \"4s\"\n[repair]\nurgent = \"500ms\"";
 /// The health of a test cluster must not depend on how full the machine's disk is.
 const NO_SPACE_WARNING: &str = "[health]\nfree_percent = 0";
+
+/// The variable that names the TLS mode of test clusters. It is `off` by default, so that proxies can inspect frames.
+const TLS_VARIABLE: &str = "GABION_TEST_TLS";
 
 /// The variable from which a master takes its placement seed.
 pub(super) const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
@@ -39,6 +43,18 @@ impl Plan {
     pub fn short_timeouts(mut self, detect: Detect) -> Self {
         self.detects.push(detect);
         self
+    }
+
+    /// Sets the TLS mode that the cluster begins with, whatever `GABION_TEST_TLS` says.
+    #[must_use]
+    pub fn tls(self, mode: TlsMode) -> Self {
+        self.master_tables(&format!("cluster.tls = \"{mode}\""))
+    }
+
+    /// Turns TLS off, for a test whose proxies read or alter frames.
+    #[must_use]
+    pub fn plain(self) -> Self {
+        self.tls(TlsMode::Off)
     }
 
     /// Makes tokens expire after two seconds, so that garbage leaves the disks while the test waits.
@@ -82,6 +98,7 @@ impl Plan {
         }
         if self.programs.is_none() {
             merge(&mut tables, parse(NO_SPACE_WARNING));
+            merge(&mut tables, parse(&format!("cluster.tls = \"{}\"", default_tls())));
         }
         merge(&mut tables, self.master_tables.clone());
         tables.to_string()
@@ -96,6 +113,13 @@ pub(super) fn seed() -> u64 {
     match std::env::var("GABION_TEST_SEED") {
         Ok(text) if !text.is_empty() => text.parse().expect("GABION_TEST_SEED is a number"),
         _ => DEFAULT_SEED,
+    }
+}
+
+fn default_tls() -> TlsMode {
+    match std::env::var(TLS_VARIABLE) {
+        Ok(text) if !text.is_empty() => text.parse().expect("GABION_TEST_TLS is a TLS mode"),
+        _ => TlsMode::Off,
     }
 }
 
@@ -122,11 +146,13 @@ mod tests {
     #[test]
     fn settings_of_a_test_replace_the_defaults_key_by_key() {
         let plan = Plan::default()
+            .tls(TlsMode::Prefer)
             .master_tables("[timing]\nlost = \"8s\"\ntoken = \"1s\"")
             .short_timeouts(Detect::Chunkservers)
             .master_tables("[timing]\ntoken = \"2s\"");
         let expected = "timing = { suspect = \"3s\", lost = \"8s\", token = \"2s\" }\n\
-                        repair.urgent = \"500ms\"\nraft.heartbeat = \"500ms\"\nhealth.free_percent = 0";
+                        repair.urgent = \"500ms\"\nraft.heartbeat = \"500ms\"\nhealth.free_percent = 0\n\
+                        cluster.tls = \"prefer\"";
         assert_eq!(parse(&plan.merged_master_tables()), parse(expected));
     }
 }

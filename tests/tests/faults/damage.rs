@@ -228,7 +228,7 @@ fn a_bit_in_a_masters_log(cluster: &mut Cluster, files: &[(String, Vec<u8>)]) {
 /// stored before its CRC was compared would break it, and so would a writer that does not avoid such a server.
 #[test]
 fn bits_that_flip_on_the_wire() {
-    let mut cluster = Cluster::plan().prepare();
+    let mut cluster = Cluster::plan().plain().prepare();
     let listen = cluster.spare_address(1);
     cluster.advertise(VICTIM, &listen);
     let target = cluster.node(VICTIM).address.clone();

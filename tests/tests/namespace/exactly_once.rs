@@ -12,7 +12,7 @@ use gabion_tests::proxy::{CARRIED, Loss, Proxies};
 use gabion_tests::{DEADLINE, Detect, scaled, until};
 
 pub(crate) fn with_proxies(plan: Plan) -> (Cluster, Proxies) {
-    let mut cluster = plan.prepare();
+    let mut cluster = plan.plain().prepare();
     let proxies = Proxies::default();
     for (number, master) in cluster.masters().iter().enumerate() {
         let listen = cluster.spare_address(number as u16);

@@ -280,7 +280,7 @@ fn scrub_gives_way_to_users() {
 /// the masters hold nothing against them any more. A reader's word alone must not cost a replica.
 #[test]
 fn good_copies_that_readers_report_are_cleared() {
-    let mut cluster = Cluster::plan().prepare();
+    let mut cluster = Cluster::plan().plain().prepare();
     let listen = cluster.spare_address(1);
     cluster.advertise("c2", &listen);
     let target = cluster.node("c2").address.clone();
