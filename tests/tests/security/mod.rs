@@ -123,3 +123,6 @@ fn two_teams(cluster: &Cluster) -> (User, User) {
     bob.may(cluster, "upload - /teams/b/secret");
     (ann, bob)
 }
+//! Who can read and change what.
+
+mod tls;
