@@ -50,6 +50,6 @@ pub mod tls;
 pub mod token;
 
 pub use error::{Action, ErrorCode, WireError};
-pub use host::{config, http_port, mounts, output, process, reserve, service, setup, text_file, wal_tail};
+pub use host::{config, http_port, https, mounts, output, process, reserve, service, setup, text_file, wal_tail};
 pub use ids::*;
 pub use path::FsPath;

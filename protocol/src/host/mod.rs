@@ -5,6 +5,7 @@
 //! | [`config`], [`text_file`] | settings from a file, the environment and flags; files as editors save them |
 //! | `setup` | the settings files of a new cluster |
 //! | [`http_port`] | the default HTTP port of a server |
+//! | `https` | certificates and TLS handshakes for the status port and the S3 gateway |
 //! | [`process`] | the start of every server: logging, limits, panics, signals |
 //! | `logging` | writes the log, and summarises repeated warnings |
 //! | [`service`] | readiness and watchdog messages for a service manager |
@@ -15,6 +16,9 @@
 
 pub mod config;
 pub mod http_port;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod https;
 mod logging;
 pub mod mounts;
 pub mod output;
