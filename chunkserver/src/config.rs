@@ -44,6 +44,12 @@ pub struct Config {
     /// The token that HTTP clients must send.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_token_file: Option<PathBuf>,
+    /// The certificate chain with which the HTTP port serves HTTPS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_certificate: Option<PathBuf>,
+    /// The private key of that certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_private_key: Option<PathBuf>,
     /// Client addresses of the masters.
     pub masters: Vec<String>,
     /// Servers of one rack fail together.
@@ -151,6 +157,8 @@ impl Config {
             name: self.name.clone(),
             http: self.http.as_deref(),
             token_file: self.http_token_file.as_deref(),
+            certificate: self.http_certificate.as_deref(),
+            private_key: self.http_private_key.as_deref(),
             default: http_port::of_server(&self.listen),
         }
     }
@@ -318,6 +326,8 @@ mod tests {
             advertise: None,
             http: None,
             http_token_file: None,
+            http_certificate: None,
+            http_private_key: None,
             masters: vec!["127.0.0.1:7001".into()],
             rack: String::new(),
             reserve: None,

@@ -58,6 +58,12 @@ pub struct Config {
     /// The token that HTTP clients must send.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_token_file: Option<PathBuf>,
+    /// The certificate chain with which the HTTP port serves HTTPS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_certificate: Option<PathBuf>,
+    /// The private key of that certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_private_key: Option<PathBuf>,
     /// Space on its disk that is kept for the way out of a full one; by default 256 MiB, or an eighth of the disk if that
     /// is less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -168,6 +174,8 @@ impl Config {
             name: format!("m{}", self.id),
             http: self.http.as_deref(),
             token_file: self.http_token_file.as_deref(),
+            certificate: self.http_certificate.as_deref(),
+            private_key: self.http_private_key.as_deref(),
             default: http_port::of_server(&self.client_listen),
         }
     }

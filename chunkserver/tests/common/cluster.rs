@@ -323,6 +323,8 @@ impl Node {
             advertise: None,
             http: None,
             http_token_file: None,
+            http_certificate: None,
+            http_private_key: None,
             masters: vec![master.address.clone()],
             rack: String::new(),
             reserve: Some(Size(0)),

@@ -89,7 +89,9 @@ const PROCESS_KEYS: [(&str, &[&str]); 3] = [
     ("chunkserver", &[
         "name", "dirs", "listen", "advertise", "masters", "rack", "direct_io", "write_memory", "scrub_period", "scrub_rate",
     ]),
-    ("master or chunkserver", &["key_file", "insecure", "http", "http_token_file", "reserve"]),
+    ("master or chunkserver", &[
+        "key_file", "insecure", "http", "http_token_file", "http_certificate", "http_private_key", "reserve",
+    ]),
 ];
 
 /// Longest part of an operator's text that an error repeats.

@@ -142,8 +142,7 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
         text::span(began.elapsed()),
         text::count(count(&running, Kind::Master) as u64, "master"),
         text::count(count(&running, Kind::Chunkserver) as u64, "chunkserver"),
-        page.map(|address| format!("; status page: http://{address}/"))
-            .unwrap_or_default(),
+        page.map(|url| format!("; status page: {url}")).unwrap_or_default(),
     ));
     Ok(failures)
 }
@@ -200,8 +199,13 @@ async fn gateway_is_healthy(node: &Node<'_>) -> Option<bool> {
     Some(answer.starts_with(HEALTHY))
 }
 
-/// Returns the address of the status page of `node`, if it is a master that shows one to this machine.
-fn status_page(node: &Node<'_>) -> Option<SocketAddr> {
+/// Returns the URL of the status page of `node`, if it is a master that shows one to this machine.
+fn status_page(node: &Node<'_>) -> Option<String> {
+    let scheme = node.setting("http_certificate").map_or("http", |_| "https");
+    Some(format!("{scheme}://{}/", http_address(node)?))
+}
+
+fn http_address(node: &Node<'_>) -> Option<SocketAddr> {
     let clients: SocketAddr = node.setting("client_listen").ok()?.parse().ok()?;
     if let Ok(address) = node.setting("http") {
         return address.parse().ok();

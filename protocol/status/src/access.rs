@@ -47,7 +47,11 @@ impl Access {
                 &"the token must be 16 to 1024 printable ASCII characters without spaces",
             ));
         }
-        Ok(Self::Token(Sha256::digest(token).into()))
+        Ok(Self::by_token(token))
+    }
+
+    pub(crate) fn by_token(token: &str) -> Self {
+        Self::Token(Sha256::digest(token).into())
     }
 
     /// Checks a request with these headers.

@@ -2,8 +2,9 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `settings` | the settings `http` and `http_token_file` |
+//! | `settings` | the setting `http`, and those for the token and the certificate |
 //! | `port` | listens, and limits connections |
+//! | `connection` | speaks TLS and HTTP on one connection |
 //! | `access` | decides who may read |
 //! | `routes` | answers one request |
 //! | `source` | what a server tells its port |
@@ -15,6 +16,7 @@
 //! files, chunks or clients.
 
 mod access;
+mod connection;
 pub mod metrics;
 mod page;
 mod port;
@@ -23,6 +25,8 @@ mod routes;
 mod settings;
 mod source;
 
+#[doc(hidden)]
+pub use connection::respond_in_memory;
 pub use port::HttpPort;
 pub use probe::probe;
 pub use settings::HttpSettings;

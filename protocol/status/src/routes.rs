@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use gabion_protocol::health::{self, Check, HealthRecord, Overview, Severity};
+use gabion_protocol::https::Acceptor;
 use gabion_protocol::{ErrorCode, WireError};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -25,28 +26,39 @@ const EVENTS_FEW: u32 = 10;
 /// Number of events on their own page.
 const EVENTS_MANY: u32 = 200;
 
+/// Which paths a connection may request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Everything,
+    /// Only `/live` and `/ready`, because the port has a certificate and the connection is not encrypted.
+    Probes,
+}
+
 /// All that a server's HTTP port answers.
 #[derive(Debug)]
 pub(crate) struct Site {
     name: String,
     access: Access,
+    /// `None` if the port has no certificate.
+    pub(crate) https: Option<Acceptor>,
     started: SystemTime,
     /// Empty while the server starts.
     pub(crate) source: OnceLock<Box<dyn Source>>,
 }
 
 impl Site {
-    pub(crate) fn new(name: String, access: Access) -> Self {
+    pub(crate) fn new(name: String, access: Access, https: Option<Acceptor>) -> Self {
         Self {
             name,
             access,
+            https,
             started: SystemTime::now(),
             source: OnceLock::new(),
         }
     }
 
     /// Returns the answer to `request`.
-    pub(crate) async fn answer(&self, request: &Parts) -> Response {
+    pub(crate) async fn answer(&self, request: &Parts, scope: Scope) -> Response {
         if ![Method::GET, Method::HEAD].contains(&request.method) {
             let refusal = line(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -63,6 +75,11 @@ impl Site {
                 Ok(()) => line(StatusCode::OK, &format!("{name} is ready")),
                 Err(why) => line(StatusCode::SERVICE_UNAVAILABLE, &format!("{name} is not ready: {why}")),
             },
+            // A client would follow a redirect silently, and keep sending its token unencrypted first.
+            _ if scope == Scope::Probes => line(
+                StatusCode::BAD_REQUEST,
+                "this port requires HTTPS for everything except /live and /ready; use https:// instead of http://",
+            ),
             (_, Err((status @ StatusCode::UNAUTHORIZED, why))) => {
                 with(line(status, why), header::WWW_AUTHENTICATE, "Basic realm=\"Gabion\"")
             }
@@ -88,6 +105,15 @@ impl Site {
         scrape
             .gauge("gabion_ready", "1 if the server is ready, as reported by /ready")
             .is(self.readiness().is_ok());
+        if let Some(https) = &self.https {
+            let expiry = https.expiry().duration_since(SystemTime::UNIX_EPOCH);
+            scrape
+                .gauge(
+                    "gabion_http_certificate_expiry_timestamp_seconds",
+                    "Unix time at which the HTTPS certificate in use expires",
+                )
+                .seconds(expiry.unwrap_or_default());
+        }
         if let Some(source) = self.source.get() {
             source.measure(&mut scrape);
         }

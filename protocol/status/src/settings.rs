@@ -1,8 +1,9 @@
-//! The settings `http` and `http_token_file`, which both servers have.
+//! The settings of the HTTP port, which both servers have.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use gabion_protocol::https::{Acceptor, CertificateFiles};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::access::{Access, is_loopback};
@@ -16,6 +17,10 @@ pub struct HttpSettings<'a> {
     pub http: Option<&'a str>,
     /// The setting `http_token_file`.
     pub token_file: Option<&'a Path>,
+    /// The setting `http_certificate`.
+    pub certificate: Option<&'a Path>,
+    /// The setting `http_private_key`.
+    pub private_key: Option<&'a Path>,
     /// What [`gabion_protocol::http_port`] returns for the address at which the server listens to clients.
     pub default: Option<(&'a str, u16)>,
 }
@@ -32,16 +37,34 @@ impl HttpSettings<'_> {
         Some(format!("{}:{port}", host.unwrap_or(Ipv4Addr::LOCALHOST)))
     }
 
-    /// Checks the settings, and the token if there is one.
+    /// Checks the settings, and the token and certificate if there are any.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidArgument`] if `http` is no address, or is open to other machines without a token;
-    /// [`ErrorCode::WrongKey`] if the token's file cannot be used.
+    /// [`ErrorCode::InvalidArgument`] if `http` is no address or is open to other machines without a token, or if only one of
+    /// the certificate's two files is set. [`ErrorCode::WrongKey`] if the token or the certificate cannot be used.
     pub fn check(&self) -> Result<(), WireError> {
-        self.access().map(drop)
+        self.access()?;
+        self.certificate_files()?.as_ref().map_or(Ok(()), Acceptor::check)
     }
 
-    /// As [`Self::check`], and returns who may read.
+    /// Returns the files of the certificate; `None` for plain HTTP, or for no port.
+    pub(crate) fn certificate_files(&self) -> Result<Option<CertificateFiles>, WireError> {
+        match (self.certificate, self.private_key) {
+            _ if self.address().is_none() => Ok(None),
+            (None, None) => Ok(None),
+            (Some(certificate), Some(key)) => Ok(Some(CertificateFiles {
+                certificate: certificate.to_owned(),
+                key: key.to_owned(),
+            })),
+            _ => Err(WireError::new(
+                ErrorCode::InvalidArgument,
+                "invalid configuration: http_certificate and http_private_key must be set together",
+            )
+            .help("if one file holds both the certificate and the key, name it in both settings")),
+        }
+    }
+
+    /// Checks the address and the token, and returns who may read.
     pub(crate) fn access(&self) -> Result<Access, WireError> {
         let Some(address) = self.address() else {
             return Ok(Access::ThisMachine);
@@ -72,6 +95,8 @@ mod tests {
             name: "m1".to_owned(),
             http,
             token_file: None,
+            certificate: None,
+            private_key: None,
             default: gabion_protocol::http_port::of_server(listen),
         }
     }
@@ -83,6 +108,19 @@ mod tests {
         }
         assert_eq!(settings(None, "127.0.0.9:7002").address().unwrap(), "127.0.0.9:7052");
         assert_eq!(settings(Some(""), "127.0.0.1:7001").address(), None);
+    }
+
+    #[test]
+    fn half_a_certificate_does_not_mean_plain_http() {
+        let file = Some(Path::new("http.pem"));
+        for (certificate, private_key) in [(file, None), (None, file)] {
+            let half = HttpSettings {
+                certificate,
+                private_key,
+                ..settings(None, "127.0.0.1:7001")
+            };
+            assert!(half.check().unwrap_err().message.contains("set together"));
+        }
     }
 
     #[test]

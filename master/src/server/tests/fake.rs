@@ -97,6 +97,8 @@ impl Cluster {
                 client_advertise: None,
                 http: None,
                 http_token_file: None,
+                http_certificate: None,
+                http_private_key: None,
                 reserve: Some(Size(0)),
                 join: false,
                 cluster: ClusterSettings::default(),
