@@ -24,7 +24,7 @@ pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
         ("targets.json", format!("{:#}\n", targets(&status, &args)?)),
         ("alerts.yml", alerts::rules(job)),
         ("dashboard.json", format!("{:#}\n", dashboard::dashboard(job))),
-        ("prometheus.yml", configuration(job, args.token_file.as_deref())?),
+        ("prometheus.yml", configuration(&args)?),
     ];
     std::fs::create_dir_all(out).map_err(|error| Failure::local("create", out.display(), &error))?;
     let path = |name: &str| out.join(format!("{job}-{name}"));
@@ -82,7 +82,8 @@ fn http_address(address: &str, port: Option<NonZeroU16>) -> Option<String> {
     Some(format!("{host}:{port}"))
 }
 
-fn configuration(job: &str, token_file: Option<&Path>) -> Result<String, Failure> {
+fn configuration(args: &Monitoring) -> Result<String, Failure> {
+    let job = &args.job;
     let mut text = format!(
         r#"# Written by `gabion admin monitoring`. Use this file as is, or copy both entries into your prometheus.yml.
 rule_files:
@@ -94,13 +95,20 @@ scrape_configs:
       - files: ["{job}-targets.json"]
 "#
     );
-    if let Some(file) = token_file {
-        // Prometheus would look for a relative one beside its configuration.
-        let file = std::path::absolute(file).map_err(|error| Failure::local("find", file.display(), &error))?;
-        text += &format!(
-            "    authorization:\n      credentials_file: {}\n",
-            json!(file.to_string_lossy())
-        );
+    if let Some(file) = &args.token_file {
+        text += &format!("    authorization:\n      credentials_file: {}\n", quoted_path(file)?);
+    }
+    if args.https || args.ca_file.is_some() {
+        text += "    scheme: https\n";
+    }
+    if let Some(file) = &args.ca_file {
+        text += &format!("    tls_config:\n      ca_file: {}\n", quoted_path(file)?);
     }
     Ok(text)
+}
+
+/// Returns the absolute path of `file`, because Prometheus would look for a relative one beside its configuration.
+fn quoted_path(file: &Path) -> Result<Value, Failure> {
+    let file = std::path::absolute(file).map_err(|error| Failure::local("find", file.display(), &error))?;
+    Ok(json!(file.to_string_lossy()))
 }

@@ -11,7 +11,9 @@ Examples:
   # Write the files to the directory ./monitoring
   gabion admin monitoring --out monitoring
   # Generate the files for a second cluster whose servers require a token
-  gabion admin monitoring --out monitoring --job gabion-lab --token-file /etc/prometheus/gabion.token")]
+  gabion admin monitoring --out monitoring --job gabion-lab --token-file /etc/prometheus/gabion.token
+  # Scrape over HTTPS, and trust the CA that issued the servers' certificates
+  gabion admin monitoring --out monitoring --token-file /etc/prometheus/gabion.token --ca-file /etc/prometheus/ca.crt")]
 pub(crate) struct Monitoring {
     /// Local directory to write the files to; files from an earlier run are replaced
     #[arg(long, value_name = "DIR")]
@@ -22,6 +24,12 @@ pub(crate) struct Monitoring {
     /// File on the Prometheus machine that contains the servers' HTTP token; this command does not read it
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+    /// Scrape the servers over HTTPS; use this if they have an http_certificate
+    #[arg(long)]
+    pub(crate) https: bool,
+    /// File on the Prometheus machine with the CA certificate that Prometheus should trust; implies --https
+    #[arg(long, value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
     /// The masters' HTTP port [default: their client port plus 50]
     #[arg(long, value_name = "PORT")]
     pub(crate) master_port: Option<NonZeroU16>,

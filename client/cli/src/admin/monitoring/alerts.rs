@@ -118,13 +118,22 @@ fn specific_alerts() -> Vec<Alert> {
             "Every metadata change waits for these syncs. Put the master's directory on a dedicated SSD.",
         ),
         Alert::warning(
+            "CertificateExpiring",
+            // Later than the warning in the log, because ACME clients only renew a certificate with 30 days left.
+            "gabion_http_certificate_expiry_timestamp_seconds{$job} - time() < 14 * 86400",
+            15,
+            "The HTTPS certificate of {{ $labels.server }} expires in less than 14 days.",
+            "Replace the files in its `http_certificate` and `http_private_key` settings. If you have already done so, \
+             the server's log explains why it rejected them.",
+        ),
+        Alert::warning(
             "ScrapeFailed",
             "up{$job} == 0 unless on (job) (gabion_chunkservers{$job, state!=\"alive\"} > 0 \
              or gabion_health{$job, code=\"MASTER_DOWN\"} == 1)",
             15,
             "Prometheus cannot scrape {{ $labels.server }}.",
-            "If the server is running, check its `http` and `http_token_file` settings. If it was removed, run `gabion \
-             admin monitoring` again.",
+            "If the server is running, check its `http` and `http_token_file` settings, and its certificate if it has one. \
+             If it was removed, run `gabion admin monitoring` again.",
         ),
     ]
 }
