@@ -1,5 +1,5 @@
-//! A real Prometheus watches a cluster with the files of `gabion admin monitoring`: each alert fires when its fault is made, and
-//! ends when it is mended. Only the durations are shortened.
+//! A real Prometheus watches a cluster over HTTPS with the files of `gabion admin monitoring`: each alert fires when its fault
+//! is made, and ends when it is mended. Only the durations are shortened.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +12,8 @@ use gabion_tests::syscalls::FailingCalls;
 use gabion_tests::{Cluster, DEADLINE, MIB, long, until};
 use serde_json::Value;
 
-use super::http::{address, send};
+use super::certificates::Certificates;
+use super::http::send;
 use super::{TOKEN, configure, demand_token, quick_to_warn, upload};
 
 /// Returns the names of the alerts in a file of rules, without their common beginning.
@@ -48,19 +49,20 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    fn start(cluster: &Cluster, token: &Path) -> Self {
+    fn start(cluster: &Cluster, token: &Path, certificates: &Certificates) -> Self {
         let out = cluster.scratch("prometheus");
         let write = cluster
             .operator()
             .args(["admin", "monitoring", "--job", "east", "--out"]);
-        let _ = write.arg(&out).arg("--token-file").arg(token).run().ok();
+        let write = write.arg(&out).arg("--token-file").arg(token);
+        let _ = write.arg("--ca-file").arg(certificates.path("ca.crt")).run().ok();
         let (configuration, rules) = (out.join("east-prometheus.yml"), out.join("east-alerts.yml"));
         let check = |what| Tool::new(Path::new("promtool")).args(["check", what]);
         let _ = check("config").arg(&configuration).run().ok();
         for name in [&cluster.wait_leader(), "c1"] {
-            let token = format!("Authorization: Bearer {TOKEN}");
-            let metrics = send(&address(cluster, name), "GET /metrics", &[&token]).unwrap();
-            let _ = check("metrics").run_with(metrics.body.as_bytes()).ok();
+            let curl = certificates.curl(cluster, name, "/metrics");
+            let metrics = curl.args(["--oauth2-bearer", TOKEN]).run().ok().text();
+            let _ = check("metrics").run_with(metrics.as_bytes()).ok();
         }
         let read = |file: &Path| std::fs::read_to_string(file).unwrap();
         for file in [&configuration, &rules] {
@@ -161,7 +163,7 @@ fn change_leaders(cluster: &mut Cluster) {
 
 #[test]
 fn each_fires_and_ends() {
-    let needs = missing(&["prometheus", "promtool", "strace"]);
+    let needs = missing(&["prometheus", "promtool", "strace", "curl", "openssl", "faketime"]);
     let disks: Result<Vec<_>, _> = match needs {
         _ if !long() => Err("part of ops/test --long".to_owned()),
         Some(why) => Err(why),
@@ -177,11 +179,17 @@ fn each_fires_and_ends() {
     }
     let cluster = &mut plan.prepare();
     let token = demand_token(cluster);
+    let certificates = Certificates::install(cluster);
     cluster.start_all();
     cluster.wait_ready();
     let _ = upload(cluster, "/a").ok();
-    let mut prometheus = Prometheus::start(cluster, &token);
+    let mut prometheus = Prometheus::start(cluster, &token, &certificates);
 
+    let (shorten, renew) = (
+        |_: &mut Cluster| certificates.renew(13),
+        |_: &mut Cluster, ()| certificates.renew(15),
+    );
+    prometheus.sees(&["CertificateExpiring"], cluster, shorten, renew);
     prometheus.sees_death(&["ServerLost", "RepairStuck", "HealthWarning"], cluster, &["c3"]);
     prometheus.sees_death(&["ChunksMissing"], cluster, &["c1", "c2", "c3"]);
     prometheus.sees_mistake("ScrapeFailed", cluster, "c2", |rest| format!("http = \"\"\n{rest}"));

@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod alerts;
+mod certificates;
 pub(crate) mod http;
+mod https;
 
 use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};
@@ -15,6 +17,8 @@ use gabion_tests::{Cluster, DEADLINE, Detect, MIB, Plan, content, seconds, until
 use http::{address, metrics, send, shows};
 
 const TOKEN: &str = "a-token-for-these-tests";
+/// The one metric that a server without a certificate does not export.
+const EXPIRY_METRIC: &str = "gabion_http_certificate_expiry_timestamp_seconds";
 
 /// Returns the plan of a cluster that notices faults and warns of them within seconds.
 fn quick_to_warn() -> Plan {
@@ -172,7 +176,8 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
     }
 
     let manual = std::fs::read_to_string("../docs/monitoring.md").unwrap();
-    let exported = metrics_named(&exported);
+    let mut exported = metrics_named(&exported);
+    assert!(exported.insert(EXPIRY_METRIC));
     assert_eq!(metrics_named(&manual), exported);
     let out = cluster.scratch("monitoring");
     let _ = cluster
@@ -191,6 +196,18 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
     );
     for name in ["m1", "c1"] {
         assert!(written("gabion-targets.json").contains(&address(&cluster, name)));
+    }
+    assert!(!written("gabion-prometheus.yml").contains("https"));
+    for (flags, end) in [
+        (&["--https"][..], "    scheme: https\n"),
+        (
+            &["--ca-file", "/ca.crt"],
+            "    scheme: https\n    tls_config:\n      ca_file: \"/ca.crt\"\n",
+        ),
+    ] {
+        let write = cluster.operator().args(["admin", "monitoring", "--out"]).arg(&out);
+        let _ = write.args(flags).run().ok();
+        assert!(written("gabion-prometheus.yml").ends_with(end), "{flags:?}");
     }
     // A period in which something was read and written shows a peak in every graph.
     let is_idle = |page: &str| ["peak 0 B", "peak 0/", "peak –"].iter().any(|zero| page.contains(zero));
