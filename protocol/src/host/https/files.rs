@@ -63,6 +63,9 @@ impl CertificateFiles {
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
+    if path.as_os_str().is_empty() {
+        return Err(io::Error::other("the path is empty"));
+    }
     // Opening a pipe would block, and its contents could not be read a second time.
     if !std::fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
