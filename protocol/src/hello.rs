@@ -213,7 +213,7 @@ pub fn check_target(hello: &Hello, cluster: ClusterId, acceptor: &Identity) -> R
         return Ok(());
     }
     let wanted = match &target.id {
-        Some(id) => format!("{} {id}", target.role),
+        Some(id) => format!("{} {}", target.role, crate::text::printable(id)),
         None => format!("a {}", target.role),
     };
     Err(WireError::new(

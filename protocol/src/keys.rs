@@ -87,7 +87,8 @@ pub fn is_key_name(name: &str) -> bool {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.role, self.id)
+        // The id in a hello is logged before it is proved, so anybody can choose it.
+        write!(f, "{} {}", self.role, crate::text::printable(&self.id))
     }
 }
 
