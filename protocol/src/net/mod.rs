@@ -30,6 +30,8 @@ pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, Connect
 pub use handshake::{Acceptor, Admit, Check, Dialer, Dialing, accept, dial};
 pub use listener::{Accepting, next_socket};
 pub use tls::TlsPolicy;
+#[doc(hidden)]
+pub use reader::read_frames;
 pub use writer::Outgoing;
 
 #[cfg(test)]

@@ -109,6 +109,22 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
+/// Reads `source` to its end as a connection does, and passes each frame to `receive`. This is the entry point for fuzzing.
+///
+/// # Errors
+/// The error that would end the connection.
+pub async fn read_frames(
+    source: impl AsyncRead + Unpin,
+    limits: FrameLimits,
+    mut receive: impl FnMut(Frame),
+) -> Result<(), FrameError> {
+    let mut reader = FrameReader::new(source, Pool::new(0));
+    while let Some(frame) = reader.next(limits).await? {
+        receive(frame);
+    }
+    Ok(())
+}
+
 async fn timed<T>(patience: &mut CoarseTimeout, read: impl Future<Output = std::io::Result<T>>) -> std::io::Result<T> {
     let silent = || {
         Err(std::io::Error::new(
