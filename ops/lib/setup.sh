@@ -2,6 +2,7 @@
 # Installs what a build needs and the machine lacks, through the system's package manager, saying so. Sourced.
 # need_build_tools: a C++ compiler and libclang, which the bindings of RocksDB are made with.
 # need_check_tools: shellcheck, which reads the scripts.
+# need_https_tools: openssl, which creates certificates, and curl.
 # need_mount_tools DIR: the programs that tests run in a mount; for the full sizes, fsx and pjdfstest are built into DIR.
 # need_fault_tools: what the fault tests use (network namespaces, packet filter, small file systems, failing system
 # calls, wrong clocks); they skip loudly without it.
@@ -58,6 +59,12 @@ need_fault_tools() {
     || say "note: ip, mkfs.ext4, strace or faketime is missing; the tests that need them will be skipped"
 }
 
+need_https_tools() {
+  { have curl && have openssl; } || install_packages 'for the HTTPS tests' \
+    'curl openssl' 'curl openssl' 'curl openssl' 'curl openssl' 'curl openssl' \
+    || say "note: curl or openssl is missing; the tests that need them will be skipped"
+}
+
 need_mount_tools() {
   { have python3 && have rsync && have sqlite3 && have vim && have make; } || install_packages 'for the mount tests' \
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' 'python rsync sqlite vim make' \
@@ -76,6 +83,11 @@ need_mount_tools() {
 need_tshark() {
   have tshark || install_packages 'for the TLS capture test' tshark wireshark-cli wireshark-cli wireshark tshark \
     || say "note: tshark is not installed; the TLS capture test will be skipped"
+# need_cargo_fuzz DIR: builds it into DIR, unless the machine has it.
+need_cargo_fuzz() {
+  export PATH=$PATH:$1/bin
+  have cargo-fuzz || cargo install --debug --locked --root "$1" cargo-fuzz@0.13.2 \
+    || fail "cargo-fuzz is missing and could not be installed automatically" "run \`cargo install cargo-fuzz\`, and run this script again"
 }
 
 # For the long test of alerts, which runs a Prometheus of its own.
