@@ -1,55 +1,25 @@
 //! Who may do what, and when: the checks between a verified signature and its operation.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::header::TRANSFER_ENCODING;
 use hyper::{HeaderMap, Uri};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::errors::from_cluster;
 use crate::headers::{body_length, parameters};
 use crate::keys::{AccessKey, KeyCache};
 use crate::memory::REQUEST_BYTES;
-use crate::verified::Verified;
+use crate::rights::operations::{self, Call, Handler};
+use crate::verified::{Admission, Verified};
 use crate::xml_input;
 
-/// The supported operations whose body is an XML document.
-const WITH_DOCUMENT: [&str; 4] = [
-    "CompleteMultipartUpload",
-    "CreateBucket",
-    "DeleteObjects",
-    "PutObjectTagging",
-];
-/// The other supported operations.
-const WITHOUT_DOCUMENT: [&str; 22] = [
-    "AbortMultipartUpload",
-    "CopyObject",
-    "CreateMultipartUpload",
-    "DeleteBucket",
-    "DeleteObject",
-    "DeleteObjectTagging",
-    "GetBucketLocation",
-    "GetBucketVersioning",
-    "GetObject",
-    "GetObjectAttributes",
-    "GetObjectTagging",
-    "HeadBucket",
-    "HeadObject",
-    "ListBuckets",
-    "ListMultipartUploads",
-    "ListObjectVersions",
-    "ListObjects",
-    "ListObjectsV2",
-    "ListParts",
-    "PutObject",
-    "UploadPart",
-    "UploadPartCopy",
-];
+/// A request that has waited longer than this for its turn is authorised again.
+const RECHECK_TIME: Duration = Duration::from_millis(10);
 /// Parameters that name operations which `s3s` does not know. It would answer with a listing or an object.
 const UNKNOWN_SUBRESOURCES: [&str; 5] = [
     "abac",
@@ -62,8 +32,11 @@ const UNKNOWN_SUBRESOURCES: [&str; 5] = [
 /// Supplies secrets to `s3s`, and admits the requests that it has verified.
 #[derive(Clone)]
 pub(crate) struct Gatekeeper {
-    keys: Arc<KeyCache>,
+    pub(crate) keys: Arc<KeyCache>,
     running: Arc<Semaphore>,
+    /// Anonymous requests may use half of the memory, so that they cannot keep signed ones out.
+    anonymous: Arc<Semaphore>,
+    anonymous_max: u32,
     /// How long a request waits for its turn.
     wait: Duration,
 }
@@ -73,6 +46,8 @@ impl Gatekeeper {
         Self {
             keys: Arc::new(keys),
             running: Arc::new(Semaphore::new(requests)),
+            anonymous: Arc::new(Semaphore::new(requests / 2)),
+            anonymous_max: (requests / 2) as u32,
             wait,
         }
     }
@@ -87,11 +62,37 @@ impl Gatekeeper {
         }
     }
 
-    async fn key(&self, name: &str) -> S3Result<AccessKey> {
+    /// Returns the key `name`. Fails with `InvalidAccessKeyId` if there is none.
+    pub(crate) async fn key(&self, name: &str) -> S3Result<AccessKey> {
         self.keys.find(name).await.map_err(from_cluster)?.ok_or_else(|| {
             s3_error!(
                 InvalidAccessKeyId,
                 "The access key does not exist. Run `gabion serve s3 keys list` to list the keys."
+            )
+        })
+    }
+
+    /// Waits until `request` may use the memory of `weight` requests. Fails with `SlowDown` if that takes too long.
+    async fn turn(
+        &self,
+        request: &Verified,
+        weight: u32,
+    ) -> S3Result<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)> {
+        let turn = async {
+            let mut anonymous = None;
+            if request.requester.key.is_none() {
+                let share = Arc::clone(&self.anonymous).acquire_many_owned(weight.min(self.anonymous_max));
+                anonymous = Some(share.await.ok()?);
+            }
+            Some((
+                Arc::clone(&self.running).acquire_many_owned(weight).await.ok()?,
+                anonymous,
+            ))
+        };
+        tokio::time::timeout(self.wait, turn).await.ok().flatten().ok_or_else(|| {
+            s3_error!(
+                SlowDown,
+                "The gateway has reached its memory limit (--memory) and cannot accept more requests. Try again later."
             )
         })
     }
@@ -109,60 +110,52 @@ impl S3Access for Gatekeeper {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result {
         let request = Verified::of(context.extensions_mut());
         // An admitted request comes again with its document.
-        if request.state.permit.get().is_some() {
+        if request.admission.get().is_some() {
             return Ok(());
         }
-        let key = &request.key;
-        let operation = context.s3_op().name();
-        if let Some(bucket) = context.s3_path().get_bucket_name() {
-            check_bucket(key, bucket)?;
-        }
-        if key.is_read_only && !context.method().is_safe() {
-            return Err(s3_error!(AccessDenied, "This access key is read-only."));
-        }
-        // It could create the bucket again, without its quota.
-        if key.bucket.is_some() && operation == "DeleteBucket" {
-            return Err(s3_error!(
-                AccessDenied,
-                "An access key that is limited to one bucket cannot delete that bucket."
-            ));
-        }
-        let has_document = WITH_DOCUMENT.contains(&operation);
-        if !has_document && !WITHOUT_DOCUMENT.contains(&operation) {
+        let (operation, path) = (context.s3_op().name(), context.s3_path());
+        let Some((action, handler)) = operations::find(operation) else {
             return Err(s3_error!(NotImplemented, "{operation} is not supported by Gabion."));
-        }
+        };
         check_parameters(operation, context.uri())?;
-
-        let weight = if has_document {
-            document_weight(&request.headers)?
-        } else {
-            1
+        let key = path.get_object_key();
+        let authorize = || async {
+            let Some((bucket, action)) = path.get_bucket_name().zip(action) else {
+                return match request.requester.key {
+                    Some(_) => Ok(None),
+                    None => Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request.")),
+                };
+            };
+            let rights = request.rights_in(bucket).await?;
+            request.state.settings.get_or_init(|| Arc::clone(&rights.settings));
+            let call = Call {
+                operation,
+                action,
+                key,
+                uri: &request.uri,
+                headers: &request.headers,
+            };
+            operations::authorize(&rights, call).map(|()| Some(rights))
         };
-        let turn = Arc::clone(&self.running).acquire_many_owned(weight);
-        let Ok(Ok(permit)) = tokio::time::timeout(self.wait, turn).await else {
-            return Err(s3_error!(
-                SlowDown,
-                "The gateway has reached its memory limit (--memory) and cannot accept more requests. Try again later."
-            ));
+        let mut rights = authorize().await?;
+        let weight = match handler {
+            Handler::ServiceWithDocument => document_weight(&request.headers)?,
+            Handler::Service | Handler::Configuration(_) => 1,
         };
-        request.state.permit.get_or_init(|| permit);
-        request.has_document.store(has_document, Ordering::Relaxed);
-        match has_document {
-            // This stops s3s. The dispatcher discards the error, reads the document, and calls s3s again.
-            true => Err(s3_error!(MissingRequestBodyError)),
-            false => Ok(()),
+        let began = Instant::now();
+        let permits = self.turn(&request, weight).await?;
+        // The settings may have changed while the request was waiting.
+        if began.elapsed() > RECHECK_TIME {
+            rights = authorize().await?;
         }
-    }
-}
-
-/// Fails with `AccessDenied` if `key` is limited to another bucket.
-pub(crate) fn check_bucket(key: &AccessKey, bucket: &str) -> S3Result {
-    match key.reaches(bucket) {
-        true => Ok(()),
-        false => Err(s3_error!(
-            AccessDenied,
-            "This access key is not valid for the bucket {bucket}."
-        )),
+        request.state.permits.get_or_init(|| permits);
+        let key = key.unwrap_or_default().to_owned();
+        request.admission.get_or_init(|| Admission { handler, rights, key });
+        match handler {
+            Handler::Service => Ok(()),
+            // This stops s3s. The dispatcher discards the error, and continues with the handler.
+            Handler::ServiceWithDocument | Handler::Configuration(_) => Err(s3_error!(MissingRequestBodyError)),
+        }
     }
 }
 

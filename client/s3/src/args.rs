@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand};
 use gabion_client::{Config, Error, FsPath, Settings};
 use gabion_protocol::config::{Size, Span};
 
-use crate::{keys, memory};
+use crate::{keys, memory, secrets};
 
 /// The region that clients assume if they are told none.
 pub(crate) const DEFAULT_REGION: &str = "us-east-1";
@@ -23,6 +23,8 @@ Examples:
   gabion serve s3
   # Accept connections from other machines too
   gabion serve s3 --listen 0.0.0.0:9000
+  # Serve HTTPS, and let bucket policies and ACLs make objects public
+  gabion serve s3 --tls-certificate s3.crt --tls-key s3.key --allow-anonymous
   # Serve the buckets in another directory
   gabion serve s3 --root /projects/buckets")]
 pub(crate) struct Arguments {
@@ -39,6 +41,24 @@ pub(crate) struct Serve {
     /// Address to listen on
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
     pub(crate) listen: String,
+    /// Serve HTTPS with this certificate chain (PEM); it is reloaded when the file changes
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub(crate) tls_certificate: Option<PathBuf>,
+    /// Private key of the certificate (PEM)
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// Serve unsigned requests where a bucket policy or an ACL allows them
+    #[arg(long)]
+    pub(crate) allow_anonymous: bool,
+    /// Refuse signatures of version 2, which some SDKs use for presigned URLs
+    #[arg(long)]
+    pub(crate) no_signature_v2: bool,
+    /// Name of the access key that is created at the very first start
+    #[arg(long, value_name = "NAME", env = secrets::NAME_VARIABLE, default_value = keys::FIRST_KEY, value_parser = key_name)]
+    pub(crate) access_key_id: String,
+    /// File with the secret of that key [env: GABION_S3_SECRET_ACCESS_KEY holds the secret itself] [default: random]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
     /// Base domain for virtual-hosted-style requests (BUCKET.NAME)
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     pub(crate) domain: String,
@@ -54,6 +74,9 @@ pub(crate) struct Serve {
     /// How long to keep an unfinished multipart upload after its most recent part
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = at_least_a_second)]
     pub(crate) keep_uploads: Span,
+    /// How long to pause between two passes that apply the lifecycle rules of the buckets
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = at_least_a_second)]
+    pub(crate) lifecycle_interval: Span,
     /// Minimum size of each part of a multipart upload, except the last
     #[arg(long, value_name = "SIZE", default_value = "5MiB")]
     pub(crate) min_part_size: Size,
@@ -125,7 +148,9 @@ Examples:
   # Create a key with full access
   gabion serve s3 keys add backups
   # Create a key that can only read one bucket
-  gabion serve s3 keys add reports --bucket sales --read-only")]
+  gabion serve s3 keys add reports --bucket sales --read-only
+  # Create a key with a secret of your choice
+  gabion serve s3 keys add ci --secret-file ci.secret")]
     Add {
         /// Name of the key, which is also its access key ID
         #[arg(value_parser = key_name)]
@@ -136,6 +161,12 @@ Examples:
         /// Allow only reading and listing
         #[arg(long)]
         read_only: bool,
+        /// Allow only what bucket policies grant to this key
+        #[arg(long, conflicts_with = "bucket")]
+        policy_only: bool,
+        /// File with the secret key, which has 8 to 128 characters [default: a random secret]
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
         #[command(flatten)]
         print: Print,
     },
@@ -155,7 +186,7 @@ Examples:
   eval \"$(gabion serve s3 keys show --env)\"")]
     Show {
         /// Name of the key
-        #[arg(default_value = keys::FIRST_KEY, value_parser = key_name)]
+        #[arg(env = secrets::NAME_VARIABLE, default_value = keys::FIRST_KEY, value_parser = key_name)]
         name: String,
         #[command(flatten)]
         print: Print,

@@ -143,8 +143,14 @@ pub(crate) fn for_tagging_header(headers: &HeaderMap) -> S3Result<Option<Attribu
         .transpose()
 }
 
-/// Returns the attribute for `tags`, sorted by key. Fails with `InvalidTag` beyond S3's limits.
+/// Returns the attribute for the `tags` of an object, sorted by key. Fails with `InvalidTag` beyond S3's limits.
 pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
+    let mut encoded = form_urlencoded::Serializer::new(String::new());
+    Ok(set(TAGS, encoded.extend_pairs(check_tags(tags, TAGS_MAX)?).finish()))
+}
+
+/// Returns the values of `tags` by their keys. Fails with `InvalidTag` if one is invalid, or there are more than `tags_max`.
+pub(crate) fn check_tags(tags: &[dto::Tag], tags_max: usize) -> S3Result<BTreeMap<&str, &str>> {
     let mut sorted = BTreeMap::new();
     for tag in tags {
         let [name, value] = [&tag.key, &tag.value].map(|text| text.as_deref().unwrap_or_default());
@@ -152,22 +158,17 @@ pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
             (1..=TAG_NAME_CHARS_MAX).contains(&name.chars().count()) && value.chars().count() <= TAG_VALUE_CHARS_MAX;
         if !fits
             || sorted.insert(name, value).is_some()
-            || sorted.len() > TAGS_MAX
+            || sorted.len() > tags_max
             || [name, value].concat().contains(char::is_control)
         {
             return Err(s3_error!(
                 InvalidTag,
-                "An object can have at most {TAGS_MAX} tags. Keys must be unique and have 1 to {TAG_NAME_CHARS_MAX} \
+                "There can be at most {tags_max} tags. Keys must be unique and have 1 to {TAG_NAME_CHARS_MAX} \
                  printable characters, and values can have up to {TAG_VALUE_CHARS_MAX} characters."
             ));
         }
     }
-    Ok(set(
-        TAGS,
-        form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(sorted)
-            .finish(),
-    ))
+    Ok(sorted)
 }
 
 pub(crate) fn tags(file: &Metadata) -> Vec<dto::Tag> {

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
-use gabion_client::{AttributeFilter, DirOptions};
+use gabion_client::{AttributeChange, AttributeFilter, DirOptions};
 use gabion_protocol::process::wall_ms;
 use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
 use s3s::{S3Result, s3_error};
@@ -11,17 +11,22 @@ use s3s::{S3Result, s3_error};
 use crate::empty_directories::{self, WithQuota};
 use crate::errors::from_cluster;
 use crate::keys::AccessKey;
+use crate::settings::Stored;
 use crate::store::{self, Bucket, Store};
-use crate::{attributes, listing};
+use crate::{attributes, configuration, listing};
 
 /// The attribute with the time at which a bucket was created, in milliseconds since 1970.
 const CREATED: &str = "s3.created";
 /// The most buckets in one answer, as in S3.
 const PAGE_BUCKETS_MAX: i32 = 10_000;
 
-/// Creates `bucket`. Fails with `BucketAlreadyOwnedByYou` if it exists.
-pub(crate) async fn create(bucket: &Bucket) -> S3Result {
-    let change = store::change(None, vec![attributes::set(CREATED, wall_ms().to_string())]);
+/// Creates `bucket` with the attributes `settings`. Fails with `BucketAlreadyOwnedByYou` if it exists.
+pub(crate) async fn create(bucket: &Bucket, settings: Vec<AttributeChange>) -> S3Result {
+    let has_settings = !settings.is_empty();
+    let change = store::change(
+        None,
+        [settings, vec![attributes::set(CREATED, wall_ms().to_string())]].concat(),
+    );
     match bucket
         .names()
         .create_dir(&bucket.path, DirOptions::default(), change)
@@ -37,7 +42,13 @@ pub(crate) async fn create(bucket: &Bucket) -> S3Result {
             }
             _ => s3_error!(BucketAlreadyOwnedByYou, "The bucket {} already exists.", bucket.name),
         }),
-        created => created.map(drop).map_err(from_cluster),
+        Err(error) => Err(from_cluster(error)),
+        Ok(_) => {
+            if has_settings {
+                configuration::wait_for_gateways().await;
+            }
+            Ok(())
+        }
     }
 }
 
@@ -102,8 +113,8 @@ pub(crate) async fn list(
 /// Deletes `bucket` with its unfinished uploads. Fails with `BucketNotEmpty` if it holds more than empty directories,
 /// which S3's clients can neither see nor remove.
 pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
-    let directory = bucket.require().await?;
-    let removed = empty_directories::remove(bucket, &bucket.path, directory.entry.ino, WithQuota::Remove).await;
+    let stored = Stored::read(bucket).await?;
+    let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithQuota::Remove).await;
     if let Some(why) = removed.map_err(from_cluster)? {
         return Err(s3_error!(
             BucketNotEmpty,
@@ -111,5 +122,10 @@ pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
             bucket.name
         ));
     }
-    bucket.delete_tree(&bucket.uploads).await
+    bucket.delete_tree(&bucket.uploads).await?;
+    // No gateway may apply the settings to a bucket that is created next under the same name.
+    if stored.bytes() > 0 {
+        configuration::wait_for_gateways().await;
+    }
+    Ok(())
 }

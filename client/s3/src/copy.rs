@@ -1,12 +1,13 @@
 //! CopyObject. The copy shares the chunks of its source, so no byte is moved.
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
-use gabion_client::{AttributeChange, ErrorCode, FileReader, Metadata, Precondition};
+use gabion_client::{AttributeChange, Error, ErrorCode, FileReader, Metadata, Precondition};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
-use s3s::{S3Result, s3_error};
+use s3s::{S3ErrorCode, S3Result, s3_error};
 
+use crate::acl::Acl;
 use crate::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
 use crate::checksums::{Algorithm, Checksum, Digests, with_checksum};
 use crate::conditions::{self, Decision};
@@ -17,7 +18,7 @@ use crate::part_sizes::PART_SIZES;
 use crate::payload::Payload;
 use crate::store::{self, Object, Store};
 use crate::verified::Verified;
-use crate::{access, write};
+use crate::write;
 
 /// The object that is copied.
 pub(crate) struct Source {
@@ -29,15 +30,12 @@ pub(crate) struct Source {
 impl Source {
     /// Opens `source`. Fails if it is missing, the signer of `request` may not read it, or a condition on it is false.
     pub(crate) async fn open(store: &Store, source: &CopySource, request: &Verified) -> S3Result<Self> {
-        let object = match source {
+        let (bucket, key) = match source {
             CopySource::Bucket {
                 bucket,
                 key,
                 version_id,
-            } if matches!(version_id.as_deref(), None | Some("null")) => {
-                access::check_bucket(&request.key, bucket)?;
-                store.readable(bucket, key).await?
-            }
+            } if matches!(version_id.as_deref(), None | Some("null")) => (bucket, key),
             _ => {
                 return Err(s3_error!(
                     NotImplemented,
@@ -45,7 +43,12 @@ impl Source {
                 ));
             }
         };
-        let (reader, found) = object.open().await?;
+        let open = async {
+            let object = store.readable(bucket, key).await?;
+            object.open().await.map(|(reader, found)| (object, reader, found))
+        };
+        let rights = request.rights_in(bucket).await?;
+        let (object, reader, found) = rights.read(key, open, |(.., found)| found).await?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
         match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
             Decision::Proceed => Ok(Self { object, reader, found }),
@@ -103,13 +106,7 @@ async fn copy_to(
     });
     by_reference.extend_from_slice(&changes);
     let copied = if source.object.path == target.path {
-        if source.found.generation != 0 {
-            by_reference.push(attributes::set(
-                METADATA_GENERATION,
-                source.found.generation.to_string(),
-            ));
-        }
-        update_in_place(&destination, &source.found, by_reference, headers).await?
+        copy_to_itself(destination, &source.found, by_reference, request).await?
     } else {
         destination.clear().await?;
         let staged = target.bucket.new_staging_path()?;
@@ -136,12 +133,13 @@ async fn copy_to(
 }
 
 /// Copies the object `found` to itself, which only replaces its attributes with `changes`.
-async fn update_in_place(
-    destination: &Destination<'_>,
+async fn copy_to_itself(
+    mut destination: Destination<'_>,
     found: &Metadata,
-    changes: Vec<AttributeChange>,
-    headers: &HeaderMap,
+    mut changes: Vec<AttributeChange>,
+    request: &Verified,
 ) -> S3Result<Metadata> {
+    let headers = &request.headers;
     let changes_something = ["x-amz-storage-class", "x-amz-checksum-algorithm", REDIRECT_HEADER]
         .iter()
         .any(|name| headers.contains_key(*name));
@@ -155,16 +153,33 @@ async fn update_in_place(
     if ![None, Some(Precondition::Exists), unchanged].contains(&destination.precondition) {
         return Err(precondition_failed());
     }
+    let Object { bucket, path, .. } = destination.object;
+    let modified = || s3_error!(SlowDown, "The object was modified during the request. Try again.");
+    let failed = |error: Error| match error.code() {
+        ErrorCode::NotFound | ErrorCode::PreconditionFailed | ErrorCode::Conflict => modified(),
+        _ => from_cluster(error),
+    };
+    // Such a copy is the usual way to keep an object from expiring. It needs a new version then, or a gateway that has
+    // just found the object expired would still remove it.
+    if request.rights().settings.lifecycle.expires_objects() {
+        let (staged, change) = (bucket.new_staging_path()?, store::copy_change(found, changes));
+        bucket
+            .client
+            .copy_version(path, found, &staged, change)
+            .await
+            .map_err(failed)?;
+        destination.precondition = unchanged;
+        return match Box::pin(destination.move_in(&staged, Vec::new())).await {
+            Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => Err(modified()),
+            moved => moved,
+        };
+    }
+    if found.generation != 0 {
+        changes.push(attributes::set(METADATA_GENERATION, found.generation.to_string()));
+    }
     let mut change = store::change(unchanged, attributes::replacing(found, changes));
     change.attributes.modified_ms = Some(wall_ms());
-    let Object { bucket, path, .. } = destination.object;
-    let updated = bucket.names().update(path, change).await;
-    updated.map_err(|error| match error.code() {
-        ErrorCode::NotFound | ErrorCode::PreconditionFailed => {
-            s3_error!(SlowDown, "The object was modified during the request. Try again.")
-        }
-        _ => from_cluster(error),
-    })
+    bucket.names().update(path, change).await.map_err(failed)
 }
 
 /// Returns the metadata and tags of the copy, each from `source` or from `headers`, as the directives say.
@@ -184,6 +199,8 @@ fn new_attributes(source: &Metadata, headers: &HeaderMap) -> S3Result<Vec<Attrib
         true => changes.extend(attributes::for_tagging_header(headers)?),
         false => changes.extend(attributes::copied(source, |name| name == TAGS)),
     }
+    // As in S3, a copy is private unless the request says otherwise.
+    changes.extend(Acl::of_headers(headers)?.attribute());
     changes.extend(write::origin(headers).map(|id| attributes::set(ORIGIN, id)));
     Ok(changes)
 }

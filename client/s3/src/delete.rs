@@ -1,11 +1,13 @@
 //! DeleteObject and DeleteObjects.
 
 use futures_util::{StreamExt as _, stream};
-use gabion_client::{Precondition, objects};
+use gabion_client::{At, ChangeOptions, Error, FsPath, Precondition, objects};
 use s3s::dto::{self, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ObjectIdentifier};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use crate::errors::from_cluster;
+use crate::policy::{Action, Target};
+use crate::rights::Rights;
 use crate::store::{self, Object, Store};
 use crate::{attributes, conditions};
 
@@ -19,6 +21,16 @@ const IN_FLIGHT: usize = 32;
 pub(crate) enum Removal {
     ToTrash,
     ForGood,
+}
+
+impl Removal {
+    /// Removes the file `path`.
+    pub(crate) async fn apply(self, names: &At, path: &FsPath, change: ChangeOptions) -> Result<(), Error> {
+        match self {
+            Self::ToTrash => names.move_to_trash(path, change).await,
+            Self::ForGood => names.delete(path, change).await,
+        }
+    }
 }
 
 /// Deletes the object `key`, and the directories that become empty by that. With `etags` it must exist and match them;
@@ -42,13 +54,12 @@ pub(crate) async fn delete(store: &Store, bucket: &str, key: &str, etags: Option
         .map(|etags| conditions::if_match(&found, etags))
         .transpose()?;
     let mut change = store::change(condition.or(Some(Precondition::Inode(found.entry.ino))), Vec::new());
-    let deleted = match removal {
-        _ if object.is_directory() => {
+    let deleted = match object.is_directory() {
+        true => {
             change.attributes.changes = attributes::replacing(&found, Vec::new());
             bucket.names().update(path, change).await.map(drop)
         }
-        Removal::ToTrash => bucket.names().move_to_trash(path, change).await,
-        Removal::ForGood => bucket.names().delete(path, change).await,
+        false => removal.apply(&bucket.names(), path, change).await,
     };
     match condition {
         Some(_) => deleted.map_err(from_cluster)?,
@@ -70,6 +81,7 @@ pub(crate) async fn delete(store: &Store, bucket: &str, key: &str, etags: Option
 pub(crate) async fn delete_many(
     store: &Store,
     input: DeleteObjectsInput,
+    rights: &Rights,
     removal: Removal,
 ) -> S3Result<DeleteObjectsOutput> {
     if !(1..=KEYS_MAX).contains(&input.delete.objects.len()) {
@@ -78,10 +90,9 @@ pub(crate) async fn delete_many(
             "A delete request must list between 1 and {KEYS_MAX} keys."
         ));
     }
-    let bucket = &input.bucket;
-    store.bucket(bucket)?.require().await?;
+    store.bucket(&input.bucket)?.require().await?;
     let mut outcomes = stream::iter(input.delete.objects)
-        .map(|named| async move { (delete_named(store, bucket, &named, removal).await, named) })
+        .map(|named| async move { (delete_named(store, rights, &named, removal).await, named) })
         .buffered(IN_FLIGHT);
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
     while let Some((outcome, ObjectIdentifier { key, version_id, .. })) = outcomes.next().await {
@@ -106,7 +117,7 @@ pub(crate) async fn delete_many(
     })
 }
 
-async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, removal: Removal) -> S3Result {
+async fn delete_named(store: &Store, rights: &Rights, named: &ObjectIdentifier, removal: Removal) -> S3Result {
     if !matches!(named.version_id.as_deref(), None | Some("" | "null"))
         || named.size.is_some()
         || named.last_modified_time.is_some()
@@ -119,9 +130,18 @@ async fn delete_named(store: &Store, bucket: &str, named: &ObjectIdentifier, rem
     if named.key.is_empty() {
         return Err(s3_error!(InvalidArgument, "A key cannot be empty."));
     }
+    let check = |action| rights.check(action, Target::Object(&named.key));
+    check(Action::DeleteObject)?;
+    // These are the further actions that DeleteObject needs for the same request.
+    if named.version_id.as_deref().is_some_and(|id| !id.is_empty()) {
+        check(Action::DeleteObjectVersion)?;
+    }
+    if named.e_tag.is_some() {
+        check(Action::GetObject)?;
+    }
     delete(
         store,
-        bucket,
+        &rights.bucket,
         &named.key,
         named.e_tag.as_ref().map(ETag::value),
         removal,

@@ -47,9 +47,9 @@ impl<'a> Destination<'a> {
     pub(crate) async fn prepare(object: &'a Object, headers: &HeaderMap) -> S3Result<Self> {
         let (parent, _) = object.path.parent_and_name().expect("an object is in a bucket");
         let has_parent = async {
-            match object.bucket.lookup(&parent).await? {
-                Some(found) if found.entry.is_directory() => Ok(true),
-                _ => object.bucket.require().await.map(|_| false),
+            match object.bucket.directory(&parent).await? {
+                Some(_) => Ok(true),
+                None => object.bucket.require().await.map(|_| false),
             }
         };
         let (has_parent, precondition) = tokio::try_join!(has_parent, precondition(object, headers))?;
@@ -136,7 +136,9 @@ impl<'a> Destination<'a> {
             Some("the same key already exists with a trailing slash".to_owned())
         } else {
             let removed = empty_directories::remove(bucket, path, found.entry.ino, WithQuota::Keep).await;
-            removed.map_err(from_cluster)?
+            // The exact reason names another key, and the writer may have no right to list the bucket.
+            let why = "it names a directory that is not empty, or has a quota or snapshots";
+            removed.map_err(from_cluster)?.map(|_| why.to_owned())
         };
         obstacle.map_or(Ok(0), |why| {
             Err(s3_error!(
@@ -168,7 +170,9 @@ impl<'a> Destination<'a> {
         let (mut has_parent, mut has_created_parent) = (self.has_parent, false);
         let attempts = async {
             for _ in 0..ATTEMPTS_MAX {
-                if !has_parent {
+                if !has_parent && self.parent == bucket.path {
+                    bucket.require().await?;
+                } else if !has_parent {
                     bucket.create_directory(&self.parent, ChangeOptions::default()).await?;
                     has_created_parent = true;
                 }

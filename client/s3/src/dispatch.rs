@@ -4,68 +4,208 @@
 //! request cannot be corrected beforehand, because its signature would no longer match. So the first pass only verifies
 //! the [`signature`]. The second pass routes an unsigned request that holds only what `s3s` needs for that. Operations
 //! read all headers and the body from [`Verified`].
+//!
+//! Only a signature of version 4 needs the first pass. The gateway verifies [`signature_v2`] and [`forms`] itself.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use hyper::Request;
+use bytes::Bytes;
+use gabion_protocol::process::wall_ms;
 use hyper::header::CONTENT_LENGTH;
 use hyper::http::request::Parts;
+use hyper::{Method, Request};
 use parking_lot::Mutex;
+use s3s::path::S3Path;
 use s3s::service::{S3Service, S3ServiceBuilder};
-use s3s::{Body, HttpRequest, HttpResponse, S3Result, s3_error};
+use s3s::{Body, HttpRequest, HttpResponse, S3Result, TrailingHeaders, s3_error};
 
 use crate::access::Gatekeeper;
+use crate::address::Domain;
+use crate::headers::header;
+use crate::keys::AccessKey;
 use crate::payload::Payload;
 use crate::request::RequestState;
-use crate::service::{Domain, Operations};
+use crate::rights::Requester;
+use crate::rights::operations::Handler;
+use crate::screen::{Screen, Signing};
+use crate::service::Operations;
+use crate::settings::SettingsCache;
+use crate::store::Store;
 use crate::verified::Verified;
-use crate::{normalize, signature, xml_input};
+use crate::{configuration, forms, normalize, screen, signature, signature_v2, xml_input};
 
 /// Verifies requests and runs their operations.
 pub(crate) struct Dispatcher {
+    pub(crate) screen: Screen,
     service: S3Service,
     gatekeeper: Gatekeeper,
+    domain: Domain,
+    store: Arc<Store>,
+    settings: Arc<SettingsCache>,
+}
+
+/// What is known of a request once its signature has been verified.
+struct Authenticated {
+    key: Option<AccessKey>,
+    body: Body,
+    trailers: Option<TrailingHeaders>,
+}
+
+impl Authenticated {
+    fn new(key: Option<AccessKey>, body: Body) -> Self {
+        Self {
+            key,
+            body,
+            trailers: None,
+        }
+    }
 }
 
 impl Dispatcher {
-    pub(crate) fn new(operations: Operations, gatekeeper: Gatekeeper, domain: Domain) -> Self {
+    pub(crate) fn new(
+        operations: Operations,
+        gatekeeper: Gatekeeper,
+        settings: Arc<SettingsCache>,
+        domain: Domain,
+        screen: Screen,
+    ) -> Self {
+        let store = Arc::clone(&operations.store);
         let mut service = S3ServiceBuilder::new(operations);
         service.set_auth(gatekeeper.clone());
         service.set_access(gatekeeper.clone());
-        service.set_host(domain);
+        service.set_host(domain.clone());
         service.set_route(signature::Interceptor);
         Self {
+            screen,
             service: service.build(),
             gatekeeper,
+            domain,
+            store,
+            settings,
         }
     }
 
+    /// Gives `state` the settings of the bucket, if a browser has sent the request, so that the page can read any error.
+    pub(crate) async fn prepare_cors(&self, head: &Parts, state: &RequestState) -> S3Result {
+        if head.headers.contains_key("origin")
+            && let Some(path) = self.domain.path(head)
+            && let Some(bucket) = path.get_bucket_name()
+        {
+            let settings = Box::pin(self.settings.find(bucket)).await?;
+            state.settings.get_or_init(|| settings);
+        }
+        Ok(())
+    }
+
     /// Returns the response to a request. That response may report an error too.
-    pub(crate) async fn call(&self, mut head: Parts, body: Body, state: Arc<RequestState>) -> S3Result<HttpResponse> {
-        let (request, pending) = signature::request(&head, body);
-        let response = self.pass(request).await?;
-        let Some(signed) = pending.finish() else {
-            return Ok(response);
+    pub(crate) async fn call(
+        &self,
+        head: Parts,
+        signing: Signing,
+        body: Body,
+        state: Arc<RequestState>,
+    ) -> S3Result<HttpResponse> {
+        let authenticated = match signing {
+            Signing::Form => return Box::pin(self.call_form(head, body, state)).await,
+            Signing::Anonymous => Authenticated::new(None, body),
+            Signing::Version2 => {
+                let claim = signature_v2::Claim::of(&head, self.domain.bucket_in_host(&head).as_deref(), wall_ms())?;
+                let key = self.gatekeeper.key(&claim.access_key).await?;
+                claim.verify(&key.secret)?;
+                Authenticated::new(Some(key), body)
+            }
+            Signing::Version4 => {
+                let (request, pending) = signature::request(&head, body);
+                let response = self.pass(request).await?;
+                let Some(signed) = pending.finish() else {
+                    return Ok(response);
+                };
+                Authenticated {
+                    key: Some(self.gatekeeper.signer(signed.credentials).await?),
+                    body: signed.body,
+                    trailers: signed.trailers,
+                }
+            }
         };
+        self.run(head, authenticated, state).await
+    }
+
+    /// Verifies a form, and runs the PutObject request that it stands for.
+    async fn call_form(&self, mut head: Parts, body: Body, state: Arc<RequestState>) -> S3Result<HttpResponse> {
+        let bucket = match self.domain.path(&head) {
+            Some(S3Path::Bucket { bucket }) => bucket,
+            Some(_) => {
+                return Err(s3_error!(
+                    MethodNotAllowed,
+                    "A form must be sent to the URL of a bucket."
+                ));
+            }
+            None => return Err(s3_error!(InvalidBucketName)),
+        };
+        let (form, rest) = forms::read_fields(&head.headers, body).await?;
+        let (key, lengths) = match forms::Claim::of(&form)? {
+            Some(claim) => {
+                match claim.credential {
+                    Some(credential) => self.screen.check_credential(credential)?,
+                    None => self.screen.check_version_2()?,
+                }
+                let key = self.gatekeeper.key(claim.access_key).await?;
+                claim.verify(&key.secret)?;
+                (Some(key), forms::check_policy(&form, &bucket, wall_ms())?)
+            }
+            None => self.screen.check_anonymous().map(|()| (None, forms::ANY_LENGTH))?,
+        };
+        form.fields()
+            .try_for_each(|(name, value)| screen::check_supported(name, value))?;
+        let host = header(&head.headers, "host").unwrap_or_default();
+        let bucket_url = format!("{}://{host}{}", state.scheme(), head.uri.path());
+        (head.uri, head.headers) = form.to_request(&bucket)?;
+        head.method = Method::PUT;
+        let file = forms::file(rest, lengths, Arc::clone(&state));
+        let mut response = self.run(head, Authenticated::new(key, file), state).await?;
+        if response.status().is_success() {
+            forms::respond(&form, &bucket, &bucket_url, &mut response);
+        }
+        Ok(response)
+    }
+
+    /// Takes a request through the second pass, which authorises it, and then to its handler.
+    async fn run(&self, mut head: Parts, sender: Authenticated, state: Arc<RequestState>) -> S3Result<HttpResponse> {
         normalize::add_query_headers(&mut head.headers, &head.uri)?;
         let request = Arc::new(Verified {
-            key: self.gatekeeper.signer(signed.credentials).await?,
+            requester: Arc::new(Requester {
+                key: sender.key,
+                is_secure: state.is_secure,
+                allows_anonymous: self.screen.allows_anonymous,
+            }),
             method: head.method,
             uri: head.uri,
             headers: head.headers,
-            trailers: signed.trailers,
+            trailers: sender.trailers,
             state,
-            has_document: AtomicBool::new(false),
-            body: Mutex::new(signed.body),
+            settings: Arc::clone(&self.settings),
+            admission: OnceLock::new(),
+            document: OnceLock::new(),
+            body: Mutex::new(sender.body),
         });
-        let response = self.pass(routable(&request, Vec::new())?).await?;
-        if !request.has_document.load(Ordering::Relaxed) {
+        let response = self.pass(routable(&request, Bytes::new())?).await?;
+        let Some(admission) = request.admission.get() else {
             return Ok(response);
+        };
+        match admission.handler {
+            Handler::Service => Ok(response),
+            // The gatekeeper has stopped the pass, which is repeated with the document.
+            Handler::ServiceWithDocument => {
+                let body = Payload::of_document(&request, xml_input::BYTES_MAX, xml_input::too_long)?;
+                let document = xml_input::simplify(&body.into_bytes().await?.0)?;
+                let document = request.document.get_or_init(|| document.into());
+                self.pass(routable(&request, document.clone())?).await
+            }
+            Handler::Configuration(task) => {
+                let keys = &self.gatekeeper.keys;
+                Box::pin(configuration::run(&self.store, keys, task, &admission.key, &request)).await
+            }
         }
-        // The gatekeeper has admitted the request and stopped the pass, which is repeated with the document.
-        let document = xml_input::simplify(&Payload::of_document(&request)?.into_bytes().await?.0)?;
-        self.pass(routable(&request, document)?).await
     }
 
     async fn pass(&self, request: HttpRequest) -> S3Result<HttpResponse> {
@@ -75,7 +215,7 @@ impl Dispatcher {
 }
 
 /// Returns the request for the second pass.
-fn routable(request: &Arc<Verified>, document: Vec<u8>) -> S3Result<HttpRequest> {
+fn routable(request: &Arc<Verified>, document: Bytes) -> S3Result<HttpRequest> {
     let mut headers = normalize::routing_headers(&request.headers);
     headers.insert(CONTENT_LENGTH, document.len().into());
     let mut routable = Request::new(Body::from(document));

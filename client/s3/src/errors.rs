@@ -26,6 +26,10 @@ pub(crate) fn from_cluster(error: Error) -> S3Error {
         ErrorCode::PreconditionFailed => return precondition_failed(),
         ErrorCode::Conflict => S3ErrorCode::OperationAborted,
         ErrorCode::ReadOnly => S3ErrorCode::AccessDenied,
+        ErrorCode::WrongRole | ErrorCode::WrongKey => {
+            message = format!("The cluster has denied the gateway access: {message}");
+            S3ErrorCode::AccessDenied
+        }
         // S3 has neither; these are the codes of Ceph.
         ErrorCode::QuotaExceeded => return quota_exceeded(message),
         ErrorCode::NoSpace => return custom("InsufficientCapacity", StatusCode::INSUFFICIENT_STORAGE, message),
@@ -139,7 +143,9 @@ mod tests {
         // Lost bytes must never look like a key that does not exist.
         assert!(status(ErrorCode::Missing) >= 500 && status(ErrorCode::Corrupt) >= 500);
         assert_eq!(status(ErrorCode::OutcomeUnknown), 500);
-        assert_eq!(status(ErrorCode::QuotaExceeded), 403);
+        for code in [ErrorCode::QuotaExceeded, ErrorCode::WrongRole, ErrorCode::WrongKey] {
+            assert_eq!(status(code), 403, "{code:?}");
+        }
         assert_eq!(status(ErrorCode::NotDirectory), 400);
     }
 }

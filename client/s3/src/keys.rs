@@ -16,37 +16,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::{attributes, store};
 
-/// The name of the key that the first start of a gateway makes.
+/// The name of the key that the first start of a gateway makes, unless another is chosen.
 pub(crate) const FIRST_KEY: &str = "gabion";
-/// How long a gateway relies on keys that it has read.
+/// How long a gateway relies on the keys and the settings of buckets that it has read.
 pub(crate) const CACHE_TIME: Duration = Duration::from_secs(1);
 const ATTRIBUTE: &str = "s3.access-key";
 
 /// A secret, and what its holder may do.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 // A limit that a later release adds must not be ignored by this one.
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessKey {
+    /// The access key id, which is the name of the key's file.
+    #[serde(skip)]
+    pub(crate) name: String,
     pub(crate) secret: String,
     /// The only bucket that the key reaches; all if `None`.
     pub(crate) bucket: Option<String>,
     #[serde(rename = "read_only")]
     pub(crate) is_read_only: bool,
+    /// Whether the key may do only what policies allow it. A gateway that does not know this field ignores such a key.
+    #[serde(rename = "policy_only", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_policy_only: bool,
 }
 
 impl AccessKey {
-    /// Returns a key for everything, with a new secret. Fails if the system has no random numbers.
-    pub(crate) fn generate() -> Result<Self, Error> {
+    /// Returns the key `name` for everything. Without a `secret` it gets a new one, which fails if the system has no random
+    /// numbers.
+    pub(crate) fn new(name: &str, secret: Option<String>) -> Result<Self, Error> {
         Ok(Self {
-            secret: store::random_hex::<20>()?,
+            name: name.to_owned(),
+            secret: secret.map_or_else(store::random_hex::<20>, Ok)?,
             bucket: None,
             is_read_only: false,
+            is_policy_only: false,
         })
     }
 
-    /// Whether the key is valid for `bucket`.
+    /// Whether the key is valid for `bucket` without a policy.
     pub(crate) fn reaches(&self, bucket: &str) -> bool {
-        self.bucket.as_deref().is_none_or(|own| own == bucket)
+        !self.is_policy_only && self.bucket.as_deref().is_none_or(|own| own == bucket)
+    }
+
+    /// Whether the key was created without any limit.
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.bucket.is_none() && !self.is_read_only && !self.is_policy_only
     }
 }
 
@@ -62,19 +76,20 @@ impl KeyStore {
         Ok(Self { client, directory })
     }
 
-    /// Makes [`FIRST_KEY`] unless there have ever been keys: one that was taken back does not return with a restart.
-    pub(crate) async fn initialize(&self) -> Result<(), Error> {
+    /// Stores `first` unless there have ever been keys: one that was taken back does not return with a restart.
+    pub(crate) async fn initialize(&self, first: &AccessKey) -> Result<(), Error> {
         if store::optional(self.client.stat(&self.directory).await)?.is_some() {
             return Ok(());
         }
-        match self.add(FIRST_KEY, &AccessKey::generate()?).await {
+        match self.add(first).await {
             Err(error) if error.is_already_exists() => Ok(()),
             added => added,
         }
     }
 
-    /// Stores `key` as `name`. Fails with `Exists` if the name is taken.
-    pub(crate) async fn add(&self, name: &str, key: &AccessKey) -> Result<(), Error> {
+    /// Stores `key`, unless the very same key exists. Fails with `Exists` if another key has its name.
+    pub(crate) async fn add(&self, key: &AccessKey) -> Result<(), Error> {
+        let name = &key.name;
         let text = serde_json::to_string(key).expect("a key has only texts and flags");
         let change = store::change(None, vec![attributes::set(ATTRIBUTE, text)]);
         // The mode keeps other users of a mount from reading the attribute.
@@ -82,6 +97,9 @@ impl KeyStore {
         let path = self.directory.join(name)?;
         match self.client.at(Ino::ROOT).create_empty(&path, options, change).await {
             Err(error) if error.is_already_exists() => {
+                if self.all().await?.get(name) == Some(key) {
+                    return Ok(());
+                }
                 let error = WireError::new(ErrorCode::Exists, format!("the access key {name} already exists"));
                 Err(error
                     .help(format!(
@@ -110,7 +128,8 @@ impl KeyStore {
         let mut files = pin!(store::entries(&self.client, &self.directory, AttributeFilter::All));
         while let Some(file) = files.try_next().await? {
             if let Some(Ok(key)) = file.attribute(ATTRIBUTE).map(serde_json::from_slice) {
-                keys.insert(file.entry.name, key);
+                let name = file.entry.name;
+                keys.insert(name.clone(), AccessKey { name, ..key });
             }
         }
         Ok(keys)
@@ -171,5 +190,22 @@ impl KeyCache {
             // All that waited share a failure, instead of waiting for the masters one after the other.
             Err(error) => (asked <= last.ended).then(|| Err(error.clone())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_key_for_policies_has_a_field_that_older_gateways_refuse() {
+        let mut key = AccessKey::new("ann", Some("s".to_owned())).unwrap();
+        let stored = |key: &AccessKey| serde_json::to_string(key).unwrap();
+        assert_eq!(stored(&key), r#"{"secret":"s","bucket":null,"read_only":false}"#);
+        key.is_policy_only = true;
+        assert_eq!(
+            stored(&key),
+            r#"{"secret":"s","bucket":null,"read_only":false,"policy_only":true}"#
+        );
     }
 }

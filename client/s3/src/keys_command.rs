@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::args::{Common, Keys, KeysVerb, Print};
 use crate::keys::{AccessKey, CACHE_TIME, KeyStore};
-use crate::store;
+use crate::{secrets, store};
 
 /// Carries out `command` and prints its result.
 pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
@@ -40,14 +40,17 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
             name,
             bucket,
             read_only,
+            policy_only,
+            secret_file,
             print,
         } => {
             let key = AccessKey {
                 bucket,
                 is_read_only: read_only,
-                ..AccessKey::generate()?
+                is_policy_only: policy_only,
+                ..AccessKey::new(&name, secret_file.as_deref().map(secrets::from_file).transpose()?)?
             };
-            keys.add(&name, &key).await?;
+            keys.add(&key).await?;
             show(&name, &key, &print)?;
         }
         KeysVerb::Show { name, print } => show(&name, &keys.find(&name).await?, &print)?,
@@ -64,7 +67,8 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
             let mut table = Table::new(&["NAME", "BUCKET", "ACCESS"].map(Column::Words));
             for (name, key) in keys.all().await? {
                 let access = if key.is_read_only { "read-only" } else { "read-write" };
-                let cells = [&name, key.bucket.as_deref().unwrap_or("(all)"), access];
+                let buckets = if key.is_policy_only { "(by policy)" } else { "(all)" };
+                let cells = [&name, key.bucket.as_deref().unwrap_or(buckets), access];
                 table.row(cells.map(|cell| printable(cell).into_owned()));
             }
             output.table(&table)?;
@@ -83,7 +87,11 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
 }
 
 fn describe(name: &str, key: &AccessKey) -> Value {
-    json!({ "access_key_id": name, "bucket": key.bucket, "read_only": key.is_read_only })
+    let mut object = json!({ "access_key_id": name, "bucket": key.bucket, "read_only": key.is_read_only });
+    if key.is_policy_only {
+        object["policy_only"] = true.into();
+    }
+    object
 }
 
 /// What an S3 client must be told.
@@ -130,7 +138,7 @@ aws --endpoint-url "$AWS_ENDPOINT_URL" s3 ls
 
 # rclone
 rclone config create gabion s3 provider=Other endpoint='{endpoint}' region={region} \
-    access_key_id={name} secret_access_key={secret} list_url_encode=true
+    access_key_id={name} secret_access_key='{secret}' list_url_encode=true
 rclone lsd gabion:
 
 # boto3

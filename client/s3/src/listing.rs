@@ -13,6 +13,7 @@ use s3s::dto::{
 };
 use s3s::{S3Result, s3_error};
 
+use crate::acl;
 use crate::attributes::{self, CHECKSUM};
 use crate::checksums::Checksum;
 use crate::errors::from_cluster;
@@ -94,8 +95,8 @@ pub(crate) fn initiator() -> Initiator {
 /// Returns the owner of everything: there are no accounts.
 pub(crate) fn owner() -> Owner {
     Owner {
-        display_name: Some("gabion".to_owned()),
-        id: Some("gabion".to_owned()),
+        display_name: Some(acl::OWNER.to_owned()),
+        id: Some(acl::OWNER.to_owned()),
     }
 }
 

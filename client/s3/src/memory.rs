@@ -22,8 +22,8 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Divides `bytes` in a process that may have `files` open files.
-    pub(crate) fn new(bytes: u64, files: u64) -> Self {
+    /// Divides `bytes` in a process that may have `files` open files. TLS adds `tls_bytes` to each connection.
+    pub(crate) fn new(bytes: u64, files: u64, tls_bytes: usize) -> Self {
         let requests = bytes / 4 / REQUEST_BYTES;
         let clients = (requests / 64).clamp(1, 4);
         Self {
@@ -31,7 +31,7 @@ impl Budget {
             client_bytes: bytes / 2 / clients,
             requests: requests as usize,
             // The other files are for connections to the cluster.
-            connections: (bytes / 4 / CONNECTION_BYTES as u64).min(files / 2) as usize,
+            connections: (bytes / 4 / (CONNECTION_BYTES + tls_bytes) as u64).min(files / 2) as usize,
         }
     }
 }

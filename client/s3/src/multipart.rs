@@ -14,6 +14,7 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3Result, s3_error};
 
+use crate::acl::{self, Acl};
 use crate::attributes::{self, ORIGIN};
 use crate::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
 use crate::copy::Source;
@@ -40,6 +41,7 @@ pub(crate) async fn create(
         .transpose()?;
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
+    changes.extend(Acl::of_headers(headers)?.attribute());
     object.bucket.require().await?;
     Ok(CreateMultipartUploadOutput {
         upload_id: Some(Upload::create(&object, scheme, changes).await?),
@@ -191,7 +193,7 @@ pub(crate) async fn complete(
         upload.remove().await?;
     }
     let output = CompleteMultipartUploadOutput {
-        location: header(headers, "host").map(|host| format!("http://{host}{}", uri.path())),
+        location: header(headers, "host").map(|host| format!("{}://{host}{}", request.state.scheme(), uri.path())),
         bucket: Some(input.bucket),
         key: Some(echo(&input.key)),
         e_tag: Some(ETag::Strong(digests.etag)),
@@ -257,7 +259,9 @@ async fn join(
     if let (Some(checksum), Some(sent)) = (&digests.checksum, &sent) {
         checksum.verify(sent)?;
     }
-    let mut changes = attributes::copied(&upload.directory, |name| attributes::is_metadata(name) || name == TAGS);
+    let mut changes = attributes::copied(&upload.directory, |name| {
+        attributes::is_metadata(name) || [TAGS, acl::ATTRIBUTE].contains(&name)
+    });
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
     changes.extend(part_sizes::attribute(&sizes));

@@ -7,8 +7,8 @@ use s3s::{S3Result, s3_error};
 
 use crate::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
 use crate::checksums::Checksum;
-use crate::encoded_words;
 use crate::headers::parameters;
+use crate::{encoded_words, signature_v2};
 
 /// The parameters of a presigned URL that belong to its signature, in lower case.
 const SIGNATURE_PARAMETERS: [&str; 7] = [
@@ -77,7 +77,9 @@ pub(crate) fn add_query_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result 
     let mut moved = HeaderMap::new();
     for (name, value) in parameters(uri) {
         let name = name.to_ascii_lowercase();
-        let is_no_hash = name == "x-amz-content-sha256" && value == "UNSIGNED-PAYLOAD";
+        // The framing of the body was decided before the query is read, so a parameter cannot announce one.
+        let is_no_hash =
+            name == "x-amz-content-sha256" && (value == "UNSIGNED-PAYLOAD" || value.starts_with("STREAMING-"));
         if !name.starts_with("x-amz-") || SIGNATURE_PARAMETERS.contains(&name.as_str()) || is_no_hash {
             continue;
         }
@@ -134,7 +136,10 @@ pub(crate) fn routing_uri(uri: &Uri) -> S3Result<Uri> {
     let mut query = form_urlencoded::Serializer::new(String::new());
     for (name, value) in parameters(uri) {
         let is_for_operation = name.to_ascii_lowercase().starts_with("x-amz-") || name.starts_with("response-");
-        if is_for_operation || (value.is_empty() && OPTIONAL_PARAMETERS.contains(&&*name)) {
+        if is_for_operation
+            || signature_v2::PARAMETERS.contains(&&*name)
+            || (value.is_empty() && OPTIONAL_PARAMETERS.contains(&&*name))
+        {
             continue;
         }
         match &*name {

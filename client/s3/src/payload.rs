@@ -10,11 +10,11 @@ use hyper::HeaderMap;
 use hyper::header::TRANSFER_ENCODING;
 use s3s::{S3Error, S3Result, TrailingHeaders, s3_error};
 
+use crate::attributes;
 use crate::checksums::{Algorithm, Checksum, Digests, Verifier};
 use crate::errors::{from_body, from_cluster};
 use crate::headers::{body_length, parameter};
 use crate::verified::Verified;
-use crate::{attributes, xml_input};
 
 /// The longest body. S3 takes 5 GiB in one request; nothing here needs a limit below the 5 TiB of its objects.
 const BYTES_MAX: u64 = 5 << 40;
@@ -56,7 +56,8 @@ impl Payload {
     }
 
     /// Returns the object or part in `request`, for which the checksum `required` will be computed. Fails if the request
-    /// announces no body or one that is too long, and as [`Verifier::new`].
+    /// announces no body or one that is too long, and as [`Verifier::new`]. The bytes end with an error if the requester
+    /// has lost the right to write them.
     pub(crate) fn of_request(request: &Verified, required: Option<Algorithm>) -> S3Result<Self> {
         let mut payload = Self::of_body(request, Verifier::new(&request.headers, required)?)?;
         if payload.length.is_none() && !request.headers.contains_key(TRANSFER_ENCODING) {
@@ -66,11 +67,14 @@ impl Payload {
             ));
         }
         payload.limit(BYTES_MAX, too_large)?;
+        let confirmation = stream::once(request.confirm_writing()).map_ok(|()| Bytes::new());
+        payload.bytes = payload.bytes.chain(confirmation).boxed();
         Ok(payload)
     }
 
-    /// Returns the XML document in `request`. Fails if it is too long, and as [`Verifier::new`].
-    pub(crate) fn of_document(request: &Verified) -> S3Result<Self> {
+    /// Returns the document in `request`. Fails with `too_long` if it has more than `bytes_max` bytes, and as
+    /// [`Verifier::new`].
+    pub(crate) fn of_document(request: &Verified, bytes_max: u64, too_long: fn(u64) -> S3Error) -> S3Result<Self> {
         let mut headers = request.headers.clone();
         // The checksum header of CompleteMultipartUpload describes the object, not the document.
         if parameter(&request.uri, "uploadId").is_some()
@@ -79,7 +83,7 @@ impl Payload {
             headers.remove(checksum.algorithm.header_name());
         }
         let mut payload = Self::of_body(request, Verifier::new(&headers, None)?)?;
-        payload.limit(xml_input::BYTES_MAX, xml_input::too_long)?;
+        payload.limit(bytes_max, too_long)?;
         Ok(payload)
     }
 

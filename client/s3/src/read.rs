@@ -7,7 +7,7 @@ use gabion_client::{FileReader, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderName, HeaderValue, LAST_MODIFIED};
-use hyper::{HeaderMap, StatusCode, Uri};
+use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{self, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, TimestampFormat};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 
@@ -15,17 +15,21 @@ use crate::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::conditions::{self, Decision};
 use crate::errors::{self, from_cluster};
 use crate::headers::{header, parameters};
+use crate::lifecycle::{Candidate, Lifecycle};
 use crate::part_sizes;
 use crate::store::Store;
 use crate::verified::Verified;
+
+const EXPIRATION: HeaderName = HeaderName::from_static("x-amz-expiration");
 
 pub(crate) async fn get(
     store: &Store,
     input: GetObjectInput,
     request: &Verified,
 ) -> S3Result<S3Response<GetObjectOutput>> {
-    let (reader, found) = store.readable(&input.bucket, &input.key).await?.open().await?;
-    let (headers, range) = describe(&found, request, input.part_number)?;
+    let open = async { store.readable(&input.bucket, &input.key).await?.open().await };
+    let (reader, found) = request.rights().read(&input.key, open, |(_, found)| found).await?;
+    let (headers, range) = describe(&input.key, &found, request, input.part_number)?;
     let output = GetObjectOutput {
         body: match reader {
             Some(reader) => Some(body(&reader, range).await?.into()),
@@ -42,8 +46,9 @@ pub(crate) async fn head(
     input: HeadObjectInput,
     request: &Verified,
 ) -> S3Result<S3Response<HeadObjectOutput>> {
-    let found = store.readable(&input.bucket, &input.key).await?.require().await?;
-    let (headers, _) = describe(&found, request, input.part_number)?;
+    let find = async { store.readable(&input.bucket, &input.key).await?.require().await };
+    let found = request.rights().read(&input.key, find, |found| found).await?;
+    let (headers, _) = describe(&input.key, &found, request, input.part_number)?;
     let output = HeadObjectOutput {
         metadata: Some(attributes::user_metadata(&found)),
         ..Default::default()
@@ -67,7 +72,7 @@ async fn body(reader: &FileReader, range: Range<u64>) -> S3Result<Body> {
 
 /// Returns the headers of the answer to a `request` for `object`, and the bytes that it selects. Fails if a condition
 /// does not hold or the range lies outside the object.
-fn describe(object: &Metadata, request: &Verified, part: Option<i32>) -> S3Result<(HeaderMap, Range<u64>)> {
+fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>) -> S3Result<(HeaderMap, Range<u64>)> {
     let (digests, length) = (attributes::digests(object), attributes::length(object));
     let modified = attributes::timestamp(object.entry.modified_ms);
     let mut date = Vec::new();
@@ -75,7 +80,7 @@ fn describe(object: &Metadata, request: &Verified, part: Option<i32>) -> S3Resul
         .format(TimestampFormat::HttpDate, &mut date)
         .map_err(S3Error::internal_error)?;
     let mut headers = attributes::headers(object);
-    override_headers(&mut headers, &request.uri)?;
+    override_headers(&mut headers, request)?;
     headers.insert(LAST_MODIFIED, value(date)?);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
     match conditions::decide(&request.headers, "", &digests.etag, &modified) {
@@ -113,16 +118,39 @@ fn describe(object: &Metadata, request: &Verified, part: Option<i32>) -> S3Resul
     if let tags @ 1.. = attributes::tags(object).len() {
         headers.insert("x-amz-tagging-count", tags.into());
     }
+    headers.extend(expiration(&request.rights().settings.lifecycle, key, object).map(|text| (EXPIRATION, text)));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, (selected.end - selected.start).into());
     Ok((headers, selected))
 }
 
+/// Returns the header that says when a rule of `lifecycle` lets `object` expire, if any does.
+fn expiration(lifecycle: &Lifecycle, key: &str, object: &Metadata) -> Option<HeaderValue> {
+    let candidate = lifecycle.expires_objects().then(|| Candidate::new(key, object))??;
+    let (ms, rule) = lifecycle.expiry(&candidate)?;
+    let mut date = Vec::new();
+    attributes::timestamp(ms)
+        .format(TimestampFormat::HttpDate, &mut date)
+        .ok()?;
+    let (date, rule) = (
+        String::from_utf8(date).ok()?,
+        String::from_iter(form_urlencoded::byte_serialize(rule.as_bytes())),
+    );
+    value(format!("expiry-date=\"{date}\", rule-id=\"{rule}\"")).ok()
+}
+
 /// Replaces the stored headers for which the query has a `response-*` parameter.
-fn override_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result {
-    for (parameter, text) in parameters(uri) {
+fn override_headers(headers: &mut HeaderMap, request: &Verified) -> S3Result {
+    for (parameter, text) in parameters(&request.uri) {
         let is_named = |name: &&str| parameter.strip_prefix("response-") == Some(*name) && *name != REDIRECT_HEADER;
         if let Some(name) = STORED_HEADERS.into_iter().find(is_named) {
+            // Otherwise anybody could make a link that shows a public image or text as a web page.
+            if request.requester.key.is_none() {
+                return Err(s3_error!(
+                    InvalidRequest,
+                    "An anonymous request cannot use {parameter}."
+                ));
+            }
             let value = HeaderValue::from_bytes(text.as_bytes())
                 .map_err(|_| s3_error!(InvalidArgument, "{parameter} cannot contain control characters."))?;
             headers.insert(name, value);

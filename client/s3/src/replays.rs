@@ -7,10 +7,13 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use hyper::http::request::Parts;
 use s3s::{S3Result, s3_error};
 
 use crate::headers::header;
+use crate::signature_v2;
 
 /// Signatures in one generation, which has 4 MiB then.
 const GENERATION_MAX: usize = 200_000;
@@ -23,6 +26,10 @@ impl Signature {
     /// Returns the signature of a request that changes something and is signed in its headers.
     pub(crate) fn of_change(head: &Parts) -> Option<Self> {
         let authorization = header(&head.headers, "authorization").filter(|_| !head.method.is_safe())?;
+        if let Some(rest) = authorization.strip_prefix(signature_v2::SCHEME) {
+            let bytes = BASE64_STANDARD.decode(rest.split_once(':')?.1).ok()?;
+            return Some(Self(u64::from_be_bytes(*bytes.first_chunk()?)));
+        }
         let (_, digits) = authorization.rsplit_once("Signature=")?;
         u64::from_str_radix(digits.get(..16)?, 16).ok().map(Self)
     }

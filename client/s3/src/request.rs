@@ -16,6 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::chunked::ChunkSplitter;
 use crate::headers::is_aws_chunked;
+use crate::settings::Settings;
 
 /// What a client must send within each timeout. A byte now and then does not keep a request alive.
 const PROGRESS_BYTES_MIN: usize = 4096;
@@ -23,14 +24,36 @@ const PROGRESS_BYTES_MIN: usize = 4096;
 /// What is known of a running request.
 #[derive(Debug, Default)]
 pub(crate) struct RequestState {
-    /// Its share of the gateway's memory.
-    pub(crate) permit: OnceLock<OwnedSemaphorePermit>,
+    /// Whether it has arrived over HTTPS.
+    pub(crate) is_secure: bool,
+    /// Its share of the gateway's memory. An anonymous request has a second one, of the part that such requests may use.
+    pub(crate) permits: OnceLock<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)>,
+    /// The settings of its bucket, whose CORS rules apply to the response even if that is an error.
+    pub(crate) settings: OnceLock<Arc<Settings>>,
     /// Kept here because `s3s` wraps it in private types.
     body_error: Mutex<Option<S3Error>>,
     is_body_read: AtomicBool,
 }
 
 impl RequestState {
+    pub(crate) fn new(is_secure: bool) -> Self {
+        Self {
+            is_secure,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the scheme of the URLs that lead to this gateway.
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.is_secure { "https" } else { "http" }
+    }
+
+    /// Records why the body cannot be read, unless a reason is known already, and returns the error that ends the body.
+    pub(crate) fn reject_body(&self, error: S3Error) -> StdError {
+        self.body_error.lock().get_or_insert(error);
+        "the request body was rejected".into()
+    }
+
     /// Returns why the body could not be read, if so.
     pub(crate) fn take_body_error(&self) -> Option<S3Error> {
         self.body_error.lock().take()
@@ -62,10 +85,7 @@ pub(crate) fn guard_body(head: &Parts, body: Incoming, timeout: Duration, state:
                 state.is_body_read.store(true, Ordering::Relaxed);
                 Ok(None)
             }
-            Err(error) => {
-                *state.body_error.lock() = Some(error);
-                Err(StdError::from("the request body was rejected"))
-            }
+            Err(error) => Err(state.reject_body(error)),
         }
     });
     Body::http_body_unsync(StreamBody::new(frames.fuse()))

@@ -1,11 +1,13 @@
 //! What is refused by the head of a request alone, because `s3s` would accept it, or hold its body in memory.
 
-use hyper::Method;
 use hyper::http::request::Parts;
-use s3s::{S3Result, s3_error};
+use s3s::region::Region;
+use s3s::{S3Error, S3Result, s3_error};
 
+use crate::acl::Acl;
 use crate::args::DEFAULT_REGION;
-use crate::headers::{header, parameter, parameters};
+use crate::headers::{header, is_aws_chunked, parameter, parameters};
+use crate::{forms, signature_v2};
 
 /// The longest life of a presigned URL, as in S3.
 const EXPIRES_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
@@ -15,49 +17,132 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("x-amz-copy-source-server-side-encryption", "Server-side encryption"),
     ("x-amz-object-lock-", "Object Lock"),
     ("x-amz-bucket-object-lock-", "Object Lock"),
-    ("x-amz-grant-", "Access control with ACLs"),
+    ("x-amz-grant-", "An ACL with individual grants"),
     ("x-amz-write-offset-bytes", "Appending to an object"),
     ("x-amz-if-match-", "Matching on object size or timestamp"),
 ];
 
-/// Fails unless the request carries a signature of version 4 that covers all it asks for, is for `region` if that is
-/// given, and asks for nothing unsupported. Whether the signature is right is not checked here.
-pub(crate) fn check(head: &Parts, region: Option<&str>) -> S3Result {
-    let is_form = |value: &[u8]| value.to_ascii_lowercase().starts_with(b"multipart/form-data");
-    // The content type of a POST that begins a multipart upload is the object's.
-    if head.method == Method::POST
-        && parameter(&head.uri, "uploads").is_none()
-        && head
-            .headers
-            .get_all("content-type")
-            .iter()
-            .any(|value| is_form(value.as_bytes()))
-    {
-        return Err(s3_error!(
-            NotImplemented,
-            "Uploads from HTML forms are not supported. Use a presigned PUT instead."
-        ));
+/// How a request proves who has sent it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Signing {
+    Version4,
+    Version2,
+    /// Its signature, if it has one, is in its body.
+    Form,
+    Anonymous,
+}
+
+/// Which kinds of signature a gateway accepts.
+#[derive(Debug)]
+pub(crate) struct Screen {
+    /// The only region for which a signature of version 4 may be made; any if `None`.
+    pub(crate) region: Option<Region>,
+    pub(crate) allows_anonymous: bool,
+    pub(crate) allows_version_2: bool,
+}
+
+impl Screen {
+    /// Returns how the request is signed. Fails unless the gateway accepts that, the signature covers all that the request
+    /// asks for, and none of that is unsupported. Whether the signature is right is not checked here.
+    pub(crate) fn check(&self, head: &Parts) -> S3Result<Signing> {
+        let signing = signing(head)?;
+        match signing {
+            Signing::Version4 => {
+                let (credential, signed_headers) = signature_scope(head)?;
+                self.check_credential(&credential)?;
+                check_signed(head, &signed_headers)?;
+            }
+            Signing::Version2 => self.check_version_2()?,
+            Signing::Anonymous => self.check_anonymous()?,
+            Signing::Form => {}
+        }
+        // Only the first pass through s3s removes the framing.
+        if signing != Signing::Version4 && is_aws_chunked(&head.headers) {
+            return Err(s3_error!(
+                InvalidRequest,
+                "A body in the encoding aws-chunked needs a signature of version 4."
+            ));
+        }
+        for (name, value) in &head.headers {
+            check_supported(name.as_str(), str::from_utf8(value.as_bytes()).unwrap_or_default())?;
+        }
+        parameters(&head.uri).try_for_each(|(name, value)| check_supported(&name.to_ascii_lowercase(), &value))?;
+        Ok(signing)
     }
-    let (credential, signed_headers) = signature_scope(head)?;
-    let signed_region = credential.split('/').nth(2).unwrap_or_default();
-    // s3cmd begins with the region "US", which s3s cannot take, and learns a better one from this error.
-    if region.map_or_else(
-        || signed_region.contains(char::is_uppercase),
-        |own| own != signed_region,
-    ) {
-        let own = region.unwrap_or(DEFAULT_REGION);
-        return Err(s3_error!(
-            AuthorizationHeaderMalformed,
-            "The region {signed_region:?} is wrong; expecting {own:?}."
-        ));
+
+    /// Fails unless the `credential` of a signature of version 4 is for S3 in a region that the gateway serves.
+    pub(crate) fn check_credential(&self, credential: &str) -> S3Result {
+        let region = self.region.as_ref().map(Region::as_str);
+        let signed_region = credential.split('/').nth(2).unwrap_or_default();
+        // s3cmd begins with the region "US", which s3s cannot take, and learns a better one from this error.
+        if region.map_or_else(
+            || signed_region.contains(char::is_uppercase),
+            |own| own != signed_region,
+        ) {
+            let own = region.unwrap_or(DEFAULT_REGION);
+            return Err(s3_error!(
+                AuthorizationHeaderMalformed,
+                "The region {signed_region:?} is wrong; expecting {own:?}."
+            ));
+        }
+        // For the service "sts", s3s would hash the body itself, which it does not receive.
+        match credential.split('/').nth(3) {
+            Some("s3") => Ok(()),
+            _ => Err(s3_error!(
+                AuthorizationHeaderMalformed,
+                "The service name in the request's credential scope must be \"s3\"."
+            )),
+        }
     }
-    // For the service "sts", s3s would hash the body itself, which it does not receive.
-    if credential.split('/').nth(3) != Some("s3") {
-        return Err(s3_error!(
-            AuthorizationHeaderMalformed,
-            "The service name in the request's credential scope must be \"s3\"."
-        ));
+
+    pub(crate) fn check_version_2(&self) -> S3Result {
+        self.allows_version_2.then_some(()).ok_or_else(unsupported_mechanism)
     }
+
+    pub(crate) fn check_anonymous(&self) -> S3Result {
+        self.allows_anonymous.then_some(()).ok_or_else(|| {
+            s3_error!(
+                AccessDenied,
+                "The request is not signed. Run `gabion serve s3 keys show` to get an access key."
+            )
+        })
+    }
+}
+
+fn signing(head: &Parts) -> S3Result<Signing> {
+    if forms::is_form(head) {
+        return Ok(Signing::Form);
+    }
+    let mut authorizations = head.headers.get_all("authorization").iter();
+    let in_header = authorizations.next().map(|value| value.as_bytes());
+    let [in_url_4, in_url_2] = ["X-Amz-Signature", "Signature"].map(|name| parameter(&head.uri, name).is_some());
+    match (in_header, in_url_4, in_url_2) {
+        (None, false, false) => Ok(Signing::Anonymous),
+        (None, true, false) => Ok(Signing::Version4),
+        (None, false, true) => Ok(Signing::Version2),
+        (Some(value), false, false) if authorizations.next().is_none() => match value {
+            _ if value.starts_with(b"AWS4-HMAC-SHA256") => Ok(Signing::Version4),
+            _ if value.starts_with(signature_v2::SCHEME.as_bytes()) => Ok(Signing::Version2),
+            _ => Err(unsupported_mechanism()),
+        },
+        _ => Err(s3_error!(
+            InvalidArgument,
+            "The request has more than one signature in its URL and its Authorization header. Use only one."
+        )),
+    }
+}
+
+fn unsupported_mechanism() -> S3Error {
+    // Clients recognise the first two sentences, which are S3's.
+    s3_error!(
+        InvalidRequest,
+        "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. In boto3, set \
+         Config(signature_version=\"s3v4\")."
+    )
+}
+
+/// Fails if a header that affects the operation is not among the `signed_headers`, or signed as a parameter.
+fn check_signed(head: &Parts, signed_headers: &str) -> S3Result {
     // Otherwise the holder of a URL for one PUT could add x-amz-copy-source, and get at any object of its signer.
     for (name, value) in &head.headers {
         let name = name.as_str();
@@ -71,44 +156,22 @@ pub(crate) fn check(head: &Parts, region: Option<&str>) -> S3Result {
         if must_be_signed && !value.is_ok_and(is_signed) {
             return Err(s3_error!(AccessDenied, "The header {name} is not signed."));
         }
-        check_supported(name, value.unwrap_or_default())?;
     }
-    parameters(&head.uri).try_for_each(|(name, value)| check_supported(&name.to_ascii_lowercase(), &value))
+    Ok(())
 }
 
 /// Returns the credential and the list of signed headers, from the place where `s3s` will take them.
 fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
     let in_query = |name| parameter(&head.uri, name).map(String::from);
-    let authorization = header(&head.headers, "authorization");
-    if in_query("Signature").is_some() || authorization.is_some_and(|text| !text.starts_with("AWS4-HMAC-SHA256")) {
-        // Clients recognise the first two sentences, which are S3's.
-        return Err(s3_error!(
-            InvalidRequest,
-            "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. In boto3, \
-             set Config(signature_version=\"s3v4\")."
-        ));
-    }
-    let scope = match (authorization, in_query("X-Amz-Signature")) {
-        (None, None) => {
-            return Err(s3_error!(
-                AccessDenied,
-                "The request is not signed. Run `gabion serve s3 keys show` to get an access key."
-            ));
-        }
-        (Some(_), Some(_)) => {
-            return Err(s3_error!(
-                InvalidArgument,
-                "The request has a signature in both the URL and the Authorization header. Use only one."
-            ));
-        }
-        (Some(text), None) => {
+    let scope = match header(&head.headers, "authorization") {
+        Some(text) => {
             let field = |name| match text.split(name).collect::<Vec<_>>()[..] {
                 [_, rest] => rest.split(',').next().map(str::to_owned),
                 _ => None,
             };
             field("Credential=").zip(field("SignedHeaders="))
         }
-        (None, Some(_)) => {
+        None => {
             let seconds = in_query("X-Amz-Expires").and_then(|text| text.parse::<u32>().ok());
             if seconds.is_none_or(|seconds| seconds > EXPIRES_SECONDS_MAX) {
                 return Err(s3_error!(
@@ -128,11 +191,9 @@ fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
 }
 
 /// Fails if the header or parameter `name`, in lower case, asks for a feature that the gateway lacks.
-fn check_supported(name: &str, value: &str) -> S3Result {
+pub(crate) fn check_supported(name: &str, value: &str) -> S3Result {
     let feature = match name {
-        "x-amz-acl" if !matches!(value, "" | "private") && !value.starts_with("bucket-owner-") => {
-            Some("Access control with ACLs")
-        }
+        "x-amz-acl" => return Acl::parse(value).map(drop),
         "versionid" if !matches!(value, "" | "null") => Some("Versioning"),
         _ if value.is_empty() || value.eq_ignore_ascii_case("false") => None,
         _ => UNSUPPORTED
@@ -155,7 +216,14 @@ mod tests {
     fn outcome(target: &str, headers: &[(&str, &str)], region: Option<&str>) -> String {
         let (mut head, ()) = hyper::Request::put(target).body(()).unwrap().into_parts();
         head.headers = crate::headers::of(headers);
-        check(&head, region).map_or_else(|error| error.code().as_str().to_owned(), |()| "ok".to_owned())
+        let screen = Screen {
+            region: region.map(|region| region.parse().unwrap()),
+            allows_anonymous: false,
+            allows_version_2: true,
+        };
+        screen
+            .check(&head)
+            .map_or_else(|error| error.code().as_str().to_owned(), |_| "ok".to_owned())
     }
 
     fn url(region: &str, seconds: u32) -> String {

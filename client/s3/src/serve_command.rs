@@ -2,30 +2,51 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use gabion_client::terminal::{Failure, Output};
-use gabion_client::{Client, ErrorCode};
+use gabion_client::{Client, Error, ErrorCode};
+use gabion_protocol::https::{self, Acceptor, CertificateFiles};
 use gabion_protocol::process;
 use tokio::net::TcpListener;
 
 use crate::access::Gatekeeper;
+use crate::address::Domain;
 use crate::args::{Common, Serve};
+use crate::delete::Removal;
 use crate::dispatch::Dispatcher;
-use crate::keys::{FIRST_KEY, KeyCache, KeyStore};
+use crate::expiry::Expiry;
+use crate::keys::{AccessKey, KeyCache, KeyStore};
 use crate::keys_command::ClientSettings;
 use crate::memory::Budget;
+use crate::screen::Screen;
 use crate::server::Server;
-use crate::service::{Domain, Operations};
+use crate::service::Operations;
+use crate::settings::{Settings, SettingsCache, Stored};
 use crate::store::Store;
-use crate::{store, uploads};
+use crate::{secrets, store, uploads};
 
 /// Serves until SIGTERM or SIGINT. Fails if the address is taken, or the cluster is unreachable or too old.
 pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     // Unlike in the servers, a panic does not abort the process: it costs one connection, and no state is left behind.
     process::init_logging();
-    let budget = Budget::new(serve.memory.0, process::raise_file_limit());
+    let chosen_secret = match &serve.secret_file {
+        Some(path) => Some(secrets::from_file(path)?),
+        None => secrets::from_environment()?,
+    };
+    let tls = match serve.tls_certificate.clone().zip(serve.tls_key.clone()) {
+        Some((certificate, key)) => Some(
+            Acceptor::open(CertificateFiles { certificate, key })
+                .await
+                .map_err(Error::from)?,
+        ),
+        None => None,
+    };
+    let tls_bytes = tls.as_ref().map_or(0, |_| https::CONNECTION_BYTES);
+    let budget = Budget::new(serve.memory.0, process::raise_file_limit(), tls_bytes);
     let mut config = common.config()?;
     config.memory_bytes_max = budget.client_bytes;
     let cannot_listen = |error| cannot_listen(&serve.listen, &error);
@@ -35,24 +56,34 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     let clients = try_join_all((0..budget.clients).map(|_| Client::connect(config.clone()))).await?;
     let store = Arc::new(Store::open(clients, &common.root).await?);
     let keys = KeyStore::new(store.client().clone(), &store.root)?;
-    keys.initialize().await?;
-    announce(common, &serve, address, &keys).await?;
+    let first_key = first_key(&keys, &serve.access_key_id, chosen_secret).await?;
+    announce(common, &serve, address, first_key, &store).await?;
 
     let gatekeeper = Gatekeeper::new(KeyCache::new(keys), budget.requests, config.wait);
+    let removal = if serve.now { Removal::ForGood } else { Removal::ToTrash };
     let operations = Operations {
         store: Arc::clone(&store),
         region: common.region_name().to_owned(),
         is_region_fixed: common.region.is_some(),
-        removal: match serve.now {
-            true => crate::delete::Removal::ForGood,
-            false => crate::delete::Removal::ToTrash,
-        },
+        removal,
         part_bytes_min: serve.min_part_size.0,
     };
+    let settings = Arc::new(SettingsCache::new(Arc::clone(&store)));
+    let expiry = Expiry {
+        store: Arc::clone(&store),
+        settings: Arc::clone(&settings),
+        removal,
+    };
+    tokio::spawn(expiry.run(serve.lifecycle_interval.0));
     tokio::spawn(uploads::remove_idle_periodically(store, serve.keep_uploads.0));
+    let screen = Screen {
+        region: common.region.clone(),
+        allows_anonymous: serve.allow_anonymous,
+        allows_version_2: !serve.no_signature_v2,
+    };
     let server = Server::new(
-        Dispatcher::new(operations, gatekeeper, Domain::new(&serve.domain)),
-        common.region.clone(),
+        Dispatcher::new(operations, gatekeeper, settings, Domain::new(&serve.domain), screen),
+        tls,
         serve.client_timeout.0,
         budget.connections,
     );
@@ -73,25 +104,68 @@ fn cannot_listen(address: &str, error: &io::Error) -> Failure {
     }
 }
 
-/// Prints the endpoint, which tells scripts that the gateway is ready, and the settings for clients.
-async fn announce(common: &Common, serve: &Serve, mut address: SocketAddr, keys: &KeyStore) -> Result<(), Failure> {
-    let first_key = store::optional(keys.find(FIRST_KEY).await)?;
-    if !address.ip().is_loopback() {
-        tracing::warn!(%address, "serving unencrypted HTTP; use a TLS proxy unless you trust the network");
+/// Creates the key `name` if there have never been keys, and returns it if it exists.
+async fn first_key(keys: &KeyStore, name: &str, chosen_secret: Option<String>) -> Result<Option<AccessKey>, Error> {
+    keys.initialize(&AccessKey::new(name, chosen_secret.clone())?).await?;
+    let stored = store::optional(keys.find(name).await)?;
+    if chosen_secret.is_some() && chosen_secret.as_ref() != stored.as_ref().map(|key| &key.secret) {
+        tracing::warn!(
+            name,
+            "the chosen secret key is not in effect, because it applies only to the very first start; \
+             change keys with `gabion serve s3 keys`"
+        );
+    }
+    Ok(stored)
+}
+
+/// Returns the line that lists the buckets whose policy or ACL allows something to everyone.
+async fn public_buckets(store: &Store) -> Result<String, Error> {
+    let mut entries = pin!(store::entries(store.client(), &store.root, Stored::filter()));
+    let mut names = Vec::new();
+    while let Some(entry) = entries.try_next().await? {
+        let public = Stored::of(entry).filter(|stored| Settings::new(stored).is_public());
+        names.extend(public.map(|stored| stored.bucket().to_owned()));
+    }
+    let names = if names.is_empty() {
+        "no bucket".to_owned()
+    } else {
+        names.join(", ")
+    };
+    Ok(format!(
+        "Public:      {names} (and any object that has the ACL public-read)"
+    ))
+}
+
+/// Prints the endpoint, which tells scripts that the gateway is ready, what is public, and the settings for clients.
+async fn announce(
+    common: &Common,
+    serve: &Serve,
+    mut address: SocketAddr,
+    first_key: Option<AccessKey>,
+    store: &Store,
+) -> Result<(), Failure> {
+    let public = match serve.allow_anonymous {
+        true => Some(public_buckets(store).await?),
+        false => None,
+    };
+    let has_tls = serve.tls_certificate.is_some();
+    if !address.ip().is_loopback() && !has_tls {
+        tracing::warn!(%address, "serving unencrypted HTTP; use --tls-certificate or a TLS proxy unless you trust the network");
     }
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    let endpoint = format!("http://{address}");
+    let endpoint = format!("{}://{address}", if has_tls { "https" } else { "http" });
     let mut output = Output::stdout();
     output.line(&format!("S3 endpoint: {endpoint}"))?;
+    public.map(|line| output.line(&line)).transpose()?;
     if !serve.quiet {
         output.line(&format!("Buckets:     the directories in {}", common.root))?;
         output.line(&match first_key {
             Some(key) => ClientSettings {
                 endpoint: &endpoint,
                 region: common.region_name(),
-                name: FIRST_KEY,
+                name: &key.name,
                 secret: &key.secret,
             }
             .all(),

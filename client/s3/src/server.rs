@@ -1,23 +1,26 @@
-//! HTTP connections: how many there are, how long they may stall, and how they end.
+//! HTTP and HTTPS connections: how many there are, how long they may stall, and how they end.
 
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::https::{self, Acceptor};
 use gabion_protocol::net::next_socket;
 use gabion_protocol::process::monotonic;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use hyper::header::{CONNECTION, CONTENT_RANGE, EXPECT, HeaderValue};
+use hyper::header::{
+    CONNECTION, CONTENT_RANGE, CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, ORIGIN, X_CONTENT_TYPE_OPTIONS,
+};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use s3s::region::Region;
 use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -29,7 +32,8 @@ use crate::dispatch::Dispatcher;
 use crate::memory::CONNECTION_BYTES;
 use crate::replays::{Signature, SpentSignatures};
 use crate::request::{self, RequestState};
-use crate::{errors, normalize, screen, store, xml_output};
+use crate::screen::Signing;
+use crate::{errors, normalize, store, xml_output};
 
 /// How long running requests may take after the gateway was told to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,7 +47,8 @@ const HEALTH_PATH: &str = "/_health";
 /// The HTTP server of a gateway.
 pub(crate) struct Server {
     dispatcher: Dispatcher,
-    region: Option<Region>,
+    /// `None` if the gateway speaks plain HTTP.
+    tls: Option<Acceptor>,
     client_timeout: Duration,
     connections: Arc<Semaphore>,
     spent: Mutex<SpentSignatures>,
@@ -55,13 +60,13 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(
         dispatcher: Dispatcher,
-        region: Option<Region>,
+        tls: Option<Acceptor>,
         client_timeout: Duration,
         connections: usize,
     ) -> Arc<Self> {
         Arc::new(Self {
             dispatcher,
-            region,
+            tls,
             client_timeout,
             connections: Arc::new(Semaphore::new(connections)),
             spent: Mutex::default(),
@@ -99,17 +104,37 @@ impl Server {
         }
     }
 
-    async fn serve_connection(self: &Arc<Self>, mut socket: TcpStream) {
+    async fn serve_connection(self: &Arc<Self>, socket: TcpStream) {
         // Both fail only for a connection that has ended. With the second, the kernel ends one whose client does not
         // take its response.
         let _ = socket.set_nodelay(true);
         let timeout_ms = self.client_timeout.as_millis().min(i32::MAX as u128) as u32;
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, timeout_ms);
-        if let Err(error) = self.serve_requests(&mut socket).await {
+        let Some(tls) = &self.tls else {
+            return self.serve_stream(socket, false).await;
+        };
+        let handshake = timeout(self.client_timeout, async {
+            match https::client_speaks_tls(&socket, self.client_timeout).await? {
+                true => tls.accept(socket, self.client_timeout).await.map(Ok),
+                false => Ok(Err(socket)),
+            }
+        });
+        match self.stopping.run_until_cancelled(Box::pin(handshake)).await {
+            Some(Ok(Ok(Ok(stream)))) => Box::pin(self.serve_stream(stream, true)).await,
+            // Its requests are refused, with an error that its user can understand.
+            Some(Ok(Ok(Err(plain)))) => self.serve_stream(plain, false).await,
+            Some(Ok(Err(error))) => tracing::debug!(%error, "TLS handshake failed"),
+            Some(Err(_)) => tracing::debug!("TLS handshake timed out"),
+            None => {}
+        }
+    }
+
+    async fn serve_stream(self: &Arc<Self>, mut socket: impl AsyncRead + AsyncWrite + Unpin, is_secure: bool) {
+        if let Err(error) = self.serve_requests(&mut socket, is_secure).await {
             tracing::debug!(%error, "connection closed with an error");
         }
         // Closing with unread bytes resets the connection, and a client that is still sending would never see why its
-        // request was refused.
+        // request was refused. Over TLS, the shutdown sends close_notify.
         let linger = timeout(LINGER_TIME, async {
             socket.shutdown().await?;
             tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
@@ -117,8 +142,12 @@ impl Server {
         self.stopping.run_until_cancelled(linger).await;
     }
 
-    async fn serve_requests(self: &Arc<Self>, socket: &mut TcpStream) -> hyper::Result<()> {
-        let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request).await) });
+    async fn serve_requests(
+        self: &Arc<Self>,
+        socket: impl AsyncRead + AsyncWrite + Unpin,
+        is_secure: bool,
+    ) -> hyper::Result<()> {
+        let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request, is_secure).await) });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.client_timeout)
@@ -133,11 +162,12 @@ impl Server {
         connection.await
     }
 
-    async fn respond(self: &Arc<Self>, request: Request<Incoming>) -> HttpResponse {
+    async fn respond(self: &Arc<Self>, request: Request<Incoming>, is_secure: bool) -> HttpResponse {
         let id = store::random_hex::<8>().unwrap_or_default();
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let announces_body = !request.body().is_end_stream() || request.headers().contains_key(EXPECT);
-        let state = Arc::new(RequestState::default());
+        let origin = request.headers().get(ORIGIN).cloned();
+        let state = Arc::new(RequestState::new(is_secure));
         let answered = match method.is_safe() {
             true => Box::pin(self.call(request, &state)).await,
             false => self.call_detached(request, Arc::clone(&state)).await,
@@ -150,9 +180,20 @@ impl Server {
             &mut response,
             uri.path(),
             &id,
-            self.region.as_ref().map_or(DEFAULT_REGION, Region::as_str),
+            self.dispatcher
+                .screen
+                .region
+                .as_ref()
+                .map_or(DEFAULT_REGION, Region::as_str),
         );
         xml_output::correct(&mut response);
+        forbid_active_content(&mut response);
+        if let Some(settings) = state.settings.get().filter(|_| method != Method::OPTIONS) {
+            let origin = origin.as_ref().and_then(|origin| origin.to_str().ok());
+            settings
+                .cors
+                .add_headers(origin, method.as_str(), response.headers_mut());
+        }
         // s3s ignores the status that an operation returns.
         if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -194,7 +235,7 @@ impl Server {
             let mut call = Box::pin(server.call(request, &state));
             match disconnected.run_until_cancelled(&mut call).await {
                 Some(answered) => answered,
-                None if state.permit.get().is_some() => call.await,
+                None if state.permits.get().is_some() => call.await,
                 None => Err(s3_error!(RequestTimeout, "The client has disconnected.")),
             }
         });
@@ -206,19 +247,47 @@ impl Server {
         if head.method.is_safe() && head.uri == HEALTH_PATH && !head.headers.contains_key("authorization") {
             return Ok(HttpResponse::new("ok\n".to_owned().into()));
         }
+        if self.tls.is_some() && !state.is_secure {
+            return Err(s3_error!(
+                InvalidRequest,
+                "This port serves HTTPS. Use an endpoint that begins with https://."
+            ));
+        }
         head.headers = normalize::headers(&head.headers);
-        screen::check(&head, self.region.as_ref().map(Region::as_str))?;
-        let signature = Signature::of_change(&head);
+        self.dispatcher.prepare_cors(&head, state).await?;
+        // A browser never signs a preflight request.
+        if head.method == Method::OPTIONS {
+            let settings = state.settings.get().cloned().unwrap_or_default();
+            let mut response = HttpResponse::default();
+            *response.headers_mut() = settings.cors.preflight(&head.headers)?;
+            return Ok(response);
+        }
+        let signing = self.dispatcher.screen.check(&head)?;
+        // Nothing verifies the Authorization header of a form.
+        let signature = Signature::of_change(&head).filter(|_| signing != Signing::Form);
         if let Some(signature) = signature {
             self.spent.lock().check(signature, monotonic())?;
         }
         let body = request::guard_body(&head, body, self.client_timeout, Arc::clone(state));
-        let response = self.dispatcher.call(head, body, Arc::clone(state)).await?;
+        let response = self.dispatcher.call(head, signing, body, Arc::clone(state)).await?;
         if let Some(signature) = signature.filter(|_| response.status().is_success()) {
             self.spent
                 .lock()
                 .spend(signature, monotonic().saturating_add(self.client_timeout));
         }
         Ok(response)
+    }
+}
+
+/// Tells browsers that a document of the gateway's own, which may repeat names from the request, is never a page. The
+/// bytes of an object are a stream, and keep the headers with which they were stored.
+fn forbid_active_content(response: &mut HttpResponse) {
+    if response.body().bytes().is_some_and(|document| !document.is_empty()) {
+        let headers = response.headers_mut();
+        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.insert(
+            CONTENT_SECURITY_POLICY,
+            HeaderValue::from_static("script-src 'none'; object-src 'none'"),
+        );
     }
 }

@@ -1,9 +1,8 @@
-//! The operations of S3 that the gateway has. [`crate::access`] lists their names, and answers all others with 501.
+//! The operations of S3 that the gateway has. [`crate::rights::operations`] lists their names; all others get 501.
 
 use std::sync::Arc;
 
 use s3s::dto::*;
-use s3s::host::{S3Host, VirtualHost};
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::args::DEFAULT_REGION;
@@ -12,7 +11,9 @@ use crate::headers::header;
 use crate::store::Store;
 use crate::uploads::Upload;
 use crate::verified::Verified;
-use crate::{attributes, buckets, copy, delete, listing, multipart, object_attributes, read, uploads, write};
+use crate::{
+    attributes, buckets, configuration, copy, delete, listing, multipart, object_attributes, read, uploads, write,
+};
 
 type Answer<T> = S3Result<S3Response<T>>;
 
@@ -36,14 +37,21 @@ pub(crate) struct Operations {
 impl S3 for Operations {
     async fn list_buckets(&self, request: S3Request<ListBucketsInput>) -> Answer<ListBucketsOutput> {
         let (input, request) = split(request);
-        buckets::list(&self.store, &request.key, &self.region, input)
+        let key = request
+            .requester
+            .key
+            .as_ref()
+            .expect("the gatekeeper admits only signed requests for this");
+        buckets::list(&self.store, key, &self.region, input)
             .await
             .map(S3Response::new)
     }
 
     async fn create_bucket(&self, request: S3Request<CreateBucketInput>) -> Answer<CreateBucketOutput> {
-        let configuration = request.input.create_bucket_configuration;
-        if let Some(asked) = configuration.and_then(|configuration| configuration.location_constraint)
+        let (input, request) = split(request);
+        if let Some(asked) = input
+            .create_bucket_configuration
+            .and_then(|asked| asked.location_constraint)
             && self.is_region_fixed
             && !["", &self.region].contains(&asked.as_str())
         {
@@ -53,8 +61,10 @@ impl S3 for Operations {
                 self.region
             ));
         }
-        buckets::create(&self.store.bucket(&request.input.bucket)?).await?;
-        let location = Some(format!("/{}", request.input.bucket));
+        let document = request.document.get().cloned().unwrap_or_default();
+        let settings = configuration::initial_settings(request.rights(), &request.headers, &document)?;
+        buckets::create(&self.store.bucket(&input.bucket)?, settings).await?;
+        let location = Some(format!("/{}", input.bucket));
         Ok(S3Response::new(CreateBucketOutput { location }))
     }
 
@@ -146,7 +156,10 @@ impl S3 for Operations {
     }
 
     async fn delete_objects(&self, request: S3Request<DeleteObjectsInput>) -> Answer<DeleteObjectsOutput> {
-        delete::delete_many(&self.store, request.input, self.removal)
+        let (input, request) = split(request);
+        // The policy may have changed while the list of keys was arriving.
+        let rights = request.rights_in(&input.bucket).await?;
+        delete::delete_many(&self.store, input, &rights, self.removal)
             .await
             .map(S3Response::new)
     }
@@ -234,33 +247,4 @@ impl S3 for Operations {
             .await
             .map(S3Response::new)
     }
-}
-
-/// Finds the bucket in a host `BUCKET.DOMAIN`, whatever the port. With any other host the bucket is in the path; the
-/// parsers of `s3s` would take such a host for the name of a bucket.
-pub(crate) struct Domain {
-    suffix: String,
-}
-
-impl Domain {
-    pub(crate) fn new(name: &str) -> Self {
-        Self {
-            suffix: format!(".{}", host_name(name)),
-        }
-    }
-}
-
-impl S3Host for Domain {
-    fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
-        Ok(match host_name(host).strip_suffix(&self.suffix) {
-            Some(bucket) => VirtualHost::new(host).with_bucket(bucket.to_owned()),
-            None => VirtualHost::new(host),
-        })
-    }
-}
-
-fn host_name(host: &str) -> String {
-    host.rsplit_once(':')
-        .map_or(host, |(name, _port)| name)
-        .to_ascii_lowercase()
 }

@@ -114,13 +114,18 @@ impl Bucket {
         Ok(())
     }
 
-    /// Returns the bucket's directory. Fails with `NoSuchBucket` if there is none.
-    pub(crate) async fn require(&self) -> S3Result<Metadata> {
-        let found = self
-            .lookup(&self.path)
-            .await?
-            .filter(|found| found.entry.is_directory());
-        found.ok_or_else(|| self.missing())
+    /// Returns the inode of the directory at `path`, or `None`. It asks for no attributes, because those of a bucket hold
+    /// its settings, which can be large.
+    pub(crate) async fn directory(&self, path: &FsPath) -> S3Result<Option<Ino>> {
+        let found = optional(self.names().stat(path, AttributeFilter::None).await).map_err(from_cluster)?;
+        Ok(found
+            .filter(|found| found.entry.is_directory())
+            .map(|found| found.entry.ino))
+    }
+
+    /// Returns the inode of the bucket's directory. Fails with `NoSuchBucket` if there is none.
+    pub(crate) async fn require(&self) -> S3Result<Ino> {
+        self.directory(&self.path).await?.ok_or_else(|| self.missing())
     }
 
     /// Returns the error that says that the bucket does not exist.
@@ -134,15 +139,12 @@ impl Bucket {
         self.require().await.err().unwrap_or_else(no_key)
     }
 
-    /// Creates the directory `path` in the bucket with its parents, unless it exists, and applies `change` to it. Fails with
+    /// Creates the directory `path` below the bucket with its parents, unless it exists, and applies `change` to it. Fails with
     /// `NoSuchBucket` rather than create the bucket.
     pub(crate) async fn create_directory(&self, path: &FsPath, change: ChangeOptions) -> S3Result<Metadata> {
         let top = self.require().await?;
-        if *path == self.path {
-            return Ok(top);
-        }
         let relative = FsPath::parse(&path.as_str()[self.path.as_str().len()..]).map_err(S3Error::internal_error)?;
-        let names = self.client.at(top.entry.ino).no_symlinks();
+        let names = self.client.at(top).no_symlinks();
         match names
             .create_dir(&relative, DirOptions::default().parents(true), change)
             .await

@@ -266,7 +266,7 @@ fn scheme(directory: &Metadata) -> Option<Scheme> {
 }
 
 /// Returns the directories of the uploads in `bucket`, each with the key of its object and its kind of checksum.
-fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
+pub(crate) fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
     let filter = AttributeFilter::Named(
         [UPLOAD_KEY, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]
             .map(str::to_owned)

@@ -5,6 +5,7 @@ use hyper::HeaderMap;
 use s3s::dto::{ETag, PutObjectInput, PutObjectOutput, Tag};
 use s3s::{S3ErrorCode, S3Result};
 
+use crate::acl::Acl;
 use crate::attributes::{self, ORIGIN};
 use crate::checksums::{Checksum, with_checksum};
 use crate::destination::Destination;
@@ -19,6 +20,7 @@ pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Verified
     let object = store.object(&input.bucket, &input.key)?;
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
+    changes.extend(Acl::of_headers(headers)?.attribute());
     let origin = origin(headers);
     changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
 

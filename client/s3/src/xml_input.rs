@@ -13,7 +13,7 @@ use s3s::{S3Error, S3Result, s3_error};
 
 /// The longest document in a request. A list of 10,000 parts with checksums is about half as long.
 pub(crate) const BYTES_MAX: u64 = 4 << 20;
-/// The deepest nesting of elements. The documents of the supported operations have at most four levels.
+/// The deepest nesting of elements. The documents of the supported operations have at most six levels.
 const DEPTH_MAX: usize = 32;
 
 pub(crate) fn too_long(bytes_max: u64) -> S3Error {
@@ -23,28 +23,57 @@ pub(crate) fn too_long(bytes_max: u64) -> S3Error {
     )
 }
 
-/// Returns a simple document with the same content as `document`. Fails with `MalformedXML` if the document is not
-/// well-formed, or uses an entity from a DTD or an unsupported encoding.
+/// A tag of a document, with the text that precedes it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Node<'a> {
+    Start { name: &'a [u8], text_before: &'a str },
+    End { name: &'a [u8], text: &'a str },
+}
+
+/// Returns a simple document with the same content as `document`. Fails as [`walk`].
 pub(crate) fn simplify(document: &[u8]) -> S3Result<Vec<u8>> {
+    let mut output = Vec::with_capacity(document.len());
+    walk(document, |node| {
+        match node {
+            // Text beside elements has no meaning in S3's documents.
+            Node::Start { name, .. } => output.extend([b"<", name, b">"].concat()),
+            Node::End { name, text } => {
+                output.extend(partial_escape(value(name, text)?).as_bytes());
+                output.extend([b"</", name, b">"].concat());
+            }
+        }
+        // Escaping makes text longer.
+        match output.len() as u64 > 2 * BYTES_MAX {
+            true => Err(too_long(BYTES_MAX)),
+            false => Ok(()),
+        }
+    })?;
+    Ok(output)
+}
+
+/// Calls `visit` with each tag of `document`, without its prefix. Fails with `MalformedXML` if the document is not
+/// well-formed, or uses an entity from a DTD or an unsupported encoding.
+pub(crate) fn walk(document: &[u8], mut visit: impl FnMut(Node<'_>) -> S3Result) -> S3Result {
     let document = decode(document)?;
     let mut reader = Reader::from_str(&document);
     reader.config_mut().expand_empty_elements = true;
-    let (mut output, mut text) = (Vec::with_capacity(document.len()), String::new());
-    let (mut version, mut depth) = (XmlVersion::Implicit1_0, 0);
+    let (mut text, mut version, mut depth) = (String::new(), XmlVersion::Implicit1_0, 0);
     loop {
         match reader.read_event().map_err(malformed)? {
             Event::Decl(declaration) => version = declaration.xml_version().map_err(malformed)?,
             Event::Start(_) if depth == DEPTH_MAX => return Err(malformed("elements are nested too deeply")),
             Event::Start(tag) => {
-                // Text beside elements has no meaning in S3's documents.
+                let name = tag.local_name().into_inner();
+                visit(Node::Start {
+                    name,
+                    text_before: &text,
+                })?;
                 text.clear();
                 depth += 1;
-                output.extend([b"<", tag.local_name().as_ref(), b">"].concat());
             }
             Event::End(tag) => {
-                let name = tag.local_name();
-                output.extend(partial_escape(value(name.as_ref(), &text)?).as_bytes());
-                output.extend([b"</", name.as_ref(), b">"].concat());
+                let name = tag.local_name().into_inner();
+                visit(Node::End { name, text: &text })?;
                 text.clear();
                 depth -= 1;
             }
@@ -59,12 +88,8 @@ pub(crate) fn simplify(document: &[u8]) -> S3Result<Vec<u8>> {
                 }
             },
             Event::Eof if depth > 0 => return Err(malformed("it ends inside an element")),
-            Event::Eof => return Ok(output),
+            Event::Eof => return Ok(()),
             Event::Empty(_) | Event::Comment(_) | Event::PI(_) | Event::DocType(_) => {}
-        }
-        // Escaping makes text longer.
-        if output.len() as u64 > 2 * BYTES_MAX {
-            return Err(too_long(BYTES_MAX));
         }
     }
 }
@@ -87,7 +112,7 @@ fn value<'a>(element: &[u8], text: &'a str) -> S3Result<&'a str> {
 }
 
 /// Returns the characters of a document in UTF-8, UTF-16 or Latin-1.
-fn decode(document: &[u8]) -> S3Result<Cow<'_, str>> {
+pub(crate) fn decode(document: &[u8]) -> S3Result<Cow<'_, str>> {
     match document {
         [0xff, 0xfe, rest @ ..] | rest @ [b'<', 0, ..] => return decode_utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] | rest @ [0, b'<', ..] => return decode_utf16(rest, u16::from_be_bytes),
@@ -119,7 +144,7 @@ fn decode_utf16(document: &[u8], unit: fn([u8; 2]) -> u16) -> S3Result<Cow<'stat
     characters.collect::<Result<_, _>>().map_err(malformed)
 }
 
-fn malformed(why: impl Display) -> S3Error {
+pub(crate) fn malformed(why: impl Display) -> S3Error {
     s3_error!(MalformedXML, "The XML document is not valid: {why}.")
 }
 

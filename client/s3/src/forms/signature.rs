@@ -1,0 +1,85 @@
+//! The signature of a form, which covers its policy.
+
+use ring::hmac;
+use s3s::{S3Result, s3_error};
+
+use super::fields::Form;
+use crate::signature_v2;
+
+/// What a form claims about its signer.
+#[derive(Debug)]
+pub(crate) struct Claim<'a> {
+    pub(crate) access_key: &'a str,
+    /// The credential of a signature of version 4: `KEY/DATE/REGION/s3/aws4_request`. Version 2 has none.
+    pub(crate) credential: Option<&'a str>,
+    policy: &'a str,
+    signature: &'a str,
+}
+
+impl<'a> Claim<'a> {
+    /// Returns the claim in `form`, or `None` if the form is anonymous. Fails if only some of its fields are there.
+    pub(crate) fn of(form: &'a Form) -> S3Result<Option<Self>> {
+        let has_any = |names: &[&str]| names.iter().any(|name| form.field(name).is_some());
+        let required = |name| {
+            let missing = || {
+                s3_error!(
+                    InvalidArgument,
+                    "A signed form must have the field {name:?} before its file."
+                )
+            };
+            form.field(name).ok_or_else(missing)
+        };
+        if has_any(&["x-amz-signature", "x-amz-credential", "x-amz-algorithm"]) {
+            let (credential, date) = (required("x-amz-credential")?, required("x-amz-date")?);
+            let parts = Vec::from_iter(credential.split('/'));
+            return match (required("x-amz-algorithm")?, &parts[..]) {
+                ("AWS4-HMAC-SHA256", [access_key, day, _, "s3", "aws4_request"]) if date.get(..8) == Some(day) => {
+                    Ok(Some(Self {
+                        access_key,
+                        credential: Some(credential),
+                        policy: required("policy")?,
+                        signature: required("x-amz-signature")?,
+                    }))
+                }
+                _ => Err(s3_error!(
+                    InvalidArgument,
+                    "x-amz-algorithm must be AWS4-HMAC-SHA256, and x-amz-credential must have the form \
+                     KEY/DATE/REGION/s3/aws4_request, with the date of x-amz-date."
+                )),
+            };
+        }
+        if !has_any(&["awsaccesskeyid", "signature", "policy"]) {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            access_key: required("awsaccesskeyid")?,
+            credential: None,
+            policy: required("policy")?,
+            signature: required("signature")?,
+        }))
+    }
+
+    /// Fails with `SignatureDoesNotMatch` unless the policy was signed with `secret`.
+    pub(crate) fn verify(&self, secret: &str) -> S3Result {
+        let is_valid = match self.credential {
+            None => signature_v2::is_valid(secret, self.policy.as_bytes(), self.signature),
+            Some(credential) => {
+                let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
+                let derive = |parent: hmac::Key, step: &str| key(hmac::sign(&parent, step.as_bytes()).as_ref());
+                let key = credential
+                    .split('/')
+                    .skip(1)
+                    .fold(key(format!("AWS4{secret}").as_bytes()), derive);
+                let signature = hex_simd::decode_to_vec(self.signature);
+                signature.is_ok_and(|signature| hmac::verify(&key, self.policy.as_bytes(), &signature).is_ok())
+            }
+        };
+        match is_valid {
+            true => Ok(()),
+            false => Err(s3_error!(
+                SignatureDoesNotMatch,
+                "The signature does not match the form's policy. Check your secret key."
+            )),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! An entry point for fuzzers into everything that reads a request without the cluster.
+
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Request};
+use s3s::S3Result;
+
+use crate::acl::Acl;
+use crate::address::Domain;
+use crate::chunked::ChunkSplitter;
+use crate::policy::{Action, Question, Target};
+use crate::screen::Screen;
+use crate::settings::Kind;
+use crate::{configuration, forms, normalize, signature_v2, xml_input};
+
+const BUCKET: &str = "data";
+const SECRET: &str = "secret";
+/// The start of the year 2026.
+const NOW_MS: i64 = 1_767_225_600_000;
+
+/// Reads `bytes` as an HTTP request, and passes its head and its body to every parser that a request can reach. A parser
+/// is tried even if an earlier one has refused the request. No input may make this panic.
+#[doc(hidden)]
+pub fn screen_request(bytes: &[u8]) {
+    let end = memchr::memmem::find(bytes, b"\r\n\r\n");
+    let (head, body) = end.map_or((&[][..], bytes), |end| (&bytes[..end], &bytes[end + 4..]));
+    let head = parse_head(head).unwrap_or_else(|| Request::new(()).into_parts().0);
+    let screen = Screen {
+        region: None,
+        allows_anonymous: true,
+        allows_version_2: true,
+    };
+    let domain = Domain::new("localhost");
+    let claim = signature_v2::Claim::of(&head, domain.bucket_in_host(&head).as_deref(), NOW_MS);
+    let _ = (
+        screen.check(&head),
+        domain.path(&head),
+        claim.and_then(|claim| claim.verify(SECRET)),
+    );
+    let _ = normalize::add_query_headers(&mut head.headers.clone(), &head.uri);
+    let _ = (
+        normalize::routing_uri(&head.uri),
+        normalize::routing_headers(&head.headers),
+    );
+    let _ = (
+        read_form(&head.headers, body),
+        xml_input::simplify(body),
+        Acl::of_document(body),
+    );
+    for kind in Kind::ALL {
+        let _ = use_setting(kind, &head, body);
+    }
+    let (mut splitter, mut chunks) = (ChunkSplitter::default(), bytes::Bytes::copy_from_slice(body));
+    while let Ok(Some(_)) = splitter.next(&mut chunks) {}
+}
+
+fn parse_head(head: &[u8]) -> Option<Parts> {
+    let mut lines = head.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    let mut words = lines.next()?.split(|byte| *byte == b' ');
+    let mut request = Request::builder().method(words.next()?).uri(words.next()?);
+    for line in lines.take(1000) {
+        let (name, value) = line.split_at(memchr::memchr(b':', line)?);
+        request = request.header(name, value[1..].trim_ascii());
+    }
+    let (mut head, ()) = request.body(()).ok()?.into_parts();
+    head.headers = normalize::headers(&head.headers);
+    Some(head)
+}
+
+fn read_form(headers: &HeaderMap, body: &[u8]) -> S3Result {
+    let delimiter = forms::delimiter(headers)?;
+    let (form, offset) = forms::parse(body, &delimiter)?;
+    let _ = (form.to_request(BUCKET), forms::check_policy(&form, BUCKET, NOW_MS));
+    let _ = forms::Claim::of(&form).map(|claim| claim.map(|claim| claim.verify(SECRET)));
+    forms::respond(
+        &form,
+        BUCKET,
+        "http://localhost/data",
+        &mut s3s::HttpResponse::default(),
+    );
+    let mut scanner = forms::FileScanner::new(delimiter);
+    body[offset..]
+        .chunks(7)
+        .try_for_each(|piece| scanner.push(piece).map(drop))?;
+    scanner.finish()
+}
+
+fn use_setting(kind: Kind, head: &Parts, body: &[u8]) -> S3Result {
+    let (_, settings) = configuration::check(kind, body, BUCKET)?;
+    let question = Question {
+        signer: None,
+        action: Action::GetObject,
+        target: Target::Object(head.uri.path()),
+        is_secure: false,
+    };
+    let _ = (
+        settings.policy.map(|policy| policy.answer(&question)),
+        settings.lifecycle.prefixes(),
+    );
+    settings.cors.preflight(&head.headers).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_damaged_request_causes_a_panic() {
+        let samples = [
+            "POST /data?x-amz-a=1&Signature=a HTTP/1.1\r\ncontent-type: multipart/form-data; boundary=b\r\n\r\n--b\r\n\
+             content-disposition: a; name=\"key\"\r\n\r\né${filename}\r\n--b\r\n\
+             content-disposition: a; name=file; filename=\"é\"\r\n\r\ncontent\r\n--b--",
+            "OPTIONS /data HTTP/1.1\r\norigin: a\r\nauthorization: AWS a:b\r\naccess-control-request-method: GET\r\n\r\n\
+             <CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>\
+             </CORSConfiguration>",
+            r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"arn:aws:s3:::data/é*"}}"#,
+        ];
+        for sample in samples.map(str::as_bytes) {
+            for at in 0..sample.len() {
+                screen_request(&sample[..at]);
+                screen_request(&[&sample[..at], &sample[at + 1..]].concat());
+            }
+        }
+    }
+}

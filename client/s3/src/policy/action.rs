@@ -1,0 +1,66 @@
+//! The actions that a policy can name. Each operation needs one or more of them.
+
+/// What an action applies to, and so which resources of a statement count for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Bucket,
+    Object,
+}
+
+/// How much trust an action needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Class {
+    Read,
+    Write,
+    /// Changes the settings of a bucket, or deletes it. A bucket that is created again has lost its quota.
+    Administer,
+}
+
+macro_rules! actions {
+    ($($scope:ident $class:ident: $($name:ident)*;)*) => {
+        /// An action, named as in Amazon's Service Authorization Reference.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Action {
+            $($($name,)*)*
+        }
+
+        impl Action {
+            pub(crate) const ALL: &[Self] = &[$($(Self::$name,)*)*];
+
+            fn describe(self) -> (&'static str, Scope, Class) {
+                match self {
+                    $($(Self::$name => (concat!("s3:", stringify!($name)), Scope::$scope, Class::$class),)*)*
+                }
+            }
+        }
+    };
+}
+
+actions! {
+    Object Read: GetObject GetObjectAcl GetObjectAttributes GetObjectTagging GetObjectVersion ListMultipartUploadParts;
+    Object Write: AbortMultipartUpload DeleteObject DeleteObjectTagging DeleteObjectVersion PutObject PutObjectAcl
+        PutObjectTagging;
+    Bucket Read: GetAccelerateConfiguration GetBucketAcl GetBucketCORS GetBucketLocation GetBucketLogging
+        GetBucketNotification GetBucketObjectLockConfiguration GetBucketOwnershipControls GetBucketPolicy
+        GetBucketPolicyStatus GetBucketPublicAccessBlock GetBucketRequestPayment GetBucketTagging GetBucketVersioning
+        GetBucketWebsite GetEncryptionConfiguration GetLifecycleConfiguration GetReplicationConfiguration ListBucket
+        ListBucketMultipartUploads ListBucketVersions;
+    Bucket Write: CreateBucket;
+    Bucket Administer: DeleteBucket DeleteBucketPolicy PutBucketAcl PutBucketCORS PutBucketOwnershipControls
+        PutBucketPolicy PutBucketPublicAccessBlock PutBucketTagging PutLifecycleConfiguration;
+}
+
+impl Action {
+    /// Returns the name in a policy, such as `s3:GetObject`.
+    pub(crate) fn name(self) -> &'static str {
+        self.describe().0
+    }
+
+    pub(crate) fn scope(self) -> Scope {
+        self.describe().1
+    }
+
+    pub(crate) fn class(self) -> Class {
+        self.describe().2
+    }
+}

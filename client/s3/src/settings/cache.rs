@@ -1,0 +1,117 @@
+//! The settings of buckets as a gateway knows them.
+//!
+//! A gateway relies on a reading for [`CACHE_TIME`], counted from before it asked the masters, and never for longer: if
+//! the next reading fails, so does the request. Whoever changes a setting therefore only has to wait that long to know
+//! that every gateway uses it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use gabion_client::Error;
+use parking_lot::Mutex;
+use s3s::S3Result;
+
+use super::{Settings, Stored};
+use crate::errors::from_cluster;
+use crate::keys::CACHE_TIME;
+use crate::store::Store;
+
+/// The cache is emptied whenever it has taken in this much. That only makes it read the busy buckets again.
+const BYTES_MAX: usize = 8 << 20;
+/// What a bucket without settings needs.
+const SLOT_BYTES: usize = 512;
+/// How much larger settings are in memory than as documents, at most.
+const GROWTH: usize = 8;
+
+pub(crate) struct SettingsCache {
+    store: Arc<Store>,
+    slots: Mutex<Slots>,
+}
+
+#[derive(Default)]
+struct Slots {
+    by_bucket: HashMap<String, Arc<Slot>>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Slot {
+    /// Locked while the settings are read, so that all requests for a bucket share one query.
+    reader: tokio::sync::Mutex<()>,
+    last: Mutex<Option<Reading>>,
+}
+
+struct Reading {
+    began: Instant,
+    ended: Instant,
+    settings: Result<Arc<Settings>, Error>,
+}
+
+impl SettingsCache {
+    pub(crate) fn new(store: Arc<Store>) -> Self {
+        Self {
+            store,
+            slots: Mutex::default(),
+        }
+    }
+
+    /// Returns the settings of the bucket `name`. Fails if the masters cannot be reached.
+    pub(crate) async fn find(&self, name: &str) -> S3Result<Arc<Settings>> {
+        let (asked, slot) = (Instant::now(), self.slot(name));
+        if let Some(answer) = slot.cached(asked) {
+            return answer;
+        }
+        let _reader = slot.reader.lock().await;
+        if let Some(answer) = slot.cached(asked) {
+            return answer;
+        }
+        let (bucket, began) = (self.store.bucket(name)?, Instant::now());
+        let settings = Box::pin(Stored::find(&bucket)).await.map(|stored| {
+            self.slots.lock().bytes += GROWTH * stored.as_ref().map_or(0, Stored::bytes);
+            Arc::new(stored.as_ref().map(Settings::new).unwrap_or_default())
+        });
+        *slot.last.lock() = Some(Reading {
+            began,
+            ended: Instant::now(),
+            settings: settings.clone(),
+        });
+        settings.map_err(from_cluster)
+    }
+
+    /// As [`Self::find`], but never returns the settings of an earlier bucket of the same name. That takes one query.
+    pub(crate) async fn find_confirmed(&self, name: &str) -> S3Result<Arc<Settings>> {
+        let settings = self.find(name).await?;
+        let bucket = self.store.bucket(name)?;
+        if settings.directory.is_none() || settings.directory == bucket.directory(&bucket.path).await? {
+            return Ok(settings);
+        }
+        self.slots.lock().by_bucket.remove(name);
+        self.find(name).await
+    }
+
+    fn slot(&self, name: &str) -> Arc<Slot> {
+        let mut slots = self.slots.lock();
+        if slots.bytes > BYTES_MAX {
+            *slots = Slots::default();
+        }
+        if let Some(slot) = slots.by_bucket.get(name) {
+            return Arc::clone(slot);
+        }
+        slots.bytes += SLOT_BYTES;
+        Arc::clone(slots.by_bucket.entry(name.to_owned()).or_default())
+    }
+}
+
+impl Slot {
+    /// Returns the answer for a request that arrived at `asked`, if the last reading is recent enough for it.
+    fn cached(&self, asked: Instant) -> Option<S3Result<Arc<Settings>>> {
+        let last = self.last.lock();
+        let last = last.as_ref()?;
+        match &last.settings {
+            Ok(settings) => (asked < last.began + CACHE_TIME).then(|| Ok(Arc::clone(settings))),
+            // All that waited share a failure, instead of waiting for the masters one after the other.
+            Err(error) => (asked <= last.ended).then(|| Err(from_cluster(error.clone()))),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The settings of a bucket, and how they are kept in the cluster.
+//!
+//! Each [`Kind`] is an extended attribute of the bucket's directory. So the settings are deleted in the same step as
+//! their bucket, and no key leads to them, not even in a gateway that does not know them. Their names do not begin with
+//! `s3.`, because a gateway that serves a directory further up would remove such attributes when it writes a marker.
+//!
+//! A value is the name of the bucket, a line feed, and the document that S3's API uses. The name keeps a copy of the
+//! directory, such as a backup, from being published or expired by the settings of the original.
+
+mod cache;
+mod stored;
+
+use gabion_client::Ino;
+use s3s::S3Result;
+
+pub(crate) use cache::SettingsCache;
+pub(crate) use stored::{Kind, Stored};
+
+use crate::acl::{Acl, Ownership, PublicAccessBlock};
+use crate::cors::Cors;
+use crate::lifecycle::Lifecycle;
+use crate::policy::Policy;
+use crate::xml_tree::Element;
+use crate::{attributes, xml_input};
+
+/// The most tags of a bucket, as in S3.
+const TAGS_MAX: usize = 50;
+
+/// The settings of a bucket, ready for use. A bucket that does not exist has the default ones.
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    /// The directory from which they were read.
+    pub(crate) directory: Option<Ino>,
+    pub(crate) policy: Option<Policy>,
+    pub(crate) cors: Cors,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) acl: Acl,
+    pub(crate) block: PublicAccessBlock,
+    pub(crate) ownership: Ownership,
+    /// The settings that are stored, but cannot be used. A later release may have written them.
+    pub(crate) unreadable: Vec<Kind>,
+}
+
+impl Settings {
+    /// Returns the settings in `stored`. One that cannot be read is replaced by the choice that allows least.
+    pub(crate) fn new(stored: &Stored) -> Self {
+        let mut settings = Self {
+            directory: Some(stored.directory()),
+            ..Self::default()
+        };
+        for kind in Kind::ALL {
+            let is_readable = match stored.document(kind) {
+                Some(document) => settings.set(kind, document, stored.bucket()).is_ok(),
+                // The policy of a directory that was renamed or copied may hold denials that its owner relies on.
+                None => kind != Kind::Policy || !stored.has_attribute(kind),
+            };
+            if !is_readable {
+                settings.unreadable.push(kind);
+                if matches!(kind, Kind::PublicAccessBlock | Kind::Ownership) {
+                    settings.block = PublicAccessBlock::EVERYTHING;
+                }
+            }
+        }
+        settings
+    }
+
+    /// Replaces one setting of `bucket` by `document`. Fails with S3's error if that is invalid or unsupported.
+    pub(crate) fn set(&mut self, kind: Kind, document: &str, bucket: &str) -> S3Result {
+        let root = || Element::parse(document.as_bytes(), kind.root().unwrap_or_default());
+        match kind {
+            Kind::Policy => self.policy = Some(Policy::parse(document, bucket)?),
+            Kind::Acl => self.acl = Acl::parse(document)?,
+            Kind::Cors => self.cors = Cors::parse(&root()?)?,
+            Kind::Lifecycle => self.lifecycle = Lifecycle::parse(&root()?)?,
+            Kind::Ownership => self.ownership = Ownership::parse(&root()?)?,
+            Kind::PublicAccessBlock => self.block = PublicAccessBlock::parse(&root()?)?,
+            Kind::Tags => attributes::check_tags(&tags(&root()?)?, TAGS_MAX).map(drop)?,
+        }
+        Ok(())
+    }
+
+    /// Whether a public ACL of the bucket or of an object has an effect.
+    pub(crate) fn honours_acls(&self) -> bool {
+        !self.block.ignores_acls && self.ownership == Ownership::WithAcls
+    }
+
+    /// Whether the policy allows something to everyone.
+    pub(crate) fn has_public_policy(&self) -> bool {
+        !self.block.ignores_policy && self.policy.as_ref().is_some_and(Policy::is_public)
+    }
+
+    /// Whether the policy or the ACL of the bucket allows something to everyone.
+    pub(crate) fn is_public(&self) -> bool {
+        self.has_public_policy() || (self.acl == Acl::PublicRead && self.honours_acls())
+    }
+}
+
+/// Returns the tags in a `Tagging` element.
+pub(crate) fn tags(tagging: &Element) -> S3Result<Vec<s3s::dto::Tag>> {
+    tagging.allow_only(&["TagSet"])?;
+    let set = tagging.required("TagSet")?;
+    set.allow_only(&["Tag"])?;
+    let tag = |tag: &Element| match tag.children().len() {
+        2 => Ok(s3s::dto::Tag {
+            key: Some(tag.required("Key")?.text()?.to_owned()),
+            value: Some(tag.required("Value")?.text()?.to_owned()),
+        }),
+        _ => Err(xml_input::malformed("a Tag must have a Key and a Value")),
+    };
+    set.children().iter().map(tag).collect()
+}
