@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::{SignedDuration, Timestamp};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -13,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use super::Key;
 use crate::seconds;
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
 
 /// Returns `text` percent-encoded, except for its slashes.
@@ -41,8 +43,9 @@ fn sha256(bytes: impl AsRef<[u8]>) -> String {
 #[must_use]
 pub struct Request {
     address: SocketAddr,
-    key: Key,
-    time: Timestamp,
+    pub(super) key: Key,
+    is_anonymous: bool,
+    pub(super) time: Timestamp,
     method: String,
     target: String,
     headers: BTreeMap<String, String>,
@@ -54,6 +57,7 @@ impl Request {
         let request = Self {
             address,
             key,
+            is_anonymous: false,
             time: Timestamp::now(),
             method: method.to_owned(),
             target: target.to_owned(),
@@ -106,6 +110,54 @@ impl Request {
         self
     }
 
+    /// Leaves the signature out.
+    pub fn anonymous(mut self) -> Self {
+        self.is_anonymous = true;
+        self.headers.remove("x-amz-date");
+        self
+    }
+
+    /// Signs with version 2 in a header. The query may have one parameter, which must be a subresource.
+    pub fn version_2(self) -> Self {
+        let date = self.time.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string();
+        let request = self.anonymous().header("date", &date);
+        let authorization = format!("AWS {}:{}", request.key.id, request.signature_2(&date));
+        request.header("authorization", authorization)
+    }
+
+    /// As [`Self::version_2`], with the signature in the URL, which lasts for `seconds`.
+    pub fn presigned_2(self, seconds: i64) -> Self {
+        let mut request = self.anonymous();
+        request.headers.remove(PAYLOAD_HASH);
+        let expires = (request.time.as_second() + seconds).to_string();
+        let signature = encode(&request.signature_2(&expires));
+        let separator = if request.target.contains('?') { '&' } else { '?' };
+        let id = &request.key.id;
+        request.target += &format!("{separator}AWSAccessKeyId={id}&Expires={expires}&Signature={signature}");
+        request
+    }
+
+    /// Appends `text` to the URL, after any signature in it was made.
+    pub fn appending(mut self, text: &str) -> Self {
+        self.target += text;
+        self
+    }
+
+    fn signature_2(&self, time: &str) -> String {
+        let content_type = self.headers.get("content-type").map_or("", String::as_str);
+        let amz = self.headers.iter().filter(|(name, _)| name.starts_with("x-amz-"));
+        let amz: String = amz.map(|(name, value)| format!("{name}:{value}\n")).collect();
+        self.sign_2(&format!(
+            "{}\n\n{content_type}\n{time}\n{amz}{}",
+            self.method, self.target
+        ))
+    }
+
+    pub(super) fn sign_2(&self, text: &str) -> String {
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, self.key.secret.as_bytes());
+        BASE64_STANDARD.encode(ring::hmac::sign(&key, text.as_bytes()))
+    }
+
     /// Signs as of so many seconds ago.
     pub fn age(mut self, seconds: i64) -> Self {
         self.time -= SignedDuration::from_secs(seconds);
@@ -113,7 +165,7 @@ impl Request {
         self.header("x-amz-date", date)
     }
 
-    fn scope(&self) -> String {
+    pub(super) fn scope(&self) -> String {
         format!("{}/us-east-1/s3/aws4_request", self.time.strftime("%Y%m%d"))
     }
 
@@ -123,8 +175,13 @@ impl Request {
             "{algorithm}\n{}\n{scope}\n{subject}",
             self.time.strftime("%Y%m%dT%H%M%SZ")
         );
+        self.sign_text(&text)
+    }
+
+    pub(super) fn sign_text(&self, text: &str) -> String {
+        let scope = self.scope();
         let mut key = format!("AWS4{}", self.key.secret).into_bytes();
-        for step in scope.split('/').chain([text.as_str()]) {
+        for step in scope.split('/').chain([text]) {
             let mac = Hmac::<Sha256>::new_from_slice(&key).expect("a key may have any length");
             key = mac.chain_update(step).finalize().into_bytes().to_vec();
         }
@@ -164,6 +221,9 @@ impl Request {
             .iter()
             .map(|(name, value)| format!("{name}: {value}\r\n"))
             .collect();
+        if self.is_anonymous {
+            return format!("{} {} HTTP/1.1\r\n{headers}\r\n", self.method, self.target);
+        }
         let names = self.signed_names();
         format!(
             "{} {} HTTP/1.1\r\n{headers}authorization: {ALGORITHM} Credential={}/{}, SignedHeaders={names}, Signature={}\r\n\r\n",

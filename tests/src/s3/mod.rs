@@ -1,11 +1,15 @@
 //! An S3 gateway in front of a test cluster.
 
+mod certificate;
+mod form;
 mod http;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
 
+pub use certificate::Certificate;
+pub use form::Form;
 pub use http::{Exchange, Request, Response, encode};
 
 use crate::cluster::Access;
@@ -76,12 +80,18 @@ impl Gateway {
     /// Starts a gateway with more `arguments`, and waits until it listens.
     #[must_use]
     pub fn start(cluster: &Cluster, arguments: &[&str]) -> Self {
+        Self::start_program(cluster, &cluster.program("gabion-s3"), arguments)
+    }
+
+    /// As [`Self::start`], with another build of the gateway.
+    #[must_use]
+    pub fn start_program(cluster: &Cluster, program: &Path, arguments: &[&str]) -> Self {
         // Tests choose lower numbers for their own spare addresses.
         static NEXT: AtomicU16 = AtomicU16::new(1000);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let address = cluster.spare_address(number);
         let launcher = Launcher {
-            program: cluster.program("gabion-s3"),
+            program: program.to_owned(),
             access: cluster.access(),
             arguments: [&["--listen", &address], arguments]
                 .concat()
@@ -90,10 +100,12 @@ impl Gateway {
                 .collect(),
             log: cluster.path().join(format!("s3-{number}.log")),
         };
+        let first_key = arguments.iter().skip_while(|word| **word != "--access-key-id").nth(1);
+        let first_key = first_key.copied().unwrap_or("gabion");
         Self {
             address: address.parse().expect("clusters have numeric addresses"),
             process: launcher.start(),
-            key: launcher.key(&["show"]),
+            key: launcher.key(&["show", first_key]),
             launcher,
         }
     }
@@ -135,6 +147,11 @@ impl Gateway {
     /// Begins a request for `target`: a path and a query, both percent-encoded.
     pub fn request(&self, method: &str, target: &str) -> Request {
         Request::new(self.address, self.key.clone(), method, target)
+    }
+
+    /// Begins an HTML form that uploads the object `key` to `bucket`.
+    pub fn form(&self, bucket: &str, key: &str) -> Form {
+        Form::new(self.request("POST", &format!("/{bucket}")), bucket, key)
     }
 
     /// Returns the most bytes of memory that its process has had.

@@ -24,7 +24,7 @@ fn wrong_missing_replayed_and_expired_signatures_are_refused() {
     read().key(&key("gabion")).fails(403, "SignatureDoesNotMatch");
     read().key(&key("unknown")).fails(403, "InvalidAccessKeyId");
     raw(&s3, "GET /data/k HTTP/1.1\r\n\r\n").fails(403, "AccessDenied");
-    raw(&s3, "GET /data/k HTTP/1.1\r\nauthorization: AWS gabion:AAAA\r\n\r\n").fails(400, "InvalidRequest");
+    raw(&s3, "GET /data/k HTTP/1.1\r\nauthorization: Basic AAAA\r\n\r\n").fails(400, "InvalidRequest");
     raw(&s3, "GET /_health HTTP/1.1\r\n\r\n").ok();
     for head in [read().head(), read().presigned_head(600)] {
         for (signed, wanted) in [("GET", "DELETE"), ("/data/k", "/data/other")] {

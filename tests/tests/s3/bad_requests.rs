@@ -17,19 +17,19 @@ fn what_is_not_supported_is_a_501_and_changes_nothing() {
     for request in [
         s3.request("PUT", "/data?versioning")
             .body("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
-        s3.request("GET", "/data?lifecycle"),
+        s3.request("PUT", "/data?encryption"),
+        s3.request("PUT", "/data?object-lock"),
         s3.request("GET", "/data?abac"),
         s3.request("GET", "/data/k?annotation"),
-        s3.request("PUT", "/data?policy").body("{}"),
-        s3.request("POST", "/data")
-            .header("content-type", "multipart/form-data; boundary=x"),
+        s3.request("PUT", "/data?website"),
         s3.request("DELETE", "/data/k?versionId=1"),
         s3.request("DELETE", "/data/k?acl"),
         s3.request("PUT", "/data/k?renameObject"),
         s3.request("PUT", "/data/k?partNumber=1"),
         write().header("x-amz-server-side-encryption", "AES256"),
         write().header("x-amz-object-lock-mode", "COMPLIANCE"),
-        write().header("x-amz-acl", "public-read"),
+        write().header("x-amz-acl", "public-read-write"),
+        write().header("x-amz-grant-read", "id=ann"),
         write().header("x-amz-write-offset-bytes", 4),
     ] {
         request.fails(501, "NotImplemented");

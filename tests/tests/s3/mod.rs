@@ -5,17 +5,28 @@
 mod access;
 mod answers;
 mod bad_requests;
+mod cors;
 mod documents;
 mod faults;
+mod forms;
 mod headers;
+mod https;
 mod keys;
+mod lifecycle;
 mod listing;
 mod multipart;
 mod objects;
+mod policies;
+mod public;
+mod settings;
+mod signatures;
 
+use gabion_client::{At, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};
 use gabion_tests::Cluster;
 use gabion_tests::cluster::Borrowed;
+use gabion_tests::cluster::fs_path;
 use gabion_tests::s3::{Exchange, Gateway, Request, Response};
+use serde_json::{Value, json};
 
 /// Returns a cluster, and a gateway with the bucket `data`.
 fn start(arguments: &[&str]) -> (Borrowed, Gateway) {
@@ -94,4 +105,45 @@ fn delete_many(s3: &Gateway, keys: &[&str]) -> Request {
         .collect();
     s3.request("POST", "/data?delete")
         .body(format!("<Delete>{objects}</Delete>"))
+}
+
+/// Returns a statement of a policy for the bucket `data`. `who` is `*` or an access key, and `what` follows the bucket's ARN.
+fn statement(effect: &str, who: &str, actions: &[&str], what: &str) -> Value {
+    let principal = if who == "*" {
+        who.to_owned()
+    } else {
+        format!("arn:aws:iam:::user/{who}")
+    };
+    let actions = Vec::from_iter(actions.iter().map(|action| format!("s3:{action}")));
+    let resource = format!("arn:aws:s3:::data{what}");
+    json!({ "Effect": effect, "Principal": { "AWS": principal }, "Action": actions, "Resource": resource })
+}
+
+fn put_policy(s3: &Gateway, statements: &[Value]) -> Request {
+    let policy = json!({ "Version": "2012-10-17", "Statement": statements });
+    s3.request("PUT", "/data?policy").body(policy.to_string())
+}
+
+/// Changes the attributes of files behind the back of the gateways.
+struct Attributes<'a>(&'a tokio::runtime::Runtime, At);
+
+impl<'a> Attributes<'a> {
+    fn new(cluster: &'a Cluster) -> Self {
+        let access = cluster.access();
+        let config = Config::with_settings(Settings {
+            masters: Some(access.masters),
+            key_file: Some(access.key_file),
+            wait: None,
+        });
+        let client = cluster.runtime().block_on(Client::connect(config.unwrap())).unwrap();
+        Self(cluster.runtime(), client.at(Ino::ROOT))
+    }
+
+    fn update(&self, path: &str, attributes: AttributeUpdate) {
+        let options = ChangeOptions {
+            attributes,
+            ..ChangeOptions::default()
+        };
+        self.0.block_on(self.1.update(&fs_path(path), options)).unwrap();
+    }
 }

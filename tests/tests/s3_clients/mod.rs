@@ -13,6 +13,8 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+mod web;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,6 +68,11 @@ impl Session {
     /// Starts a session with `program`, which `script` calls or is run by. Says that the test is skipped, and returns
     /// `None`, if the program is not installed.
     fn start(program: impl Into<PathBuf>, script: &'static str, data: Data) -> Option<Self> {
+        Self::start_with(program, script, data, &[])
+    }
+
+    /// As [`Self::start`], with `arguments` for the gateway.
+    fn start_with(program: impl Into<PathBuf>, script: &'static str, data: Data, arguments: &[&str]) -> Option<Self> {
         let program = program.into();
         if !program.exists() {
             skip(
@@ -75,7 +82,7 @@ impl Session {
             return None;
         }
         let cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
-        let gateway = Gateway::start(&cluster, &[]);
+        let gateway = Gateway::start(&cluster, arguments);
         let (home, address, bucket) = (cluster.scratch("home"), cluster.spare_address(90), "data".to_owned());
         let valve = Valve::new(cluster.runtime(), &address, &gateway.address.to_string());
         gateway.create_bucket(&bucket);
@@ -290,7 +297,7 @@ mod recent {
     use super::*;
 
     /// Returns the path of a recent client. Says that the test is skipped, and returns `None`, if there are none.
-    fn installed(program: &str) -> Option<PathBuf> {
+    pub(super) fn installed(program: &str) -> Option<PathBuf> {
         let directory = std::env::var_os("GABION_TEST_S3_CLIENTS");
         if directory.is_none() {
             skip(
@@ -325,6 +332,14 @@ mod recent {
     #[test]
     fn s5cmd() {
         drive("conda/bin/s5cmd", "s5cmd.sh", Data::Files);
+    }
+
+    #[test]
+    fn mc() {
+        let start = |program| Session::start_with(program, "mc.sh", Data::Files, &["--allow-anonymous"]);
+        if let Some(session) = installed("conda/bin/mc").and_then(start) {
+            session.works();
+        }
     }
 
     #[test]

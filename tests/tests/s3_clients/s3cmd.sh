@@ -16,6 +16,11 @@ case $1 in
     s3cmd info s3://other/b >shown
     grep 'colour: blue' shown
     grep "$(md5sum <source/a/b | cut -d' ' -f1)" shown
+    # Presigned URLs of s3cmd have a signature of version 2.
+    curl --fail --silent --show-error "$(s3cmd signurl "$tree/1 + 1 = 2" +600)" | cmp - 'source/1 + 1 = 2'
+    s3cmd --signature-v2 put source/large s3://other/large
+    s3cmd --signature-v2 get s3://other/large - | cmp - source/large
+    s3cmd setacl --acl-private s3://other/b
     s3cmd del --recursive --force "s3://$BUCKET"
     s3cmd rb "s3://$BUCKET"
     [ "$(s3cmd ls | grep -o 's3://.*')" = s3://other ]

@@ -1,0 +1,157 @@
+//! Lifecycle rules remove what has expired, and nothing else.
+
+use std::collections::BTreeSet;
+
+use gabion_client::AttributeUpdate;
+use gabion_protocol::process::wall_ms;
+use gabion_tests::s3::Gateway;
+use gabion_tests::{DEADLINE, until};
+use rustix::process::Signal;
+
+use super::{Attributes, begin_upload, copy, get, put, start};
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+/// What a gateway logs when it has passed over the objects of a bucket.
+const PASSED: &str = "removed expired objects";
+
+fn make_old(attributes: &Attributes<'_>, key: &str, days: i64) {
+    let update = AttributeUpdate {
+        modified_ms: Some(wall_ms() - days * DAY_MS),
+        ..AttributeUpdate::default()
+    };
+    attributes.update(&format!("/s3/data/{key}"), update);
+}
+
+fn put_rules(s3: &Gateway, rules: &[(&str, &str, &str)]) {
+    let rule = |(status, filter, action): &(&str, &str, &str)| {
+        format!("<Rule><Status>{status}</Status><Filter>{filter}</Filter>{action}</Rule>")
+    };
+    let document = format!(
+        "<LifecycleConfiguration>{}</LifecycleConfiguration>",
+        String::from_iter(rules.iter().map(rule))
+    );
+    s3.request("PUT", "/data?lifecycle").body(document).ok();
+}
+
+#[test]
+fn rules_select_by_age_date_prefix_tag_and_size() {
+    let (cluster, s3) = start(&[]);
+    let attributes = Attributes::new(&cluster);
+    let objects = [
+        ("age/deep/old", 4, "", "x", false),
+        ("age/young", 1, "", "x", true),
+        ("aged", 4, "", "x", true),
+        ("date/future", 4, "", "x", true),
+        ("date/past", 0, "", "x", false),
+        ("disabled", 4, "", "x", true),
+        ("size/large", 4, "", "xxx", false),
+        ("size/small", 4, "", "xx", true),
+        ("tag/other", 4, "keep=yes", "x", true),
+        ("tag/same", 4, "a=b&keep=no", "x", false),
+    ];
+    for (key, days, tags, body, _) in objects {
+        s3.request("PUT", &format!("/data/{key}"))
+            .header("x-amz-tagging", tags)
+            .body(body)
+            .ok();
+        make_old(&attributes, key, days);
+    }
+    // The id of an upload begins with the time at which it began.
+    for (key, days) in [("age/old-upload", 4), ("age/new-upload", 1), ("elsewhere", 4)] {
+        let upload = begin_upload(&s3, &format!("/data/{key}"));
+        let id = upload.split_once('=').unwrap().1;
+        let earlier = format!("{:012x}{}", wall_ms() - days * DAY_MS, &id[12..]);
+        let paths = [id, &earlier].map(|id| format!("/s3/.uploads/data/{id}"));
+        cluster.gabion().arg("mv").args(paths).run().ok();
+    }
+    let days = "<Expiration><Days>2</Days></Expiration>";
+    let abortion =
+        "<AbortIncompleteMultipartUpload><DaysAfterInitiation>2</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+    let date = |year| format!("<Expiration><Date>{year}-01-01T00:00:00Z</Date></Expiration>");
+    let large = "<And><Prefix>size/</Prefix><ObjectSizeGreaterThan>2</ObjectSizeGreaterThan></And>";
+    put_rules(
+        &s3,
+        &[
+            ("Enabled", "<Prefix>age/</Prefix>", &format!("{days}{abortion}")),
+            ("Enabled", "<Prefix>date/past</Prefix>", &date(2020)),
+            ("Enabled", "<Prefix>date/</Prefix>", &date(2999)),
+            ("Enabled", large, days),
+            ("Enabled", "<Tag><Key>keep</Key><Value>no</Value></Tag>", days),
+            ("Disabled", "", days),
+        ],
+    );
+    let expiration = get(&s3, "/data/date/future");
+    assert_eq!(
+        expiration.header("x-amz-expiration"),
+        r#"expiry-date="Tue, 01 Jan 2999 00:00:00 GMT", rule-id="""#
+    );
+    // A copy of the directory comes first in a pass, and must not inherit the rules.
+    cluster.gabion().args(["cp", "-r", "/s3/data", "/s3/backup"]).run().ok();
+
+    let _expiring = Gateway::start(&cluster, &[]);
+    let uploads = || get(&s3, "/data?uploads").all("Key");
+    until("the pass has reached the uploads", DEADLINE, || {
+        (uploads().len() < 3).then_some(())
+    });
+    assert_eq!(uploads(), ["age/new-upload", "elsewhere"]);
+    let kept = objects.iter().filter(|object| object.4).map(|object| object.0);
+    assert_eq!(get(&s3, "/data").all("Key"), Vec::from_iter(kept));
+    assert_eq!(get(&s3, "/backup").all("Key").len(), objects.len());
+    assert_eq!(cluster.names("/s3/data/age"), ["young"]);
+}
+
+/// Two gateways are paused again and again in the middle of their passes, while the next objects are replaced.
+#[test]
+fn an_object_that_is_replaced_after_it_was_chosen_stays() {
+    let (cluster, s3) = start(&[]);
+    let attributes = Attributes::new(&cluster);
+    std::thread::scope(|scope| {
+        for first in 0..8 {
+            let (s3, attributes) = (&s3, &attributes);
+            scope.spawn(move || {
+                for key in (first..400).step_by(8).map(|number| format!("{number:03}")) {
+                    put(s3, &format!("/data/{key}"), "");
+                    make_old(attributes, &key, 4);
+                }
+            });
+        }
+    });
+    put_rules(&s3, &[("Enabled", "", "<Expiration><Days>1</Days></Expiration>")]);
+    let gateways = [(); 2].map(|()| {
+        let gateway = Gateway::start(&cluster, &[]);
+        gateway.process.signal(Signal::STOP);
+        gateway
+    });
+    let signal = |signal| gateways.iter().for_each(|gateway| gateway.process.signal(signal));
+    let mut replaced = BTreeSet::new();
+    loop {
+        let old = get(&s3, "/data").all("Key");
+        let next = Vec::from_iter(old.into_iter().filter(|key| !replaced.contains(key)).take(12));
+        if next.is_empty() {
+            break;
+        }
+        for key in next {
+            let path = &format!("/data/{key}");
+            let request = match replaced.len() % 2 {
+                0 => s3.request("PUT", path),
+                _ => copy(&s3, path, path).header("x-amz-metadata-directive", "REPLACE"),
+            };
+            // A removal that was already on its way may come before a copy.
+            if request.send().status == 200 {
+                replaced.insert(key);
+            }
+        }
+        signal(Signal::CONT);
+        get(&s3, "/data?max-keys=1");
+        signal(Signal::STOP);
+    }
+    signal(Signal::CONT);
+    until("a gateway has finished its pass", DEADLINE, || {
+        gateways
+            .iter()
+            .any(|gateway| gateway.process.log().contains(PASSED))
+            .then_some(())
+    });
+    assert!(!replaced.is_empty(), "the passes ended before the first pause");
+    assert_eq!(get(&s3, "/data").all("Key"), Vec::from_iter(replaced));
+}
