@@ -80,7 +80,11 @@ fn a_new_bucket_can_have_tags_and_uses_no_other_feature() {
         "<CreateBucketConfiguration><Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>";
     s3.request("PUT", "/tagged").body(tags).ok();
     assert_eq!(get(&s3, "/tagged?tagging").one("Value"), "b");
-    assert_eq!(s3.request("DELETE", "/tagged?tagging").ok().status, 204);
+    // It is no error to remove a setting that the bucket does not have.
+    for _ in 0..2 {
+        assert_eq!(s3.request("DELETE", "/tagged?tagging").ok().status, 204);
+    }
+    s3.request("PUT", "/tagged?acl").header("x-amz-acl", "private").ok();
     for (name, code) in [
         ("tagging", "NoSuchTagSet"),
         ("encryption", "ServerSideEncryptionConfigurationNotFoundError"),

@@ -113,6 +113,8 @@ impl Stored {
         match store::optional(bucket.names().update(&bucket.path, change).await) {
             Ok(Some(_)) => Ok(()),
             Err(error) if error.code() != ErrorCode::PreconditionFailed => Err(from_cluster(error)),
+            // The masters also report an attribute that is missing already as not found.
+            Ok(None) if document.is_none() && bucket.require().await? == self.directory() => Ok(()),
             Ok(None) | Err(_) => Err(bucket.missing()),
         }
     }
