@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rcgen::{CertificateParams, KeyPair, SanType};
+
 /// A self-signed certificate in two files.
 #[derive(Debug)]
 pub struct Certificate {
@@ -14,22 +16,26 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Writes a new certificate for `names`, which are host names or IP addresses, over any that `directory` has.
+    /// Writes a new certificate for the host `names` over any that `directory` has.
     ///
     /// # Panics
     /// If the files cannot be written.
     #[must_use]
     pub fn issue(directory: &Path, names: &[&str]) -> Self {
-        let names = Vec::from_iter(names.iter().map(|name| (*name).to_owned()));
-        let issued = rcgen::generate_simple_self_signed(names).expect("the names are valid");
+        // pgBackRest looks for an IP address among the host names too.
+        let host_name = |name: &&str| SanType::DnsName((*name).try_into().expect("the name is ASCII"));
+        let mut parameters = CertificateParams::default();
+        parameters.subject_alt_names = names.iter().map(host_name).collect();
+        let key = KeyPair::generate().expect("the system has random numbers");
+        let issued = parameters.self_signed(&key).expect("the parameters are valid");
         let (file, key_file) = (directory.join("s3.crt"), directory.join("s3.key"));
         fs::create_dir_all(directory)
-            .and_then(|()| fs::write(&key_file, issued.signing_key.serialize_pem()))
-            .and_then(|()| fs::write(&file, issued.cert.pem()))
+            .and_then(|()| fs::write(&key_file, key.serialize_pem()))
+            .and_then(|()| fs::write(&file, issued.pem()))
             .expect("the directory is writable");
         Self {
             file,
-            der: issued.cert.der().to_vec(),
+            der: issued.der().to_vec(),
             key_file,
         }
     }

@@ -11,8 +11,6 @@ use rustix::process::Signal;
 use super::{Attributes, begin_upload, copy, get, put, start};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// What a gateway logs when it has passed over the objects of a bucket.
-const PASSED: &str = "removed expired objects";
 
 fn make_old(attributes: &Attributes<'_>, key: &str, days: i64) {
     let update = AttributeUpdate {
@@ -124,9 +122,12 @@ fn an_object_that_is_replaced_after_it_was_chosen_stays() {
     });
     let signal = |signal| gateways.iter().for_each(|gateway| gateway.process.signal(signal));
     let mut replaced = BTreeSet::new();
-    loop {
-        let old = get(&s3, "/data").all("Key");
-        let next = Vec::from_iter(old.into_iter().filter(|key| !replaced.contains(key)).take(12));
+    let still_old = |replaced: &BTreeSet<String>| {
+        let keys = get(&s3, "/data").all("Key");
+        Vec::from_iter(keys.into_iter().filter(|key| !replaced.contains(key)))
+    };
+    for _ in 0..8 {
+        let next = Vec::from_iter(still_old(&replaced).into_iter().take(12));
         if next.is_empty() {
             break;
         }
@@ -141,16 +142,16 @@ fn an_object_that_is_replaced_after_it_was_chosen_stays() {
                 replaced.insert(key);
             }
         }
+        let count = still_old(&replaced).len();
         signal(Signal::CONT);
-        get(&s3, "/data?max-keys=1");
+        until("the passes go on", DEADLINE, || {
+            (still_old(&replaced).len() < count.max(1)).then_some(())
+        });
         signal(Signal::STOP);
     }
     signal(Signal::CONT);
-    until("a gateway has finished its pass", DEADLINE, || {
-        gateways
-            .iter()
-            .any(|gateway| gateway.process.log().contains(PASSED))
-            .then_some(())
+    until("all old objects are gone", DEADLINE, || {
+        still_old(&replaced).is_empty().then_some(())
     });
     assert!(!replaced.is_empty(), "the passes ended before the first pause");
     assert_eq!(get(&s3, "/data").all("Key"), Vec::from_iter(replaced));

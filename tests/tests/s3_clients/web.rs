@@ -10,30 +10,32 @@ use gabion_tests::skip::{is_root, skip};
 use super::recent::installed;
 use super::{Data, Session};
 
-/// Runs a script that checks its results itself. `program` is among the recent clients.
-fn tour(program: &str, script: &'static str) {
+/// Runs a script with each of `words`, and leaves the checks to it. `program` is among the recent clients.
+fn run(program: &str, script: &'static str, words: &[&str]) {
     let start = |program| Session::start_with(program, script, Data::Files, &["--allow-anonymous"]);
     if let Some(session) = installed(program).and_then(start) {
-        session.script("tour").run().ok();
+        for word in words {
+            session.script(word).run().ok();
+        }
     }
 }
 
 #[test]
 fn chromium() {
     match Path::new("/usr/bin/chromium").exists() {
-        true => tour("python/bin/python", "with_chromium.py"),
+        true => run("python/bin/python", "with_chromium.py", &["tour"]),
         false => skip("s3_clients, Chromium", "needs /usr/bin/chromium"),
     }
 }
 
 #[test]
 fn django() {
-    tour("python/bin/python", "with_django.py");
+    run("python/bin/python", "with_django.py", &["tour"]);
 }
 
 #[test]
 fn opentofu() {
-    tour("conda/bin/tofu", "opentofu.sh");
+    run("conda/bin/tofu", "opentofu.sh", &["apply", "plan", "destroy"]);
 }
 
 /// pgBackRest speaks only HTTPS.
