@@ -83,7 +83,11 @@ impl Local {
                 role: Role::Master,
                 id: Some(target.to_string()),
             },
-            tls: self.tls.clone(),
+            tls: if role == Role::Master {
+                self.tls.clone()
+            } else {
+                self.tls.detached()
+            },
         }
     }
 }

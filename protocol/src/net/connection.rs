@@ -374,7 +374,12 @@ fn follow_policy(shared: &Arc<Shared>, setup: Setup) -> impl Future<Output = ()>
         };
         loop {
             match (setup.side, is_encrypted, known.verdict(level)) {
-                (Side::Dialer, false, _) if known.dials_tls() => retired.cancel(),
+                (Side::Dialer, false, _) if known.dials_tls() => {
+                    // The acceptor may not know the mode, or may not be who it was when the connection was opened.
+                    retired.cancel();
+                    tokio::time::sleep(RETIREMENT).await;
+                    return closed.cancel();
+                }
                 (Side::Acceptor, false, Verdict::Refuse) => return closed.cancel(),
                 (Side::Acceptor, false, Verdict::Encrypt) => {
                     // The time runs even if the peer does not read.

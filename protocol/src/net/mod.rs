@@ -29,9 +29,9 @@ pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
 pub use handshake::{Acceptor, Admit, Check, Dialer, Dialing, accept, dial};
 pub use listener::{Accepting, next_socket};
-pub use tls::TlsPolicy;
 #[doc(hidden)]
 pub use reader::read_frames;
+pub use tls::TlsPolicy;
 pub use writer::Outgoing;
 
 #[cfg(test)]

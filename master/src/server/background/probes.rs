@@ -91,7 +91,7 @@ impl Master {
             incarnation: self.incarnation,
             ticket: None,
             target: Target { role, id },
-            tls: self.tls.clone(),
+            tls: self.tls.detached(),
         }
     }
 

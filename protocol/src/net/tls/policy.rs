@@ -96,6 +96,15 @@ impl TlsPolicy {
         self.setting()
     }
 
+    /// Returns a copy that does not pass on what it learns. A master dials with one whenever the peer proves a key that is not
+    /// a master's, because the holder of such a key must not be able to change the master's mode.
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        let copy = Self::default();
+        copy.learn(self.setting());
+        copy
+    }
+
     pub(in crate::net) fn knowledge(&self) -> Knowledge {
         *self.0.borrow()
     }

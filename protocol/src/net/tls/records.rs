@@ -51,6 +51,7 @@ pub(super) fn pair(own: Prk, peer: Prk) -> io::Result<(Sealer, Opener)> {
         is_update_requested: Arc::clone(&is_update_requested),
     };
     let opener = Opener {
+        idle_records: 0,
         keys: Keys::new(peer)?,
         is_update_requested,
     };
@@ -193,6 +194,14 @@ impl Sealer {
         Ok(record.into())
     }
 
+    /// Returns a record without data.
+    #[cfg(test)]
+    pub(super) fn empty_record(&mut self) -> io::Result<Vec<u8>> {
+        let mut record = vec![0; OVERHEAD_BYTES];
+        self.seal_record(APPLICATION_DATA, &mut record)?;
+        Ok(record)
+    }
+
     /// Seals `record`, whose content is in place already.
     fn seal_record(&mut self, content_type: u8, record: &mut [u8]) -> io::Result<()> {
         let (header, body) = record.split_at_mut(HEADER_BYTES);
@@ -214,7 +223,12 @@ impl Sealer {
 pub(in crate::net) struct Opener {
     keys: Box<Keys>,
     is_update_requested: Arc<AtomicBool>,
+    /// The number of records since the last one that carried data.
+    idle_records: u8,
 }
+
+/// Consecutive records without data that a peer may send. Key updates are costly, and a peer needs no key to send them.
+pub(super) const IDLE_RECORDS_MAX: u8 = 32;
 
 impl Opener {
     /// Opens a complete `record` in place. Returns where in it the data is, or `None` if the peer has closed the connection.
@@ -223,9 +237,21 @@ impl Opener {
         let nonce = self.keys.nonce();
         let inner = self.keys.key.open_in_place(nonce, Aad::from(header), body);
         let inner = inner.map_err(|_| invalid("a TLS record was damaged or altered in transit"))?;
+        if inner.len() > CONTENT_BYTES_MAX + 1 {
+            return Err(invalid("a TLS record is too long"));
+        }
         // Zeros after the content type are padding.
         let len = inner.iter().rposition(|byte| *byte != 0);
         let len = len.ok_or_else(|| invalid("a TLS record has no content type"))?;
+        let has_data = inner[len] == APPLICATION_DATA && len > 0;
+        self.idle_records = if has_data {
+            0
+        } else {
+            self.idle_records.saturating_add(1)
+        };
+        if self.idle_records > IDLE_RECORDS_MAX {
+            return Err(invalid("the peer sent too many TLS records without data"));
+        }
         match (inner[len], &inner[..len]) {
             (APPLICATION_DATA, _) => Ok(Some(HEADER_BYTES..HEADER_BYTES + len)),
             (HANDSHAKE, message) if message == KEY_UPDATE || message == KEY_UPDATE_REQUESTED => {

@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+use super::records::IDLE_RECORDS_MAX;
 use super::session::{client_config, server_config};
 use super::{Body, Plaintext, ReadHalf, Sealer, Session};
 use crate::buffer::Pool;
@@ -89,6 +90,19 @@ async fn deliver(records: &[u8], mut socket: TcpStream, mut read_half: ReadHalf)
     let sending = async move { socket.write_all(records).await.unwrap() };
     let ((), ended) = tokio::join!(sending, read_half.read_to_end(&mut received));
     (received, ended.is_err())
+}
+
+#[tokio::test]
+async fn a_peer_cannot_send_empty_records_without_end() {
+    for (count, expected) in [
+        (IDLE_RECORDS_MAX, (vec![7], false)),
+        (IDLE_RECORDS_MAX + 1, (vec![], true)),
+    ] {
+        let (mut sealer, socket, read_half) = one_way().await;
+        let mut records: Vec<u8> = (0..count).flat_map(|_| sealer.empty_record().unwrap()).collect();
+        records.extend(seal(&mut sealer, &[7], Body::Bytes(Bytes::new())).await);
+        assert_eq!(deliver(&records, socket, read_half).await, expected);
+    }
 }
 
 #[tokio::test]
