@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::TryStreamExt as _;
 use gabion_client::{AttributeFilter, Client, CreateOptions, Error, ErrorCode, FsPath, Ino, WireError};
+use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,6 @@ use crate::{attributes, store};
 pub(crate) const FIRST_KEY: &str = "gabion";
 /// How long a gateway relies on the keys and the settings of buckets that it has read.
 pub(crate) const CACHE_TIME: Duration = Duration::from_secs(1);
-const ATTRIBUTE: &str = "s3.access-key";
 
 /// A secret, and what its holder may do.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ impl KeyStore {
     pub(crate) async fn add(&self, key: &AccessKey) -> Result<(), Error> {
         let name = &key.name;
         let text = serde_json::to_string(key).expect("a key has only texts and flags");
-        let change = store::change(None, vec![attributes::set(ATTRIBUTE, text)]);
+        let change = store::change(None, vec![attributes::set(S3_SECRET_ATTRIBUTE, text)]);
         // The mode keeps other users of a mount from reading the attribute.
         let options = CreateOptions::default().parents(true).mode(0o600);
         let path = self.directory.join(name)?;
@@ -127,7 +127,7 @@ impl KeyStore {
         let mut keys = BTreeMap::new();
         let mut files = pin!(store::entries(&self.client, &self.directory, AttributeFilter::All));
         while let Some(file) = files.try_next().await? {
-            if let Some(Ok(key)) = file.attribute(ATTRIBUTE).map(serde_json::from_slice) {
+            if let Some(Ok(key)) = file.attribute(S3_SECRET_ATTRIBUTE).map(serde_json::from_slice) {
                 let name = file.entry.name;
                 keys.insert(name.clone(), AccessKey { name, ..key });
             }

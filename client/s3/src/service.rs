@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use gabion_client::on_behalf_of;
 use s3s::dto::*;
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
@@ -21,6 +22,11 @@ type Answer<T> = S3Result<S3Response<T>>;
 /// fields of the input that stand for headers are empty, except for the source of a copy.
 fn split<T>(request: S3Request<T>) -> (T, Arc<Verified>) {
     (request.input, Verified::of(&request.extensions))
+}
+
+/// Returns the name that the audit trail gives the sender of a request.
+fn audited_user(request: &Verified) -> &str {
+    request.requester.key.as_ref().map_or("anonymous", |key| &key.name)
 }
 
 /// Carries out the requests that were admitted.
@@ -151,7 +157,8 @@ impl S3 for Operations {
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> Answer<DeleteObjectOutput> {
         let (input, request) = split(request);
         let etags = header(&request.headers, "if-match");
-        delete::delete(&self.store, &input.bucket, &input.key, etags, self.removal).await?;
+        let deleting = delete::delete(&self.store, &input.bucket, &input.key, etags, self.removal);
+        on_behalf_of(audited_user(&request), deleting).await?;
         Ok(S3Response::new(Default::default()))
     }
 
@@ -159,7 +166,8 @@ impl S3 for Operations {
         let (input, request) = split(request);
         // The policy may have changed while the list of keys was arriving.
         let rights = request.rights_in(&input.bucket).await?;
-        delete::delete_many(&self.store, input, &rights, self.removal)
+        let deleting = delete::delete_many(&self.store, input, &rights, self.removal);
+        on_behalf_of(audited_user(&request), deleting)
             .await
             .map(S3Response::new)
     }
