@@ -83,6 +83,8 @@ need_mount_tools() {
 need_tshark() {
   have tshark || install_packages 'for the TLS capture test' tshark wireshark-cli wireshark-cli wireshark tshark \
     || say "note: tshark is not installed; the TLS capture test will be skipped"
+}
+
 # need_cargo_fuzz DIR: builds it into DIR, unless the machine has it.
 need_cargo_fuzz() {
   export PATH=$PATH:$1/bin

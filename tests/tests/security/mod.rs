@@ -10,6 +10,7 @@ mod modified_client;
 mod mount;
 mod procedures;
 mod released;
+mod tls;
 
 use gabion_protocol::keys::{KeyFile, KeyOwner};
 use gabion_protocol::messages::master::LEVEL_ACCESS;
@@ -123,6 +124,3 @@ fn two_teams(cluster: &Cluster) -> (User, User) {
     bob.may(cluster, "upload - /teams/b/secret");
     (ann, bob)
 }
-//! Who can read and change what.
-
-mod tls;

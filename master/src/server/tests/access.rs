@@ -141,6 +141,8 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: ChangeSetting { key: text(), value: None, apply: false },
         OtherRole: Keys(KeyRequest::List { after: None }),
         OtherRole: Audit(AuditQuery::default()),
+        OtherRole: TlsStatus,
+        OtherRole: SetTls { mode: gabion_protocol::tls::TlsMode::Off, force: false, apply: false },
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all
