@@ -163,6 +163,7 @@ pub(crate) async fn complete(
     request: &Verified,
     part_bytes_min: u64,
 ) -> S3Result<CompleteMultipartUploadOutput> {
+    request.confirm_writing().await?;
     let Verified { headers, uri, .. } = request;
     let object = uploads::object(store, &input.bucket, &input.key).await?;
     let listed = input

@@ -68,7 +68,7 @@ impl Claim {
         if paths[0].len() > 1 && paths[0].matches('/').count() == 1 {
             paths.push(format!("{}/", paths[0]));
         }
-        let query = subresources(head);
+        let query = subresources(head)?;
         let text = |path: String| [&lines, path.as_bytes(), query.as_bytes()].concat();
         Ok(Self {
             access_key,
@@ -157,14 +157,14 @@ fn amz_headers(head: &Parts) -> S3Result<String> {
         if !name.starts_with("x-amz-") {
             continue;
         }
-        // One value could pose as several signed lines.
-        if name.contains([':', '\n']) || value.contains('\n') {
+        // One value could pose as several signed lines, and the signature does not cover spaces around a value.
+        if name.contains([':', '\n']) || value.contains('\n') || value.trim_ascii() != value {
             return Err(s3_error!(
                 InvalidArgument,
                 "The parameter {name:?} is not a valid header."
             ));
         }
-        values.entry(name).or_default().push(value.trim_ascii().to_owned());
+        values.entry(name).or_default().push(value.into_owned());
     }
     for (name, value) in head
         .headers
@@ -185,21 +185,41 @@ fn amz_headers(head: &Parts) -> S3Result<String> {
 }
 
 /// Returns the part of the query that is signed, with its question mark.
-fn subresources(head: &Parts) -> String {
+fn subresources(head: &Parts) -> S3Result<String> {
     let is_signed = |name: &str| name.starts_with("response-") || SUBRESOURCES.split(' ').any(|known| known == name);
     let mut signed = Vec::from_iter(parameters(&head.uri).filter(|(name, _)| is_signed(name)));
     signed.sort_by(|left, right| left.0.cmp(&right.0));
     let mut query = String::new();
     for (name, value) in signed {
+        // The text is signed after decoding, so one parameter could swallow another, such as a forced download.
+        if name.contains(['=', '&']) || value.contains("&response-") {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The parameter {name:?} is ambiguous in a signature of version 2. Use version 4."
+            ));
+        }
         let separator = if query.is_empty() { "?" } else { "&" };
         query.extend([separator, &name, if value.is_empty() { "" } else { "=" }, &value]);
     }
-    query
+    Ok(query)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_url_cannot_be_rewritten_without_changing_what_is_signed() {
+        let head = |query: &str| {
+            let request = hyper::Request::get(format!("/b/k?{query}")).body(());
+            request.unwrap().into_parts().0
+        };
+        assert!(subresources(&head("response-content-disposition=attachment&response-expires=0")).is_ok());
+        assert!(subresources(&head("response-content-disposition%3Dattachment")).is_err());
+        assert!(subresources(&head("response-cache-control=a%26response-expires%3D0")).is_err());
+        assert!(amz_headers(&head("x-amz-copy-source=b/key")).is_ok());
+        assert!(amz_headers(&head("x-amz-copy-source=b/key%20")).is_err());
+    }
 
     /// The example of a presigned URL in Amazon's guide to version 2.
     #[test]

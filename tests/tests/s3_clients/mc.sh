@@ -4,6 +4,7 @@ mc() { "$CLIENT" --quiet --no-color "$@"; }
 status() { curl --silent --output /dev/null --write-out '%{http_code}' "$@"; }
 export MC_UPDATE=off
 mc alias set gabion "$AWS_ENDPOINT_URL" "$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY"
+# shellcheck disable=SC2153 # the test sets BUCKET
 bucket=gabion/$BUCKET url=$AWS_ENDPOINT_URL/$BUCKET
 
 case $1 in
