@@ -253,7 +253,7 @@ impl Cluster {
                             Ok(key_of.key.identity_key(key_of.cluster, &hello.from.identity))
                         }),
                         check: None,
-                        tls: gabion_protocol::net::TlsPolicy::default(),
+                        tls: TlsPolicy::default(),
                     };
                     let Ok((connection, incoming)) = accept(socket, &acceptor).await else {
                         return;
@@ -285,7 +285,7 @@ impl Cluster {
                             Ok(keys::connection_key(&own, hello.ticket.as_ref().unwrap()))
                         }),
                         check: None,
-                        tls: gabion_protocol::net::TlsPolicy::default(),
+                        tls: TlsPolicy::default(),
                     };
                     let Ok((connection, incoming)) = accept(socket, &acceptor).await else {
                         return;

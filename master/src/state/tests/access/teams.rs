@@ -292,9 +292,10 @@ impl Model {
     fn target(&mut self, who: usize) -> Target {
         let (file, free) = (self.existing(who, false), self.free(who));
         let removal = self.random.pick(&self.tree.trash);
-        let (ino, removed, former) = removal.map_or((Ino(0), 0, free.clone()), |(ino, at)| {
-            (*ino, at.removed.0, at.path.clone())
-        });
+        let (ino, removed, former) = removal.map_or_else(
+            || (Ino(0), 0, free.clone()),
+            |(ino, at)| (*ino, at.removed.0, at.path.clone()),
+        );
         let trash = self.random.pick([TrashRef::Ino(ino), TrashRef::Path(former)]).unwrap();
         let of_file = |upload: &key::Upload| !upload.is_chunk_pool() && !upload.is_tree_copy();
         Target {
