@@ -133,7 +133,8 @@ fn a_command_that_ran_before_the_revocation_has_an_unknown_outcome() {
     operate(&cluster, "touch /log");
     // The operator bypasses the proxies, which are down meanwhile.
     let direct = cluster.node("m1").address.clone();
-    for (round, (name, kind)) in [("ann", "Mkdir"), ("bob", CARRIED)].into_iter().enumerate() {
+    // The append comes first: after an outage, a chunkserver cannot forward a record until it has reconnected.
+    for (round, (name, kind)) in [("bob", CARRIED), ("ann", "Mkdir")].into_iter().enumerate() {
         let user = User::new(&cluster, "client", name);
         let client = cluster.runtime().block_on(connect_within(&user.0, DEADLINE));
         proxies.lose_next(kind, Loss::Outage);
