@@ -306,7 +306,7 @@ pub(in crate::state) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) 
     })
 }
 
-/// Unlinks the inode at `path` for good. With all that it holds, it is reclaimed when no client reads it any more. Files that
+/// Permanently unlinks the inode at `path`. It is reclaimed with its contents once no client reads it. Files that
 /// others replace go this way too, not to the trash: a client replaces a file on purpose, and a job that rewrites its
 /// files every hour would fill the cluster with versions that no user asked to keep.
 pub(in crate::state) fn discard(

@@ -44,7 +44,7 @@ pub fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, Rea
 /// steps, and the missing ones would read as zeros.
 ///
 /// # Errors
-/// [`Refusal::FileGone`] if it was removed for good and is not kept open, or never had a name; also if a confined key
+/// [`Refusal::FileGone`] if it was permanently removed and is not kept open, or never had a name; also if a confined key
 /// cannot see it.
 pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
     let gone = || Refusal::FileGone { file: ino };

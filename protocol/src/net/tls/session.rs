@@ -1,6 +1,6 @@
 //! The TLS handshake, which rustls runs: TLS 1.3, one cipher suite, a raw public key, no resumption and no early data.
 //!
-//! The server's key pair is drawn anew by each process and identifies nobody. Peers are authenticated afterwards, by the
+//! Each server process generates its own key pair, which identifies nobody. Peers are authenticated afterwards, by the
 //! proofs of [`crate::hello`], which cover [`Session::binding`].
 
 use std::io;
