@@ -34,6 +34,8 @@ pub(crate) async fn serve(
     stop: CancellationToken,
     tasks: TaskTracker,
 ) {
+    let masters = pipeline.masters.clone();
+    let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
     let mut session = ConnectionHandler {
         share: pipeline.share(),
         pipeline,
@@ -51,6 +53,10 @@ pub(crate) async fn serve(
                     tracing::warn!(peer = %connection.peer(), %error, "closing connection after a protocol violation");
                     break;
                 }
+            }
+            () = &mut retired => {
+                tracing::info!(peer = %connection.peer(), "closing a connection, because its root key has been retired");
+                break;
             }
             // Running streams may end; new requests are refused, so that clients go to other servers.
             () = stop.cancelled(), if !session.stopping => session.stopping = true,

@@ -82,7 +82,13 @@ impl Peers {
             None => self.masters.access(server).await?,
         };
         // Kept only if it works: the address may have changed, or the key may have been replaced.
-        let connection = self.dial(&access).await?;
+        let (connection, access) = match self.dial(&access).await {
+            Err(error) if error.code == ErrorCode::WrongKey => {
+                let fresh = self.masters.access(server).await?;
+                (self.dial(&fresh).await?, fresh)
+            }
+            dialed => (dialed?, access),
+        };
         slot.access = Some(access);
         slot.connection = Some(connection.clone());
         Ok(connection)

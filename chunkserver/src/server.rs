@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::hello::{Hello, Target};
-use gabion_protocol::keys::{Key, KeyFile, Role, connection_key};
+use gabion_protocol::keys::{Key, KeyFile, KeyOwner, Role, connection_key, root_retired};
 use gabion_protocol::net::{Acceptor, ConnectionLimiter, ConnectionLimits, Dialer, Handshakes, TlsPolicy, next_socket};
 use gabion_protocol::{ErrorCode, Incarnation, WireError};
 use gabion_status::HttpPort;
@@ -87,9 +87,14 @@ impl Server {
         let streams = Arc::new(AtomicU32::new(0));
         let tls = TlsPolicy::default();
         tls.learn(store.tls_setting().await);
+        // The masters must know which root key the key is from. Peers ask for this server by its name alone.
+        let identity = match key.holder {
+            KeyOwner::One(identity) => identity,
+            KeyOwner::Root => config.identity(),
+        };
         let dialer = Dialer {
             cluster: key.cluster,
-            identity: config.identity(),
+            identity,
             boot,
             incarnation,
             key: key.key.clone(),
@@ -235,7 +240,8 @@ impl Server {
 ///
 /// # Errors
 /// [`ErrorCode::WrongRole`] for a master; [`ErrorCode::BadToken`] if the ticket is missing, expired, or for another server or
-/// bearer; [`ErrorCode::Busy`] before the masters have confirmed this server.
+/// bearer; [`ErrorCode::Busy`] before the masters have confirmed this server; [`ErrorCode::WrongKey`] if the peer's root key is
+/// retired.
 fn admit(masters: &Masters, hello: &Hello) -> Result<Key, WireError> {
     let who = &hello.from.identity;
     if who.role == Role::Master {
@@ -245,6 +251,9 @@ fn admit(masters: &Masters, hello: &Hello) -> Result<Key, WireError> {
         ));
     }
     let (server, now) = masters.standing()?;
+    if masters.is_retired(who) {
+        return Err(root_retired(who));
+    }
     let refuse = |why: &str| {
         Err(
             WireError::new(ErrorCode::BadToken, format!("access denied for {who}: {why}"))

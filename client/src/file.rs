@@ -319,7 +319,11 @@ async fn take_lease(target: &Target) -> Result<u64, WireError> {
 /// Describes this client for others that find the file leased: identity, host and process.
 fn holder(inner: &Inner) -> String {
     let host = rustix::system::uname();
-    let id = inner.config.identity().map(|identity| identity.id).unwrap_or_default();
+    let id = inner
+        .config
+        .identity()
+        .map(|identity| identity.holder().id)
+        .unwrap_or_default();
     let (host, process) = (host.nodename().to_string_lossy(), std::process::id());
     let mut text = format!("{id} on {host}, process {process}");
     while text.len() > NAME_BYTES_MAX {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use gabion_protocol::ids::MasterId;
 
 use crate::config::Config;
+use crate::raft::directory::has_identity;
 use crate::raft::inspect::inspect;
+use crate::roots::Keyring;
 use crate::settings::{ClusterState, Survey, member_warnings};
 use crate::state::rows::Batch;
 use crate::state::{self, Command, LogAt};
@@ -14,14 +16,18 @@ use crate::state::{self, Command, LogAt};
 const ATTEMPTS: usize = 3;
 
 /// Returns a warning for everything in `config` that has no effect on the existing cluster. It does not change the directory.
-pub(crate) fn warnings(config: &Config) -> Vec<String> {
+pub(crate) fn warnings(config: &Config, keyring: &Keyring) -> Vec<String> {
     let compared = (1..ATTEMPTS).fold(compare(config), |last, _| last.or_else(|_| compare(config)));
-    compared.unwrap_or_else(|error| {
+    let mut warnings = compared.unwrap_or_else(|error| {
         let dir = config.dir.display();
         vec![format!(
             "cannot compare the configuration with the cluster's settings, because {dir} cannot be read: {error:#}"
         )]
-    })
+    });
+    if has_identity(&config.dir) {
+        warnings.extend(keyring.files().warning(keyring.oldest()));
+    }
+    warnings
 }
 
 fn compare(config: &Config) -> anyhow::Result<Vec<String>> {

@@ -12,9 +12,11 @@ use std::path::{Path, PathBuf};
 use gabion_protocol::config::{self, ConfigError, Override, Size};
 use gabion_protocol::http_port;
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::keys::{KeyFile, KeyFileError, KeyOwner};
+use gabion_protocol::keys::{KeyFileError, RootKey};
 use gabion_status::HttpSettings;
 use serde::{Deserialize, Serialize};
+
+use crate::roots::{RootFiles, RootsError};
 
 pub use check::CheckError;
 pub use tables::{
@@ -39,6 +41,9 @@ pub struct Config {
     /// The root key; only masters hold it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
+    /// The root key that is being replaced. It is accepted until an operator retires it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_key_file: Option<PathBuf>,
     /// Runs without a key, on loopback only.
     #[serde(default)]
     pub insecure: bool,
@@ -156,14 +161,14 @@ impl Config {
         MasterId(self.id)
     }
 
-    /// The cluster's root key.
+    /// Reads the cluster's root keys.
     ///
     /// # Errors
-    /// [`KeyFileError`] if the file cannot be read, is open to others, or holds another kind of key.
-    pub fn root_key(&self) -> Result<KeyFile, KeyFileError> {
+    /// [`RootsError`] if a file cannot be read, is open to others, or does not hold a suitable root key.
+    pub fn root_keys(&self) -> Result<RootFiles, RootsError> {
         match &self.key_file {
-            Some(path) => KeyFile::load_for(path, &KeyOwner::Root),
-            None => Ok(KeyFile::insecure_root()),
+            Some(path) => RootFiles::load(path, self.previous_key_file.as_deref()),
+            None => Ok(RootFiles::only(RootKey::insecure())),
         }
     }
 

@@ -15,7 +15,7 @@ use crate::state::key::{self, ClockKey, ClusterKey, CountersKey, Key as _, Kind,
 use crate::state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
 
 /// The kinds of which all rows are copied.
-const WHOLE_KINDS: [u8; 2] = [Kind::Server as u8, Kind::Condition as u8];
+const WHOLE_KINDS: [u8; 3] = [Kind::Server as u8, Kind::Condition as u8, Kind::ServerRoot as u8];
 /// A chunk that is given up gets a row of one of these kinds.
 const GIVEN_UP_KINDS: [u8; 2] = [Kind::Garbage as u8, Kind::Dropping as u8];
 
@@ -24,7 +24,7 @@ fn single_keys() -> [RowKey; 3] {
     [ClusterKey.row_key(), ClockKey.row_key(), LevelKey.row_key()]
 }
 
-fn is_of(kinds: [u8; 2], key: &[u8]) -> bool {
+fn is_of<const N: usize>(kinds: [u8; N], key: &[u8]) -> bool {
     key.first().is_some_and(|kind| kinds.contains(kind))
 }
 

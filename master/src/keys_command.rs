@@ -1,10 +1,10 @@
-//! The subcommand `gabion-master keys`: creates the root key of a cluster, and issues keys from it. It works on files
-//! alone; no master needs to run.
+//! The subcommand `gabion-master keys`: creates the root keys of a cluster, and issues keys from them. It works on
+//! files alone; no master needs to run.
 
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
-use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role, is_key_name};
+use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey, hex, is_key_name};
 use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
 
 /// What to do with keys.
@@ -17,6 +17,20 @@ Copy the key to every master, and keep a copy in a safe place: you cannot restor
 Example:
   gabion-master keys new --out root.key")]
     New {
+        /// The key file to create. An existing file is never overwritten.
+        #[arg(long)]
+        out: PathBuf,
+    },
+    /// Create the next root key for an existing cluster, to replace its current one.
+    #[command(after_help = "\
+Run this command once, and copy the new key to every master. See the manual's page on the root key for all the steps.
+
+Example:
+  gabion-master keys next --root previous-root.key --out root.key")]
+    Next {
+        /// The file with the root key that you are replacing. It is not changed.
+        #[arg(long)]
+        root: PathBuf,
         /// The key file to create. An existing file is never overwritten.
         #[arg(long)]
         out: PathBuf,
@@ -75,6 +89,9 @@ pub enum KeysError {
         "--id {0:?} is not a valid name: use 1 to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes or underscores"
     )]
     Id(String),
+    /// The root key in this file has the highest possible number.
+    #[error("the root key in {0} has the highest possible number, so it cannot be replaced")]
+    LastRoot(PathBuf),
 }
 
 /// Executes `command` and returns a sentence for the operator that says which key was written to which file.
@@ -85,11 +102,23 @@ pub enum KeysError {
 pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
     match command {
         KeysCommand::New { out } => {
-            let root = KeyFile::new_root();
+            let root = RootKey::random();
             root.create(out)?;
             Ok(format!(
                 "created the root key for cluster {} in {}",
                 root.cluster,
+                out.display()
+            ))
+        }
+        KeysCommand::Next { root, out } => {
+            let next = RootKey::load(root)?.next();
+            let next = next.ok_or_else(|| KeysError::LastRoot(root.clone()))?;
+            next.create(out)?;
+            Ok(format!(
+                "created root key {} (fingerprint {}) for cluster {} in {}",
+                next.number,
+                hex(&next.fingerprint()),
+                next.cluster,
                 out.display()
             ))
         }
@@ -101,7 +130,7 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
                 role: (*role).into(),
                 id: id.clone(),
             };
-            let issued = KeyFile::load_for(root, &KeyOwner::Root)?.issue(identity);
+            let issued = RootKey::load(root)?.issue(&identity);
             issued.create(out)?;
             Ok(format!("issued a key for {} in {}", issued.holder, out.display()))
         }
@@ -110,6 +139,8 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
 
 #[cfg(test)]
 mod tests {
+    use gabion_protocol::keys::KeyFile;
+
     use super::*;
 
     #[test]

@@ -13,6 +13,7 @@ pub mod program;
 pub mod raft;
 pub mod recovery;
 mod replica_digests;
+pub mod roots;
 pub mod server;
 mod settings;
 pub mod space;

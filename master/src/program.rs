@@ -64,7 +64,7 @@ enum Command {
     /// Run a master (the default if you give no subcommand).
     #[command(after_help = RUN_EXAMPLES)]
     Run(RunArguments),
-    /// Create a cluster's root key, or issue keys for clients, operators and chunkservers.
+    /// Create or replace a cluster's root key, or issue keys for clients, operators and chunkservers.
     #[command(subcommand, after_help = KEYS_EXAMPLES)]
     Keys(KeysCommand),
     /// Restore a cluster that has lost a majority of its masters, from a surviving master or from a backup.
@@ -125,7 +125,7 @@ pub fn main() -> ExitCode {
 fn keys(command: &KeysCommand) -> anyhow::Result<()> {
     let done = keys_command::run(command).map_err(|error| {
         let code = match &error {
-            KeysError::Id(_) => ErrorCode::InvalidArgument,
+            KeysError::Id(_) | KeysError::LastRoot(_) => ErrorCode::InvalidArgument,
             KeysError::File(KeyFileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::AlreadyExists => {
                 ErrorCode::Exists
             }
@@ -176,15 +176,16 @@ fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     }
     if arguments.check_config {
         config.http_settings().check()?;
-        let key = config
-            .root_key()
-            .map_err(server::StartError::from)
-            .map_err(|error| error.to_wire())?;
-        for warning in check_directory::warnings(&config) {
+        let keyring = server::open_keyring(&config).map_err(|error| error.to_wire())?;
+        for warning in check_directory::warnings(&config, &keyring) {
             output::note(format_args!("warning: {warning}"));
         }
         let server = format!("master {}", config.id);
-        output::note(describe_checked(&server, key.cluster, arguments.config.as_deref()));
+        output::note(describe_checked(
+            &server,
+            keyring.cluster(),
+            arguments.config.as_deref(),
+        ));
         return Ok(ExitCode::SUCCESS);
     }
     process::init_logging();

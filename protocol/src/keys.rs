@@ -5,6 +5,8 @@
 //! of that connection is derived from the *server's* key and the ticket, and the master sends it to the client wrapped
 //! under the client's own key. So both peers prove their identity to each other, and no key crosses the wire bare.
 //!
+//! A cluster's root keys are numbered. A key from a later one than the first has that number in its id, as in `ann@2`.
+//!
 //! Invariants: keys never appear in `Debug`, logs or arguments; MACs are compared in constant time; each use of a key
 //! has its own label, so that a MAC made for one purpose never serves another **[format]**.
 
@@ -16,12 +18,16 @@ use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::error::{ErrorCode, WireError};
 use crate::host::text_file;
 use crate::ids::{ClusterId, ServerId, StateTime};
 use crate::messages::encode;
 
 /// Bytes of a truncated MAC: 128 bits, as RFC 2104 §5 allows.
 pub const MAC_BYTES: usize = 16;
+
+/// The number of the root key that a cluster is created with.
+pub const FIRST_ROOT: u32 = 1;
 
 /// The role of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -64,7 +70,7 @@ impl Identity {
     pub fn name_and_root(&self) -> (&str, u32) {
         let split = self.id.rsplit_once('@');
         let numbered = split.and_then(|(name, root)| Some((name, root.parse().ok()?)));
-        numbered.unwrap_or((&self.id, 1))
+        numbered.unwrap_or((&self.id, FIRST_ROOT))
     }
 
     /// Returns the identity without the number of a root key. Grants, revocations and sessions belong to this identity, so
@@ -76,6 +82,15 @@ impl Identity {
             id: self.name_and_root().0.to_owned(),
         }
     }
+}
+
+/// Returns the error for a peer whose key was issued from a root key that has been retired.
+#[must_use]
+pub fn root_retired(identity: &Identity) -> WireError {
+    let (holder, root) = (identity.holder(), identity.name_and_root().1);
+    let message =
+        format!("authentication failed: the key for {holder} is from root key {root}, which has been retired");
+    WireError::new(ErrorCode::WrongKey, message).help("ask an operator for a key from the current root key")
 }
 
 /// Returns whether `name` may be the name of a key's holder.
@@ -109,6 +124,8 @@ pub enum Purpose {
     Wrap,
     /// Signing the records that a chunkserver passes on to the masters.
     Record,
+    /// Identifying a root key to operators.
+    Fingerprint,
 }
 
 impl Purpose {
@@ -121,6 +138,7 @@ impl Purpose {
             Self::Ticket => b"gabion ticket v1",
             Self::Wrap => b"gabion wrap v1",
             Self::Record => b"gabion record v1",
+            Self::Fingerprint => b"gabion fingerprint v1",
         }
     }
 }
@@ -355,6 +373,108 @@ pub struct KeyFile {
     pub key: Key,
 }
 
+/// One of a cluster's root keys.
+#[derive(Debug, Clone)]
+pub struct RootKey {
+    /// The cluster that the key belongs to.
+    pub cluster: ClusterId,
+    /// The number of the key, from [`FIRST_ROOT`] on.
+    pub number: u32,
+    /// The key.
+    pub key: Key,
+}
+
+impl RootKey {
+    /// Returns the first root key of a new cluster.
+    #[must_use]
+    pub fn random() -> Self {
+        Self::of(KeyFile::new_root(), FIRST_ROOT)
+    }
+
+    /// Returns the root key of clusters without authentication, which is public.
+    #[must_use]
+    pub fn insecure() -> Self {
+        Self::of(KeyFile::insecure_root(), FIRST_ROOT)
+    }
+
+    fn of(KeyFile { cluster, key, .. }: KeyFile, number: u32) -> Self {
+        Self { cluster, number, key }
+    }
+
+    /// Returns a random successor, which cannot be computed from this key; `None` if there is no higher number.
+    #[must_use]
+    pub fn next(&self) -> Option<Self> {
+        Some(Self {
+            cluster: self.cluster,
+            number: self.number.checked_add(1)?,
+            key: Key::random(),
+        })
+    }
+
+    /// Returns a value that identifies this key, and does not reveal it.
+    #[must_use]
+    pub fn fingerprint(&self) -> [u8; 8] {
+        let mac = self.key.mac(Purpose::Fingerprint, &[]);
+        std::array::from_fn(|i| mac[i])
+    }
+
+    /// Returns the identity that `holder` has under this root key, and the key that proves it.
+    #[must_use]
+    pub fn key_for(&self, holder: &Identity) -> (Identity, Key) {
+        let id = match self.number {
+            FIRST_ROOT => holder.id.clone(),
+            number => format!("{}@{number}", holder.id),
+        };
+        let identity = Identity { role: holder.role, id };
+        let key = self.key.identity_key(self.cluster, &identity);
+        (identity, key)
+    }
+
+    /// Returns the content of a key file for `holder`.
+    #[must_use]
+    pub fn issue(&self, holder: &Identity) -> KeyFile {
+        let (identity, key) = self.key_for(holder);
+        KeyFile {
+            cluster: self.cluster,
+            holder: KeyOwner::One(identity),
+            key,
+        }
+    }
+
+    /// Reads the root key in the file at `path`.
+    ///
+    /// # Errors
+    /// As [`KeyFile::load_for`].
+    pub fn load(path: &Path) -> Result<Self, KeyFileError> {
+        let (file, number) = KeyFile::read(path)?;
+        match file.holder {
+            KeyOwner::Root => Ok(Self::of(file, number.unwrap_or(FIRST_ROOT))),
+            KeyOwner::One(found) => Err(wrong_holder(path, &found, &KeyOwner::Root)),
+        }
+    }
+
+    /// Writes the key to a new file at `path`.
+    ///
+    /// # Errors
+    /// As [`KeyFile::create`].
+    pub fn create(&self, path: &Path) -> Result<(), KeyFileError> {
+        let file = KeyFile {
+            cluster: self.cluster,
+            holder: KeyOwner::Root,
+            key: self.key.clone(),
+        };
+        file.write(path, (self.number != FIRST_ROOT).then_some(self.number))
+    }
+}
+
+fn wrong_holder(path: &Path, found: &dyn fmt::Display, needed: &dyn fmt::Display) -> KeyFileError {
+    KeyFileError::WrongHolder {
+        path: path.display().to_string(),
+        found: found.to_string(),
+        needed: needed.to_string(),
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct KeyFileText {
@@ -362,6 +482,9 @@ struct KeyFileText {
     role: String,
     #[serde(default)]
     id: String,
+    /// The number of a root key after the first. Releases that know only one root key refuse a file with this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    number: Option<u32>,
     key: String,
 }
 
@@ -404,8 +527,22 @@ impl KeyFile {
     ///
     /// # Errors
     /// [`KeyFileError::Io`] if it cannot be read, [`KeyFileError::TooOpen`] if group or others may access it,
-    /// [`KeyFileError::Malformed`] if it does not hold a key.
+    /// [`KeyFileError::Malformed`] if it does not hold a key, [`KeyFileError::WrongHolder`] if it holds a later root key than
+    /// the cluster's first.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
+        match Self::read(path)? {
+            (file, None) => Ok(file),
+            // `issue` would not know the number.
+            (file, Some(_)) => Err(wrong_holder(
+                path,
+                &file.holder,
+                &"a client, an operator or a chunkserver",
+            )),
+        }
+    }
+
+    /// Returns the key in the file at `path`, and its number if it is a later root key than the first.
+    fn read(path: &Path) -> Result<(Self, Option<u32>), KeyFileError> {
         let shown = path.display().to_string();
         let io = |source| KeyFileError::Io {
             path: shown.clone(),
@@ -419,23 +556,20 @@ impl KeyFile {
         Self::parse(&text).map_err(|why| KeyFileError::Malformed { path: shown, why })
     }
 
-    /// Reads the key file at `path`, which must hold the key of `needed`.
+    /// Reads the key file at `path`, which must hold the key of `needed`. That key may be from any root key.
     ///
     /// # Errors
     /// As [`Self::load`], and [`KeyFileError::WrongHolder`] if it holds another key.
     pub fn load_for(path: &Path, needed: &KeyOwner) -> Result<Self, KeyFileError> {
         let file = Self::load(path)?;
-        if file.holder != *needed {
-            return Err(KeyFileError::WrongHolder {
-                path: path.display().to_string(),
-                found: file.holder.to_string(),
-                needed: needed.to_string(),
-            });
+        match (&file.holder, needed) {
+            (found, _) if found == needed => Ok(file),
+            (KeyOwner::One(found), KeyOwner::One(holder)) if found.holder() == *holder => Ok(file),
+            (found, _) => Err(wrong_holder(path, found, needed)),
         }
-        Ok(file)
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<(Self, Option<u32>), String> {
         // A parse error of toml quotes the line, which may be the key: so the error does not contain it.
         let text: KeyFileText = toml::from_str(text)
             .map_err(|_| "expected TOML with the fields `cluster`, `role`, `id` and `key`".to_owned())?;
@@ -452,14 +586,21 @@ impl KeyFile {
                 id: text.id,
             }),
         };
-        Ok(Self {
+        if text
+            .number
+            .is_some_and(|number| number <= FIRST_ROOT || holder != KeyOwner::Root)
+        {
+            return Err("only a root key has the field `number`, which must be at least 2".to_owned());
+        }
+        let file = Self {
             cluster: text
                 .cluster
                 .parse()
                 .map_err(|e: crate::ids::IdParseError| e.to_string())?,
             holder,
             key: Key::from_bytes(unhex(&text.key).ok_or("the key must consist of 64 hexadecimal digits")?),
-        })
+        };
+        Ok((file, text.number))
     }
 
     /// Writes the key to a new file at `path` that only its owner can read. An existing file is never replaced: a lost
@@ -468,6 +609,10 @@ impl KeyFile {
     /// # Errors
     /// [`KeyFileError::Io`], also if the file exists.
     pub fn create(&self, path: &Path) -> Result<(), KeyFileError> {
+        self.write(path, None)
+    }
+
+    fn write(&self, path: &Path, number: Option<u32>) -> Result<(), KeyFileError> {
         let (role, id) = match &self.holder {
             KeyOwner::Root => ("root".to_owned(), String::new()),
             KeyOwner::One(identity) => (identity.role.to_string(), identity.id.clone()),
@@ -476,9 +621,10 @@ impl KeyFile {
             cluster: self.cluster.to_string(),
             role,
             id,
+            number,
             key: hex(&self.key.bytes),
         })
-        .expect("four strings are valid TOML");
+        .expect("strings and a number are valid TOML");
         let write = || {
             use std::io::Write as _;
             let mut file = std::fs::OpenOptions::new()
@@ -544,6 +690,32 @@ mod tests {
             unwrap_connection_key(&Key::random(), &ticket, &wrapped),
             connection_key(&server, &ticket)
         );
+    }
+
+    #[test]
+    fn root_keys_have_golden_files_and_number_the_keys_that_they_issue() {
+        let dir = tempfile::tempdir().unwrap();
+        let ann = identity(Role::Client, "ann");
+        for (number, line, id) in [(1, "", "ann"), (2, "number = 2\n", "ann@2")] {
+            let (cluster, key) = (ClusterId([2; 16]), Key::from_bytes([1; 32]));
+            let (root, path) = (RootKey { cluster, number, key }, dir.path().join(number.to_string()));
+            root.create(&path).unwrap();
+            let digits = "01".repeat(32);
+            let golden = format!("cluster = \"{cluster}\"\nrole = \"root\"\nid = \"\"\n{line}key = \"{digits}\"\n");
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), golden);
+            assert_eq!(hex(&root.fingerprint()), "94315a6585280a51");
+            assert_eq!(KeyFile::load(&path).is_ok(), number == 1);
+
+            let issued = dir.path().join(id);
+            RootKey::load(&path).unwrap().issue(&ann).create(&issued).unwrap();
+            let file = KeyFile::load_for(&issued, &KeyOwner::One(ann.clone())).unwrap();
+            let numbered = identity(Role::Client, id);
+            assert_eq!(numbered.name_and_root(), ("ann", number));
+            assert_eq!(file.key, root.key.identity_key(cluster, &numbered));
+            assert_eq!(file.holder, KeyOwner::One(numbered));
+            assert!(matches!(RootKey::load(&issued), Err(KeyFileError::WrongHolder { .. })));
+            assert_ne!(root.next().unwrap().key, root.next().unwrap().key);
+        }
     }
 
     #[test]

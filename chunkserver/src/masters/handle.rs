@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_protocol::frame::Kind;
+use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{AppendBatch, RecordPosition, Request, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer};
@@ -57,6 +58,8 @@ pub(super) struct Inner {
     pub(super) server: watch::Sender<Option<ServerId>>,
     /// Addresses that the masters have named, besides those of the configuration.
     pub(super) discovered_masters: watch::Sender<BTreeSet<String>>,
+    /// The number of the oldest root key that is not retired. Every heartbeat reply repeats it, so it is not stored.
+    pub(super) oldest_root: watch::Sender<u32>,
     /// Live connections by address.
     pub(super) connections: Mutex<BTreeMap<String, Connection>>,
     /// The master that appended records last: the leader, as far as is known.
@@ -103,6 +106,7 @@ impl Masters {
             clock: StateClock::default(),
             server: watch::Sender::new(None),
             discovered_masters: watch::Sender::default(),
+            oldest_root: watch::Sender::new(FIRST_ROOT),
             connections: Mutex::default(),
             leading: Mutex::default(),
             epoch: Mutex::new(epoch),
@@ -165,6 +169,18 @@ impl Masters {
     pub fn standing_for_readers(&self) -> Result<(ServerId, StateTime), WireError> {
         let (server, now) = self.standing()?;
         Ok((server, self.0.clock.now_for_readers().unwrap_or(now)))
+    }
+
+    /// Returns whether the key of `peer` was issued from a root key that is retired.
+    pub(crate) fn is_retired(&self, peer: &Identity) -> bool {
+        peer.name_and_root().1 < *self.0.oldest_root.borrow()
+    }
+
+    /// Waits until the root key of `peer` is retired.
+    pub(crate) async fn wait_until_retired(&self, peer: &Identity) {
+        let root = peer.name_and_root().1;
+        // The sender lives in self, so waiting cannot fail.
+        let _ = self.0.oldest_root.subscribe().wait_for(|oldest| root < *oldest).await;
     }
 
     /// Returns the orders to create replicas.

@@ -146,7 +146,7 @@ impl Masters {
                 }
                 Err(error) if error.action == Action::GiveUp => return Err(error),
                 Err(error) => {
-                    if error.code == ErrorCode::Conflict {
+                    if matches!(error.code, ErrorCode::Conflict | ErrorCode::WrongKey) {
                         self.record_refusal(&address, &error);
                     } else {
                         tracing::debug!(%address, %error, "registration failed; retrying");
@@ -225,6 +225,8 @@ impl Masters {
         else {
             return Err(unexpected(connection));
         };
+        // Before the clock is set, because this server admits peers from then on.
+        self.note_retired_roots(&ordered);
         let Some(epoch) = epoch else {
             inner.clock.update(now, false);
             self.update_masters(masters, false);
@@ -249,6 +251,19 @@ impl Masters {
         Ok(true)
     }
 
+    /// Records which root keys are retired. A retirement is permanent, so any master's report of it counts.
+    fn note_retired_roots(&self, orders: &[Order]) {
+        for order in orders {
+            if let Order::RetireRoots { oldest } = *order {
+                self.0.oldest_root.send_if_modified(|known| {
+                    let is_news = oldest > *known;
+                    *known = oldest.max(*known);
+                    is_news
+                });
+            }
+        }
+    }
+
     /// Passes the orders of a reply on to those that execute them; drop orders go to `dropping`.
     fn take_orders(&self, orders: Vec<Order>, dropping: &mpsc::Sender<Orders>) {
         let (mut drops, mut verifications) = (Vec::new(), Vec::new());
@@ -256,7 +271,7 @@ impl Masters {
         for order in orders {
             match order {
                 Order::Drop { chunk, replica } if drops.len() < BATCH_ROWS_MAX => drops.push((chunk, replica)),
-                Order::Drop { .. } => {}
+                Order::Drop { .. } | Order::RetireRoots { .. } => {}
                 Order::Replicate(order) => replications.push(order),
                 Order::Compact(order) => compactions.push(order),
                 Order::CompactWithHint(order, hint) => compactions.push(CompactOrder { hint, ..order }),

@@ -22,6 +22,7 @@ pub(crate) mod monitoring;
 mod patterns;
 mod quota;
 pub(crate) mod recovery;
+pub(crate) mod root;
 pub(crate) mod salvage;
 mod server;
 mod sibling;

@@ -7,6 +7,7 @@ mod health;
 mod inventory;
 mod masters;
 mod recovery;
+mod roots;
 mod salvage;
 mod scrub;
 mod settings;

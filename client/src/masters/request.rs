@@ -5,7 +5,7 @@ use gabion_protocol::hello::{
     LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS, LEVEL_TLS,
 };
 use gabion_protocol::messages::master::{
-    Admin, Change, FileChange, Freshness, LEVEL_ACCESS, Op, Query, Request, TreeCopy,
+    Admin, Change, FileChange, Freshness, LEVEL_ACCESS, LEVEL_ROOTS, Op, Query, Request, TreeCopy,
 };
 
 /// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
@@ -15,6 +15,7 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::Admin(Admin::Programs) => level < LEVEL_PROGRAMS,
         Request::Admin(Admin::LookUpChunks { .. } | Admin::LookUpInode { .. }) => level < LEVEL_SALVAGE,
         Request::Admin(Admin::Backup(_) | Admin::Restore(_)) => level < LEVEL_RECOVERY,
+        Request::Admin(Admin::Roots(_)) => level < LEVEL_ROOTS,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
         Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } => level < LEVEL_ACCESS,
@@ -92,6 +93,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             // If it was done already, the result is the same.
             | Admin::Keys(_)
             | Admin::SetTls { .. }
+            | Admin::Roots(_)
             | Admin::Restore(_)
             | Admin::FinishUpgrade { .. },
         ) => true,

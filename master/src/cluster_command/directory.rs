@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey};
 use gabion_protocol::setup::{ChunkserverFile, MasterAddresses, MasterFile};
 use gabion_protocol::{ErrorCode, WireError, config};
 use serde::Deserialize;
@@ -62,7 +62,7 @@ struct KnownChunkserver {
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
-    root: KeyFile,
+    root: RootKey,
     /// The masters' addresses for clients.
     masters: Vec<String>,
     chunkservers: Vec<KnownChunkserver>,
@@ -85,7 +85,7 @@ impl Directory {
         std::fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(cannot("protect", path))?;
         let directory = Self {
             path: path.to_owned(),
-            root: KeyFile::new_root(),
+            root: RootKey::random(),
             masters: members.iter().map(|member| member.client.clone()).collect(),
             chunkservers: Vec::new(),
         };
@@ -107,7 +107,7 @@ impl Directory {
 
     /// Opens a directory that [`Self::create`] has written.
     pub(super) fn open(path: &Path) -> Result<Self, WireError> {
-        let root = KeyFile::load_for(&path.join(ROOT_KEY), &KeyOwner::Root)
+        let root = RootKey::load(&path.join(ROOT_KEY))
             .map_err(|error| key_error(error).help("--dir must be the directory that `cluster new` created"))?;
         let ClientSettings { masters } = read(&path.join(OPERATOR).join(CLIENT_SETTINGS))?;
         let (machines, mut chunkservers) = (path.join(MACHINES), Vec::new());
@@ -224,7 +224,7 @@ impl Directory {
 
     fn issue(&self, role: Role, id: &str, file: &Path) -> Result<(), WireError> {
         let id = id.to_owned();
-        self.root.issue(Identity { role, id }).create(file).map_err(key_error)
+        self.root.issue(&Identity { role, id }).create(file).map_err(key_error)
     }
 }
 

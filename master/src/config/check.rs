@@ -30,6 +30,9 @@ pub enum CheckError {
     /// A key and `insecure` exclude each other.
     #[error("`key_file` and `insecure = true` cannot be used together; remove one of the two settings")]
     KeyAndInsecure,
+    /// There is a previous root key, but no current one.
+    #[error("`previous_key_file` is set without `key_file`; set both, or remove `previous_key_file`")]
+    PreviousKeyAlone,
     /// Without a key only loopback is safe.
     #[error(
         "{key} = {address:?} is not a loopback address, and `insecure = true` allows only loopback addresses; to use \
@@ -132,6 +135,7 @@ impl Config {
             (None, false) => return Err(CheckError::NoKey),
             (Some(_), true) => return Err(CheckError::KeyAndInsecure),
             (Some(_), false) => return Ok(()),
+            (None, true) if self.previous_key_file.is_some() => return Err(CheckError::PreviousKeyAlone),
             (None, true) => {}
         }
         for (key, address) in [

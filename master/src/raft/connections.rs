@@ -18,9 +18,9 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::health::Overview;
 use gabion_protocol::hello::{LEVEL_PROGRAMS, PeerInfo, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
-use gabion_protocol::keys::{Identity, Key, Role};
-use gabion_protocol::messages::master::Program;
-use gabion_protocol::net::{self, Connection, Dialer, TlsPolicy};
+use gabion_protocol::keys::{FIRST_ROOT, Identity, Role};
+use gabion_protocol::messages::master::{HeldRoots, Program};
+use gabion_protocol::net::{Connection, Dialer, TlsPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -30,6 +30,7 @@ use super::peers::Peers;
 use super::types::MasterNode;
 use super::wire::{Request, Response};
 use crate::blocking::blocking;
+use crate::roots::{Keyring, dial_any, probe_identity};
 
 /// Longest wait for a connection; after it the peer counts as unreachable.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(1000);
@@ -52,7 +53,7 @@ pub(crate) enum Purpose {
 pub(crate) struct Local {
     pub(crate) id: u64,
     pub(crate) cluster: ClusterId,
-    pub(crate) root_key: Key,
+    pub(crate) keyring: Keyring,
     pub(crate) boot: u64,
     pub(crate) incarnation: Incarnation,
     pub(crate) tls: TlsPolicy,
@@ -66,17 +67,17 @@ impl Local {
         }
     }
 
-    /// Returns how this master introduces itself to master `target` in `role`. It can take any role, since it has the root key.
-    pub(super) fn dialer_as(&self, role: Role, target: u64) -> Dialer {
-        let identity = Identity {
-            role,
-            ..self.identity()
+    /// Returns how this master introduces itself to master `target` in `role`, with each root key that it accepts.
+    pub(super) fn dialers_as(&self, role: Role, target: u64) -> Vec<Dialer> {
+        let holder = match role {
+            Role::Master => self.identity(),
+            _ => probe_identity(self.id),
         };
-        Dialer {
+        let dialer = |(identity, key)| Dialer {
             cluster: self.cluster,
             boot: self.boot,
             incarnation: self.incarnation,
-            key: self.root_key.identity_key(self.cluster, &identity),
+            key,
             identity,
             ticket: None,
             target: Target {
@@ -88,7 +89,8 @@ impl Local {
             } else {
                 self.tls.detached()
             },
-        }
+        };
+        self.keyring.credentials(&holder).into_iter().map(dialer).collect()
     }
 }
 
@@ -101,6 +103,8 @@ type Dialing = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
 struct Slot {
     address: String,
     open: Option<Connection>,
+    /// The number of the root key that `open` was authenticated with.
+    root: u32,
     dialing: Option<Dialing>,
 }
 
@@ -120,6 +124,8 @@ pub(crate) struct PeerConnections {
     pub(crate) overview_requests: Mutex<Option<mpsc::Sender<OverviewRequest>>>,
     /// The newest timeline that a peer's start counter has shown, and that peer.
     pub(super) newest_timeline: watch::Sender<Option<(Timeline, u64)>>,
+    /// What peers have recently reported about their root keys.
+    pub(super) reported_roots: Mutex<BTreeMap<u64, HeldRoots>>,
     /// When this master started.
     started: Instant,
     #[cfg(test)]
@@ -138,6 +144,7 @@ impl PeerConnections {
             reports: Mutex::new(BTreeMap::new()),
             overview_requests: Mutex::new(None),
             newest_timeline: watch::Sender::default(),
+            reported_roots: Mutex::default(),
             started: Instant::now(),
             #[cfg(test)]
             pretended_levels: Mutex::default(),
@@ -175,11 +182,19 @@ impl PeerConnections {
         let task = tokio::spawn(async move {
             let result = links.dial(target, &address).await;
             let mut slots = links.slots.lock();
+            // `close_retired` has not seen this connection yet.
+            let result = result.and_then(|(connection, root)| match root < links.local.keyring.oldest() {
+                true => Err(WireError::new(
+                    ErrorCode::Unreachable,
+                    format!("root key {root} has just been retired"),
+                )),
+                false => Ok((connection, root)),
+            });
             if let Some(slot) = slots.get_mut(&(target, purpose)).filter(|slot| slot.address == address) {
                 slot.dialing = None;
-                slot.open = result.as_ref().ok().cloned();
+                (slot.open, slot.root) = result.clone().map_or((None, 0), |(open, root)| (Some(open), root));
             }
-            result
+            result.map(|(connection, _)| connection)
         });
         let ended = |error: tokio::task::JoinError| {
             WireError::new(
@@ -192,13 +207,14 @@ impl PeerConnections {
 
     /// Opens a connection to master `target`, at `address` or at any other address that it might have moved to. All are tried
     /// concurrently, because an old address often does not answer at all. If none works, the error is that of `address`.
-    async fn dial(&self, target: u64, address: &str) -> Result<Connection, WireError> {
-        let (dialer, candidates) = (
-            &self.local.dialer_as(Role::Master, target),
+    /// Also returns the number of the root key that was used.
+    async fn dial(&self, target: u64, address: &str) -> Result<(Connection, u32), WireError> {
+        let (dialers, candidates) = (
+            &self.local.dialers_as(Role::Master, target),
             self.book.candidates(target, address),
         );
         let attempt = |(position, address): (usize, String)| async move {
-            (position, net::dial(&address, dialer, DIAL_TIMEOUT).await)
+            (position, dial_any(&address, dialers, DIAL_TIMEOUT).await)
         };
         let mut attempts: FuturesUnordered<_> = candidates.into_iter().enumerate().map(attempt).collect();
         let mut errors = BTreeMap::new();
@@ -218,8 +234,12 @@ impl PeerConnections {
     }
 
     /// Remembers durably the start of a peer that was dialed. A peer with a stale directory is refused.
-    async fn admit(&self, target: u64, dialed: Result<Connection, WireError>) -> Result<Connection, WireError> {
-        let connection = dialed.inspect_err(|error| {
+    async fn admit(
+        &self,
+        target: u64,
+        dialed: Result<(Connection, u32), WireError>,
+    ) -> Result<(Connection, u32), WireError> {
+        let (connection, root) = dialed.inspect_err(|error| {
             if error.code == ErrorCode::StaleDirectory {
                 tracing::error!(target, %error, "another master rejected the connection because this master's \
                     directory is stale");
@@ -237,7 +257,22 @@ impl PeerConnections {
             connection.close();
             return Err(error);
         }
-        Ok(connection)
+        Ok((connection, root))
+    }
+
+    /// Closes the connections of each root key that is retired. Never returns.
+    pub(super) async fn close_retired(self: Arc<Self>) {
+        let keyring = &self.local.keyring;
+        let mut oldest = FIRST_ROOT;
+        loop {
+            keyring.wait_until_retired(oldest).await;
+            oldest = keyring.oldest();
+            let mut slots = self.slots.lock();
+            let retired = slots.values_mut().filter(|slot| slot.root < oldest);
+            retired
+                .filter_map(|slot| slot.open.take())
+                .for_each(|open| open.close());
+        }
     }
 
     /// Closes the connections to processes of master `id` that ran before `peer`. If that master has moved, nothing at its old

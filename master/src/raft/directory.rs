@@ -9,6 +9,7 @@
 //! complete   marks that log and rows exist, written once
 //! peers      what this master remembers of the other masters' starts
 //! tls        the cluster's TLS mode, once it has been set
+//! roots      which root keys are retired, once one is
 //! raft/      the log           state/<n>/  rows           snapshots/  incoming/  exports/
 //! ```
 

@@ -19,6 +19,7 @@
 //! | [`timings`], `suspend`, `slow_syncs` | heartbeats, leases and elections; suspended machines; slow disks |
 //! | [`node`] | the start, which puts all of the above together |
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
+//! | `roots` | tells the other masters which root keys this one holds, and which are retired |
 //! | `overviews` | carries the leader's overview of the cluster to followers |
 //! | `addresses` | finds masters that have moved, and records their new addresses |
 //! | `inspect`, [`offline`] | reads the directory of a master that may be running; verifies that of a stopped one |
@@ -56,6 +57,7 @@ mod propose;
 mod replaced;
 mod replay;
 pub(crate) mod restart;
+mod roots;
 mod service;
 mod slow_syncs;
 mod snapshot_gap;

@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ClusterId, Incarnation};
-use gabion_protocol::keys::Key;
 use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::process::byte_threads;
 use openraft::errors::{InitializeError, RaftError};
@@ -49,6 +48,7 @@ use super::wire::{Request, Response};
 use super::{EXPORT_DIR, INCOMING_DIR, LOG_DIR, SNAPSHOT_DIR, STATE_DIR};
 use crate::blocking::blocking;
 use crate::fleet::FleetMonitor;
+use crate::roots::Keyring;
 use crate::space::SpaceOptions;
 use crate::state::rows::RowsError;
 use crate::store::memory::{Memory, MemoryLimits};
@@ -137,8 +137,8 @@ pub struct RaftOptions {
     pub id: u64,
     /// Id of the cluster.
     pub cluster: ClusterId,
-    /// The cluster's root key, from which masters derive each other's keys.
-    pub root_key: Key,
+    /// The cluster's root keys, from which masters derive each other's keys.
+    pub keyring: Keyring,
     /// Identifies this run of the process.
     pub incarnation: Incarnation,
     /// The cluster's TLS mode, as this master knows it.
@@ -303,10 +303,13 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let (options, opened) = blocking(open).await.map_err(std::io::Error::other)??;
     // The directory is named first so that it stays locked until all else is dropped.
     let (Parts { directory, log, writer }, machine, peers, locked) = opened;
+    if log.is_pristine() {
+        options.keyring.be_cautious();
+    }
     let local = Local {
         id: options.id,
         cluster: options.cluster,
-        root_key: options.root_key,
+        keyring: options.keyring,
         boot: directory.boot(),
         incarnation: directory.incarnation(options.incarnation),
         tls: options.tls,
@@ -357,6 +360,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     };
     tokio::spawn(Arc::new(service).run(listener));
     tokio::spawn(exchange::run(raft.clone(), Arc::clone(&links)));
+    tokio::spawn(Arc::clone(&links).close_retired());
     let (told, watched) = watch::channel(Leadership::default());
     let (ends, ended) = watch::channel(None);
     let watching = watch_leadership(raft.clone(), log.clone(), peers, lease, told);

@@ -25,9 +25,11 @@ use crate::raft::membership::MembershipError;
 use crate::raft::offline;
 use crate::raft::types::Membership;
 use crate::raft::{Machine, ProposeError};
+use crate::roots::RootFiles;
 use crate::state::rows::{Batch, Rows, RowsError, says_newer};
 use crate::state::{LEVEL_FIRST, LogAt, Outcome, Reply};
 use crate::store::staged_write::StagedWrite;
+use gabion_protocol::keys::RootKey;
 
 /// A state machine for tests: `key=value` sets a row, `#` marks a hash, `?` cannot be applied. The reply says whether the row
 /// existed, as `more`.
@@ -111,11 +113,16 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
 fn options(id: u64, dir: PathBuf, listener: TcpListener, members: BTreeMap<u64, MasterNode>) -> RaftOptions {
+    let root = RootKey {
+        cluster: CLUSTER,
+        number: 1,
+        key: Key::from_bytes([9; 32]),
+    };
     RaftOptions {
         tls: TlsPolicy::default(),
         id,
         cluster: CLUSTER,
-        root_key: Key::from_bytes([9; 32]),
+        keyring: Keyring::open(RootFiles::only(root), &dir).unwrap(),
         incarnation: Incarnation::random(),
         dir,
         listener,

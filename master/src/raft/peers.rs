@@ -61,7 +61,7 @@ pub(crate) fn master_id(from: &PeerInfo) -> Result<u64, WireError> {
     if from.identity.role != Role::Master {
         return Err(refused());
     }
-    from.identity.id.parse().map_err(|_| refused())
+    from.identity.name_and_root().0.parse().map_err(|_| refused())
 }
 
 impl Peers {

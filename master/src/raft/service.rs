@@ -62,13 +62,14 @@ fn malformed(why: impl std::fmt::Display) -> WireError {
 impl Service {
     /// Returns what is needed to accept handshakes. Peers with a stale directory are refused there.
     fn acceptor(&self) -> Acceptor {
-        let (root, cluster) = (self.links.local.root_key.clone(), self.links.local.cluster);
+        let (keyring, cluster) = (self.links.local.keyring.clone(), self.links.local.cluster);
         let peers = Arc::clone(&self.links.peers);
         let admit = move |hello: &Hello| -> Result<Key, WireError> {
+            let key = keyring.key_of(&hello.from.identity)?;
             peers.check(&hello.from).inspect_err(|error| {
                 tracing::error!(peer = %hello.from.identity, %error, "rejected a connection from another master");
             })?;
-            Ok(root.identity_key(cluster, &hello.from.identity))
+            Ok(key)
         };
         Acceptor {
             cluster,
@@ -102,7 +103,8 @@ impl Service {
     /// Handles the requests of one connection until it ends.
     async fn serve(self: Arc<Self>, connection: Connection, mut incoming: Incoming) {
         let from = connection.peer().introduction.clone();
-        if from.identity == self.links.local.identity() {
+        let root = from.identity.name_and_root().1;
+        if from.identity.holder() == self.links.local.identity() {
             // A leader probes its own new address. The handshake was all that it needs, and it closes the connection.
             let _ = incoming.recv().await;
             return connection.close();
@@ -117,7 +119,14 @@ impl Service {
         }
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
         let mut appends: Option<(u64, mpsc::Sender<AppendEntriesRequest<TypeConfig>>)> = None;
-        while let Some(frame) = incoming.recv().await {
+        let mut retired = std::pin::pin!(self.links.local.keyring.wait_until_retired(root));
+        loop {
+            let frame = tokio::select! {
+                biased;
+                () = &mut retired => None,
+                frame = incoming.recv() => frame,
+            };
+            let Some(frame) = frame else { break };
             match frame.kind {
                 Kind::RaftRequest => {
                     let Ok(permit) = Arc::clone(&requests).acquire_owned().await else {
@@ -242,6 +251,10 @@ impl Service {
                 self.links.book.insert(master_id(peer)?, peer.incarnation, profile);
                 self.links.close_outdated(master_id(peer)?, peer);
                 Ok(Response::Profile(self.links.book.own.clone()))
+            }
+            Request::Roots(held) => {
+                let peer = master_id(&connection.peer().introduction)?;
+                self.links.take_roots(peer, held).await
             }
             Request::Vote(ask) => {
                 self.note_vote(connection, &ask.vote());

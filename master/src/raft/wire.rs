@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use gabion_protocol::health::Overview;
-use gabion_protocol::messages::master::Program;
+use gabion_protocol::messages::master::{HeldRoots, Program};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
@@ -126,6 +126,9 @@ pub(crate) enum Request {
     /// Reports the sender's addresses and settings, and asks for those of the receiver. Known from
     /// [`gabion_protocol::hello::LEVEL_SETTINGS`] on.
     Profile(Profile),
+    /// Reports the sender's root keys, and asks for those of the receiver. Known from
+    /// [`gabion_protocol::messages::master::LEVEL_ROOTS`] on.
+    Roots(HeldRoots),
 }
 
 /// The response to a request.
@@ -171,6 +174,8 @@ pub(crate) enum Response {
     Program(Program),
     /// To `Profile`.
     Profile(Profile),
+    /// To `Roots`.
+    Roots(HeldRoots),
 }
 
 impl From<AckedState> for Response {
@@ -428,6 +433,11 @@ mod tests {
             client: None,
             settings: [("k".into(), "v".into())].into(),
         };
+        let (number, fingerprint) = (2, [3; 8]);
+        let held = HeldRoots {
+            oldest: 1,
+            roots: vec![gabion_protocol::messages::master::RootId { number, fingerprint }],
+        };
         let requests = [
             (Request::Status, vec![0]),
             (Request::Vote(ask.clone()), vec![1, 5, 2, 0, 1, 4, 3, 9, 1]),
@@ -465,6 +475,7 @@ mod tests {
                 Request::Profile(profile.clone()),
                 vec![13, 1, 1, b'r', 1, 0, 1, 1, b'k', 1, b'v'],
             ),
+            (Request::Roots(held.clone()), vec![14, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3]),
         ];
         for (request, golden) in requests {
             assert_eq!(encode(&request), golden);
@@ -524,6 +535,7 @@ mod tests {
                 Response::Profile(profile),
                 vec![12, 1, 1, b'r', 1, 0, 1, 1, b'k', 1, b'v'],
             ),
+            (Response::Roots(held), vec![13, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3]),
         ];
         for (response, golden) in responses {
             assert_eq!(encode(&response), golden);

@@ -9,6 +9,7 @@ use gabion_protocol::config::Override;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::ids::{ClusterId, Timeline};
+use gabion_protocol::keys::FIRST_ROOT;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
@@ -20,6 +21,7 @@ use crate::config::{self, Config};
 use crate::plan::events::note;
 use crate::raft::MasterNode;
 use crate::raft::restart::{Locked, Staged, Survivor};
+use crate::roots::{RootsError, store_oldest, stored_oldest};
 use crate::state::events::HealthChange;
 use crate::state::recovery::RecoveryStep;
 use crate::state::{Bootstrap, Command, read};
@@ -78,10 +80,12 @@ pub(crate) fn run(arguments: &RestoreArguments, config: &Config) -> Result<(), W
 }
 
 fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> {
-    let key = config.root_key().map_err(|error| {
-        let error = WireError::new(ErrorCode::WrongKey, error.to_string());
-        error.help("a restore needs the cluster's original root key, which backups do not contain")
+    let keys = config.root_keys().map_err(|error| match error {
+        RootsError::Current(_) => WireError::new(ErrorCode::WrongKey, error.to_string())
+            .help("a restore needs the cluster's current root key, which backups do not contain"),
+        _ => error.to_wire(error.to_string()),
     })?;
+    let key = &keys.current;
     check_user(&config.dir)?;
     // Mounting the disk later would hide the restored state, and everything that the master has acknowledged since.
     mounts::require_mounted(&config.dir).map_err(|missing| {
@@ -101,7 +105,7 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         );
         let error = WireError::new(ErrorCode::WrongCluster, message);
         return Err(error
-            .help("set key_file to the original root key of the cluster that you are restoring")
+            .help("set key_file to the current root key of the cluster that you are restoring")
             .into());
     }
     if target
@@ -115,6 +119,10 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         let error = WireError::new(ErrorCode::WrongCluster, message);
         return Err(error.help("check the `dir` and `key_file` settings").into());
     }
+    // A backup may be older than a retirement, which must not be undone. A root key that is not configured is retired too.
+    let oldest_root = source.oldest_root.max(stored_oldest(&config.dir)?).max(keys.oldest());
+    keys.check_not_retired(oldest_root)
+        .map_err(|error| error.to_wire(error.to_string()))?;
     if !arguments.force {
         check_others_are_stopped(config, &source)?;
     }
@@ -135,6 +143,14 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     }
     let aside = format!("before-restore-{timeline}");
     output::note(plan(config, &source, &aside));
+    if oldest_root < key.number {
+        output::note(format_args!(
+            "Keys from root key {oldest_root} will be accepted. If you have retired it, remove previous_key_file from the \
+             configuration before you restore."
+        ));
+    } else if oldest_root > FIRST_ROOT {
+        output::note(format_args!("Only keys from root key {oldest_root} will be accepted."));
+    }
     let Some(target) = target.filter(|_| arguments.apply) else {
         output::note("Nothing has been changed. Run the same command with --apply to restore.");
         return Ok(());
@@ -143,6 +159,7 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let mut staged = source.stage(target, &memory)?;
     begin_timeline(&mut staged, config, (cluster, timeline), source.state_of_ms)?;
     cancel_drop_orders(&mut staged)?;
+    retire_roots(&mut staged, oldest_root)?;
     let total = read::totals(staged.rows())?;
     drop(source);
     let node = MasterNode {
@@ -150,6 +167,9 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         client_address: config.client_address().to_owned(),
     };
     staged.install((cluster, timeline), (config.id, node), &aside)?;
+    if oldest_root > FIRST_ROOT {
+        store_oldest(&config.dir, oldest_root)?;
+    }
     // Timelines count seconds, and the next restore must get a higher one even if it starts from the same source.
     while after.next_at(wall_ms()) == timeline && after.next_at(wall_ms() + 1000) != timeline {
         std::thread::sleep(Duration::from_millis(50));
@@ -329,6 +349,15 @@ fn begin_timeline(
     for command in commands {
         staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
     }
+    Ok(())
+}
+
+/// Retires the root keys before `oldest` in the restored rows, unless they are retired already.
+fn retire_roots(staged: &mut Staged, oldest: u32) -> Result<(), Failed> {
+    let text = format!("the restore retired the root keys before number {oldest}");
+    let event = note("OPERATOR_CHANGE", &text, wall_ms());
+    let command = Command::RetireRoots { oldest, event };
+    staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
     Ok(())
 }
 

@@ -9,12 +9,14 @@ use gabion_protocol::backup::{BackupDirectory, Manifest};
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::EventsFrom;
 use gabion_protocol::ids::{ClusterId, Timeline};
+use gabion_protocol::keys::FIRST_ROOT;
 
 use super::error::Failed;
 use super::verify::{self, OpenBackup};
 use crate::raft::MasterNode;
 use crate::raft::restart::{self, Locked, LogEnd, Staged, Survivor};
-use crate::state::{Command, events, read};
+use crate::roots::stored_oldest;
+use crate::state::{Command, events, read, roots};
 use crate::store::durable;
 use crate::store::memory::Memory;
 use crate::store::state_db::StateDb;
@@ -27,6 +29,8 @@ pub(super) struct Source {
     pub(super) origin: Option<(ClusterId, Timeline)>,
     /// The time of the newest change that it is known to contain, in milliseconds since 1970.
     pub(super) state_of_ms: Option<i64>,
+    /// The number of the oldest root key that it does not know to be retired.
+    pub(super) oldest_root: u32,
     /// The masters that it names.
     pub(super) members: BTreeMap<u64, MasterNode>,
 }
@@ -55,6 +59,7 @@ impl Source {
             kind: Kind::Empty,
             origin: None,
             state_of_ms: None,
+            oldest_root: FIRST_ROOT,
             members: BTreeMap::new(),
         }
     }
@@ -69,6 +74,7 @@ impl Source {
         Ok(Self {
             origin: Some((manifest.source.cluster, manifest.source.timeline)),
             state_of_ms: Some(manifest.source.made_ms),
+            oldest_root: roots::oldest(&opened.db.view())?,
             members: restart::members(&opened.db)?,
             kind: Kind::Backup {
                 directory,
@@ -99,6 +105,7 @@ impl Source {
             let newest = events::page(&view, EventsFrom::Newest(1), 0)?;
             state_of_ms = newest.events.last().map(|event| event.time_ms);
         }
+        let mut oldest_root = roots::oldest(&view)?.max(stored_oldest(path)?);
         let end = survivor.read_log(&mut |command| match Command::decode(command) {
             Ok(Command::Bootstrap(first)) => {
                 origin = origin.or(Some((first.cluster, first.timeline)));
@@ -108,6 +115,7 @@ impl Source {
                 state_of_ms = state_of_ms.max(Some(request.wall_ms))
             }
             Ok(Command::RecordEvent { event, .. }) => state_of_ms = state_of_ms.max(Some(event.time_ms)),
+            Ok(Command::RetireRoots { oldest, .. }) => oldest_root = oldest_root.max(oldest),
             _ => {}
         })?;
         if origin.is_none() {
@@ -123,6 +131,7 @@ impl Source {
         Ok(Self {
             origin,
             state_of_ms,
+            oldest_root,
             members: restart::members(&db)?,
             kind: Kind::Survivor {
                 survivor,

@@ -1,6 +1,6 @@
 //! Signs what lets a client reach chunkservers: tokens for chunks, tickets for connections.
 //!
-//! Nothing here is stored: every key is derived from the root key when needed. A token expires no later than the
+//! Nothing here is stored: every key is derived from a root key when needed. A token expires no later than the
 //! masters keep the chunk, so a chunk is removed under a valid token only if chunkservers lack space
 //! ([`crate::state::unlinked`]). A single replica may be removed at any time once the others make it superfluous. A
 //! client that still reads it is then refused by the chunkserver and asks the masters again.
@@ -20,38 +20,52 @@ use gabion_protocol::token::{Grant, Mode, Token};
 
 use crate::fleet::FleetView;
 use crate::plan::cluster_view::ChunkView;
+use crate::roots::Keyring;
 use crate::state::key::Revision;
 use crate::state::key::Server;
 use crate::state::key::{Chunk, Phase, ReplicaState};
 use crate::state::read;
 use crate::state::reply::GrantedChunk;
+use crate::state::roots;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::unlinked;
 
-/// The cluster's root key, and the id of the cluster it belongs to.
+/// The cluster's root keys, and the id of the cluster they belong to.
 #[derive(Debug, Clone)]
 pub(super) struct Keys {
     pub(super) cluster: ClusterId,
-    pub(super) root: Key,
+    pub(super) ring: Keyring,
 }
 
 impl Keys {
-    /// Derives the key of `identity` from the root key.
-    pub(super) fn of(&self, identity: &Identity) -> Key {
-        self.root.identity_key(self.cluster, identity)
-    }
-
-    /// Derives the key of the chunkserver `name`.
-    fn of_server(&self, name: &str) -> Key {
-        self.of(&Identity {
+    /// Derives the key that the chunkserver `id`, whose row is `server`, has registered with.
+    ///
+    /// # Errors
+    /// [`RowsError`] if the rows cannot be read.
+    pub(super) fn of_server(&self, rows: &dyn Rows, id: ServerId, server: &Server) -> Result<Key, RowsError> {
+        let holder = Identity {
             role: Role::Chunkserver,
-            id: name.to_owned(),
-        })
+            id: server.name.clone(),
+        };
+        let files = self.ring.files();
+        let root = match files.previous {
+            Some(_) => roots::of_server(rows, id)?,
+            // There is no choice, so the row need not be read.
+            None => files.current.number,
+        };
+        Ok(self.ring.signing_key(&holder, root))
     }
 
-    /// Returns how `asker` reaches the chunkserver `id`: its address, a ticket that is valid for `TICKET_MS` from
-    /// `now`, and the key of the connection, wrapped for `asker`.
-    pub(super) fn access(&self, id: ServerId, server: &Server, asker: &Identity, now: StateTime) -> ServerAccess {
+    /// Returns how `asker` reaches the chunkserver `id`, which has the key `server_key`: its address, a ticket that is valid
+    /// for `TICKET_MS` from `now`, and the key of the connection, wrapped for `asker`.
+    pub(super) fn access(
+        &self,
+        id: ServerId,
+        server: &Server,
+        server_key: &Key,
+        asker: &Identity,
+        now: StateTime,
+    ) -> ServerAccess {
         let mut nonce = [0; 16];
         getrandom::fill(&mut nonce).expect("the operating system provides randomness");
         let ticket = Ticket {
@@ -60,7 +74,8 @@ impl Keys {
             expires: now.plus(TICKET_MS),
             nonce,
         };
-        let wrapped_key = wrap_connection_key(&self.of_server(&server.name), &self.of(asker), &ticket);
+        let asker_key = self.ring.signing_key(&asker.holder(), asker.name_and_root().1);
+        let wrapped_key = wrap_connection_key(server_key, &asker_key, &ticket);
         ServerAccess {
             server: id,
             name: server.name.clone(),
@@ -120,7 +135,7 @@ impl<'a> Signer<'a> {
         if !self.servers.contains_key(&id)
             && let Some(server) = read::server(self.rows, id)?
         {
-            let key = self.keys.of_server(&server.name);
+            let key = self.keys.of_server(self.rows, id, &server)?;
             self.servers.insert(id, (server, key));
         }
         Ok(self.servers.get(&id))
@@ -241,8 +256,8 @@ impl<'a> Signer<'a> {
     /// Returns how to reach every chunkserver for which this signer has made a token.
     pub(super) fn accesses(&self) -> Vec<ServerAccess> {
         let mut accesses = Vec::with_capacity(self.servers.len());
-        for (id, (server, _)) in &self.servers {
-            accesses.push(self.keys.access(*id, server, self.asker, self.now));
+        for (id, (server, key)) in &self.servers {
+            accesses.push(self.keys.access(*id, server, key, self.asker, self.now));
         }
         accesses
     }

@@ -13,6 +13,7 @@
 //! | `background` | tasks that run without a request: repair, balance, compaction, health |
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
 //! | `keys` | enforces and changes what keys may do |
+//! | `roots` | the rotation of the root key |
 //! | `shared` | the state of a running master, which all of the above use |
 //! | `access` | signs tokens for chunks and tickets for connections |
 //! | `memory` | what a master keeps in memory for these tasks, one file for each topic |
@@ -30,10 +31,11 @@ mod memory;
 mod operators;
 mod recovery;
 mod requests;
+mod roots;
 mod run;
 mod shared;
 
-pub use run::{Running, StartError, start};
+pub use run::{Running, StartError, open_keyring, start};
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Incarnation;
-use gabion_protocol::keys::KeyFileError;
 use gabion_protocol::mounts::{self, MISSING_MOUNT_HELP, MissingMount};
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
 use gabion_protocol::process::monotonic;
@@ -33,6 +32,7 @@ use crate::raft::{
     self, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning,
 };
 use crate::replica_digests::ReplicaDigests;
+use crate::roots::{Keyring, RootsError};
 use crate::space::is_full;
 use crate::state::rows::{Batch, Rows, RowsError, says_newer};
 use crate::state::{LogAt, Reply, apply_bytes, level};
@@ -43,9 +43,9 @@ use crate::store::staged_write::StagedWrite;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The root key cannot be read or is not valid.
+    /// A root key cannot be read or is not valid.
     #[error(transparent)]
-    Key(#[from] KeyFileError),
+    Key(#[from] RootsError),
     /// The master cannot listen at one of its addresses.
     #[error("cannot listen on {address} ({key}): {source}")]
     Listen {
@@ -73,10 +73,7 @@ impl StartError {
     pub fn to_wire(&self) -> WireError {
         let error = |code| WireError::new(code, format!("cannot start the master: {self}"));
         match self {
-            Self::Key(_) => error(ErrorCode::WrongKey).help(
-                "set key_file to the cluster's root key; for a new cluster, create one with `gabion-master keys new \
-                 --out root.key` and copy it to every master",
-            ),
+            Self::Key(cause) => cause.to_wire(format!("cannot start the master: {self}")),
             Self::Listen { source, .. } if source.kind() == std::io::ErrorKind::AddrInUse => error(ErrorCode::Busy)
                 .why("another process is listening on that address")
                 .help("stop that process, or configure another port for this master"),
@@ -155,7 +152,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, StartError>> {
 
 /// As [`start`], with the connection limits `seats`.
 pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Result<Running, StartError> {
-    let key = config.root_key()?;
+    let ring = open_keyring(config)?;
     if !raft::directory::has_identity(&config.dir) {
         mounts::require_mounted(&config.dir)?;
     }
@@ -168,8 +165,8 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         .map_err(StartError::Http)?;
     let incarnation = Incarnation::random();
     let keys = Keys {
-        cluster: key.cluster,
-        root: key.key,
+        cluster: ring.cluster(),
+        ring,
     };
     let replica_digests = Arc::<ReplicaDigests>::default();
     let grant_rows = Arc::<GrantRowsCache>::default();
@@ -178,7 +175,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let raft = raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
-        root_key: keys.root.clone(),
+        keyring: keys.ring.clone(),
         incarnation,
         tls: tls.clone(),
         dir: config.dir.clone(),
@@ -238,6 +235,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(settings::watch(Arc::clone(&master))),
         Box::pin(super::keys::revocation::watch(Arc::clone(&master))),
         Box::pin(tls::store_changes(Arc::clone(&master))),
+        Box::pin(super::roots::watch::run(Arc::clone(&master))),
         Box::pin(probes::watch(Arc::clone(&master))),
     ];
     for task in watching {
@@ -255,6 +253,14 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         tasks,
         http,
     })
+}
+
+/// Reads the root keys that `config` names, and what the master's directory says about their retirement.
+///
+/// # Errors
+/// [`StartError::Key`].
+pub fn open_keyring(config: &Config) -> Result<Keyring, StartError> {
+    Ok(Keyring::open(config.root_keys()?, &config.dir)?)
 }
 
 /// Binds a listener for an async runtime to `address`, which is the value of the setting `key`.

@@ -85,7 +85,10 @@ pub(super) const SETTINGS: &[Setting] = &[
 /// The keys that describe one process, each group with the kind of process that reads them.
 #[rustfmt::skip]
 const PROCESS_KEYS: [(&str, &[&str]); 3] = [
-    ("master", &["id", "join", "dir", "members", "raft_listen", "raft_advertise", "client_listen", "client_advertise"]),
+    ("master", &[
+        "id", "join", "dir", "members", "raft_listen", "raft_advertise", "client_listen", "client_advertise",
+        "previous_key_file",
+    ]),
     ("chunkserver", &[
         "name", "dirs", "listen", "advertise", "masters", "rack", "direct_io", "write_memory", "scrub_period", "scrub_rate",
     ]),

@@ -50,7 +50,7 @@ mod tx;
 pub use cluster::deadlines::TICK_ROWS_MAX;
 pub use cluster::level::{LEVEL_FIRST, LEVEL_KNOWN};
 pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
-pub use cluster::{conditions, events, level, settings};
+pub use cluster::{conditions, events, level, roots, settings};
 pub(crate) use commands::client_command;
 pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError, Sender};
 pub use commands::reply::{GrantedChunk, Outcome, Refusal, Reply};
@@ -67,6 +67,7 @@ use access::keys::Standing;
 use cluster::{clock, servers, sessions};
 use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
+use gabion_protocol::keys::FIRST_ROOT;
 use gabion_protocol::messages::master::SizeHint;
 use key::{
     Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
@@ -125,8 +126,14 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::Bootstrap(again) => run(batch, world, |tx| begun(tx, again)),
         Command::Tick { advance_ms } => run(batch, world, |tx| Ok(clock::tick(tx, *advance_ms)?)),
         Command::RegisterServer { name, registration } => {
-            run(batch, world, |tx| servers::register(tx, name, registration))
+            run(batch, world, |tx| servers::register(tx, name, FIRST_ROOT, registration))
         }
+        Command::RegisterServerWithRoot {
+            name,
+            root,
+            registration,
+        } => run(batch, world, |tx| servers::register(tx, name, *root, registration)),
+        Command::RetireRoots { oldest, event } => run(batch, world, |tx| roots::retire(tx, *oldest, event)),
         Command::ReplicasDropped { server, done } => run(batch, world, |tx| servers::dropped(tx, *server, done)),
         Command::DamageFound { server, found } => run(batch, world, |tx| servers::damage_found(tx, *server, found)),
         Command::DamageCleared { server, intact } => {

@@ -9,7 +9,7 @@ use std::path::Path;
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::http_port;
-use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey};
 use gabion_protocol::setup::{
     CHUNKSERVER_PORTS, CLIENT_PORTS, ChunkserverFile, MasterAddresses, MasterFile, RAFT_PORTS,
 };
@@ -46,7 +46,7 @@ fn create(cluster: &Cluster, layout: &Layout<'_>) -> Result<(), Failure> {
         .create(&keys)
         .map_err(cannot("create", &keys))?;
     if !cluster.key("root").exists() {
-        KeyFile::new_root().create(&cluster.key("root")).map_err(key_failure)?;
+        RootKey::random().create(&cluster.key("root")).map_err(key_failure)?;
     }
     issue_key(cluster, "operator", Role::Operator, "admin")?;
     issue_key(cluster, "client", Role::Client, "user")?;
@@ -95,9 +95,9 @@ fn issue_key(cluster: &Cluster, holder: &str, role: Role, id: &str) -> Result<()
     if file.exists() {
         return Ok(());
     }
-    let root = KeyFile::load_for(&cluster.key("root"), &KeyOwner::Root).map_err(key_failure)?;
+    let root = RootKey::load(&cluster.key("root")).map_err(key_failure)?;
     let id = id.to_owned();
-    root.issue(Identity { role, id }).create(&file).map_err(key_failure)
+    root.issue(&Identity { role, id }).create(&file).map_err(key_failure)
 }
 
 fn key_failure(error: KeyFileError) -> Failure {

@@ -30,6 +30,7 @@ mod reclaim;
 mod records;
 mod recovery;
 mod resume;
+mod roots;
 mod salvage;
 mod samples;
 mod sessions;
@@ -162,6 +163,7 @@ fn golden_messages() {
     all.extend(salvage::hints());
     all.extend(access::access());
     all.extend(tls::tls());
+    all.extend(roots::roots());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

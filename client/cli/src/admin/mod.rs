@@ -16,6 +16,7 @@ mod monitoring;
 mod raft;
 mod report;
 mod restore;
+mod root;
 mod salvage;
 mod scrub;
 mod server;
@@ -81,6 +82,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Audit(args) => Box::pin(audit::run(context, args)),
         Admin::Tls(command) => Box::pin(tls::run(context, command)),
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
+        Admin::Root(command) => Box::pin(root::run(context, command)),
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),
         Admin::Upgrade(upgrade) => match upgrade {
             Upgrade::Status(status) => Box::pin(upgrade::status(context, status)),

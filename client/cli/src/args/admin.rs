@@ -73,6 +73,9 @@ Examples:
     /// Show and change which connections are encrypted
     #[command(subcommand)]
     Tls(super::tls::Tls),
+    /// Follow the replacement of the root key, and retire the old one
+    #[command(subcommand)]
+    Root(super::root::Root),
 }
 
 impl Admin {

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::keys::Role;
-use gabion_protocol::net;
 use openraft::{ChangeMembers, Precondition};
 
 use super::book::{OwnAddress, Profile};
 use super::choice;
 use crate::raft::handle::RaftHandle;
 use crate::raft::types::{MasterNode, ProposeError};
+use crate::roots::dial_any;
 
 /// Longest wait for a master to answer at an address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -81,9 +81,9 @@ impl RaftHandle {
 
     /// Checks that the process which made `report` accepts a peer with `role` at `address`.
     async fn probe(&self, report: &AddressReport, role: Role, address: String) -> Result<(), String> {
-        let dialer = self.0.links.local.dialer_as(role, report.id);
-        let dialed = net::dial(&address, &dialer, PROBE_TIMEOUT).await;
-        let connection = dialed.map_err(|error| error.message)?;
+        let dialers = self.0.links.local.dialers_as(role, report.id);
+        let dialed = dial_any(&address, &dialers, PROBE_TIMEOUT).await;
+        let (connection, _) = dialed.map_err(|error| error.message)?;
         connection.close();
         // The second half identifies the process, at both of its addresses.
         match connection.peer().introduction.incarnation.0[8..] == report.incarnation.0[8..] {

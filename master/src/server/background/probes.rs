@@ -15,19 +15,22 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::{Observations, Overview};
 use gabion_protocol::hello::{PeerInfo, Target};
-use gabion_protocol::ids::{MasterId, ServerId, StateTime, Timeline};
-use gabion_protocol::keys::{Identity, Role, unwrap_connection_key};
+use gabion_protocol::ids::{MasterId, ServerId, Timeline};
+use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::limits::NAME_BYTES_MAX;
 use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query, Request, Response, Status};
-use gabion_protocol::net::{Dialer, dial};
+use gabion_protocol::net::Dialer;
 use gabion_protocol::process::monotonic;
 
+use crate::grant_rows::GrantRows;
+use crate::roots::{dial_any, probe_identity};
 use crate::server::chunkservers::admission::subject;
 use crate::server::chunkservers::heartbeat::{check, unknown};
 use crate::server::memory::processes::Run;
 use crate::server::shared::Master;
 use crate::state::key::Server;
 use crate::state::read;
+use crate::state::rows::RowsError;
 use crate::timer::every;
 
 /// Time between two rounds. An address that has failed is probed in every round.
@@ -70,29 +73,31 @@ pub(in crate::server) async fn watch(master: Arc<Master>) {
 }
 
 /// Connects to `address`, and returns the process that answers there.
-async fn probe(address: &str, dialer: &Dialer) -> Result<Run, WireError> {
-    let connection = dial(address, dialer, TIMEOUT).await?;
+async fn probe(address: &str, dialers: &[Dialer]) -> Result<Run, WireError> {
+    let (connection, _) = dial_any(address, dialers, TIMEOUT).await?;
     connection.close();
     Ok(connection.peer().introduction.incarnation)
 }
 
 impl Master {
     /// Returns how this master connects to the server `id` of `role`: as a client, because these ports admit no masters.
-    fn client_dialer(&self, role: Role, id: Option<String>) -> Dialer {
-        let identity = Identity {
-            role: Role::Client,
-            id: format!("probe-m{}", self.id),
-        };
-        Dialer {
+    /// There is one dialer for each root key.
+    fn client_dialers(&self, role: Role, id: Option<&str>) -> Vec<Dialer> {
+        let dialer = |(identity, key)| Dialer {
             cluster: self.keys.cluster,
-            key: self.keys.of(&identity),
+            key,
             identity,
             boot: 0,
             incarnation: self.incarnation,
             ticket: None,
-            target: Target { role, id },
             tls: self.tls.detached(),
-        }
+            target: Target {
+                role,
+                id: id.map(str::to_owned),
+            },
+        };
+        let credentials = self.keys.ring.credentials(&probe_identity(self.id.0));
+        credentials.into_iter().map(dialer).collect()
     }
 
     /// Probes the chunkservers that are due, if this master leads, and tells the fleet about the rows and the results.
@@ -105,8 +110,9 @@ impl Master {
         servers.retain(|(_, row)| probes_them && !row.retired);
         let due = self.servers_due(&servers);
         if !due.is_empty() {
-            let now = self.read_stale(|view| read::now(view)).await?;
-            join_all(due.into_iter().map(|(id, row)| self.probe_server(*id, row, now))).await;
+            let rows = self.grant_rows().await?;
+            let probed = join_all(due.into_iter().map(|(id, row)| self.probe_server(&rows, *id, row))).await;
+            probed.into_iter().collect::<Result<(), _>>()?;
         }
         let probes = self.memory.probes.lock();
         let failed = probes.servers.iter().filter(|(_, history)| history.failure.is_some());
@@ -134,17 +140,21 @@ impl Master {
         due.map(|(_, server)| server).collect()
     }
 
-    /// Probes one chunkserver, with a ticket that is valid from the state time `now` on.
-    async fn probe_server(&self, id: ServerId, row: &Server, now: StateTime) {
-        let mut dialer = self.client_dialer(Role::Chunkserver, Some(row.name.clone()));
-        let access = self.keys.access(id, row, &dialer.identity, now);
-        dialer.key = unwrap_connection_key(&dialer.key, &access.ticket, &access.wrapped_key);
-        dialer.ticket = Some(access.ticket);
-        let result = probe(&row.address, &dialer).await;
+    /// Probes one chunkserver, with a ticket that is made from `rows`.
+    async fn probe_server(&self, rows: &GrantRows, id: ServerId, row: &Server) -> Result<(), RowsError> {
+        let (server_key, now) = (self.keys.of_server(rows, id, row)?, read::now(rows)?);
+        let mut dialers = self.client_dialers(Role::Chunkserver, Some(&row.name));
+        for dialer in &mut dialers {
+            let access = self.keys.access(id, row, &server_key, &dialer.identity, now);
+            dialer.key = unwrap_connection_key(&dialer.key, &access.ticket, &access.wrapped_key);
+            dialer.ticket = Some(access.ticket);
+        }
+        let result = probe(&row.address, &dialers).await;
         // The history is gone if the server has registered meanwhile.
         if let Some(history) = self.memory.probes.lock().servers.get_mut(&id) {
             history.record(result, self.settings().timing.suspect.0, monotonic());
         }
+        Ok(())
     }
 
     /// Probes the client addresses of the masters that are due: all members on the leader, and its own on a follower.
@@ -163,8 +173,8 @@ impl Master {
             });
         }
         let probe_one = |(id, address): (MasterId, String)| async move {
-            let dialer = self.client_dialer(Role::Master, Some(id.to_string()));
-            (id, probe(&address, &dialer).await)
+            let dialers = self.client_dialers(Role::Master, Some(&id.to_string()));
+            (id, probe(&address, &dialers).await)
         };
         let results = join_all(due.into_iter().map(probe_one)).await;
         let mut stopped = BTreeSet::new();
@@ -220,8 +230,8 @@ impl Master {
 
     /// Returns the status of the master at `address`; `None` if none with this cluster's key answers there.
     async fn status_at(&self, address: &str) -> Option<Status> {
-        let dialer = self.client_dialer(Role::Master, None);
-        let connection = dial(address, &dialer, TIMEOUT).await.ok()?;
+        let dialers = self.client_dialers(Role::Master, None);
+        let (connection, _) = dial_any(address, &dialers, TIMEOUT).await.ok()?;
         let request = Request::Query {
             query: Query::Status,
             freshness: Freshness::Stale,

@@ -44,9 +44,9 @@ impl Master {
         peer: &PeerInfo,
         asked: &mut Registration,
     ) -> Result<Option<MutexGuard<'_, ()>>, WireError> {
-        let name = &peer.identity.id;
+        let name = peer.identity.name_and_root().0;
         let (servers, _) = self.current_servers().await?;
-        let named = || servers.iter().filter(|(_, row)| row.name == *name);
+        let named = || servers.iter().filter(|(_, row)| row.name == name);
         if let Some((holder, row)) = named().find(|(_, row)| !row.retired) {
             if asked.server == Some(*holder) || asked.incarnation == row.incarnation {
                 return self.check_copy(peer, asked, *holder, row).map(|()| None);
@@ -158,7 +158,7 @@ impl Master {
 
     /// Refuses directories that were empty under a known name, if a write could end up on such directories alone.
     async fn check_replacement(&self, peer: &PeerInfo, asked: &Registration) -> Result<(), WireError> {
-        let (name, (servers, conditions)) = (&peer.identity.id, self.current_servers().await?);
+        let (name, (servers, conditions)) = (peer.identity.name_and_root().0, self.current_servers().await?);
         let replacements = Replacements::new(&servers, &conditions);
         let reason = match replacements.obstacle(name, asked.server) {
             None => return Ok(()),
@@ -187,7 +187,7 @@ impl Master {
     fn refuse(&self, peer: &PeerInfo, asked: &Registration, error: WireError) -> WireError {
         let help = error.help.as_deref().unwrap_or_default();
         let refusal = Some((
-            subject(&peer.identity.id, &asked.address),
+            subject(peer.identity.name_and_root().0, &asked.address),
             format!("{}; {help}", error.message),
         ));
         let mut processes = self.memory.processes.lock();

@@ -11,7 +11,7 @@
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
 use gabion_protocol::ids::{Epoch, Incarnation, ServerId, StateTime};
-use gabion_protocol::keys::Identity;
+use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
@@ -24,7 +24,7 @@ use crate::server::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::{Master, read_view};
 use crate::state::key::Server;
 use crate::state::reply::{Outcome, Refusal};
-use crate::state::{Command, compaction, conditions, read, repair};
+use crate::state::{Command, compaction, conditions, read, repair, roots};
 
 /// Most replicas that one answer orders a chunkserver to remove.
 const DROPS_MAX: usize = BATCH_ROWS_MAX - ORDERS_MAX;
@@ -40,26 +40,32 @@ impl Master {
         peer: &PeerInfo,
         mut registration: Registration,
     ) -> Result<Response, WireError> {
-        let identity = &peer.identity;
+        let (name, root) = peer.identity.name_and_root();
         let level_stays = self.memory.levels.rising.read().await;
         check_program(peer, self.cluster_level().await?)?;
+        // The root key may have been retired while this request waited for the lock.
+        self.keys.ring.check_not_retired(&peer.identity)?;
         let admitted = self.admit_server(peer, &mut registration).await?;
         let (address, incarnation) = (registration.address.clone(), registration.incarnation);
         let (known, boot) = (registration.server, registration.boot);
         let before = self.read_stale(move |view| known.map_or(Ok(None), |id| read::server(view, id)));
         let boot_before = before.await?.map(|row| row.boot);
-        let command = Command::RegisterServer {
-            name: identity.id.clone(),
-            registration,
+        let command = match (name.to_owned(), root) {
+            (name, FIRST_ROOT) => Command::RegisterServer { name, registration },
+            (name, root) => Command::RegisterServerWithRoot {
+                name,
+                root,
+                registration,
+            },
         };
         let outcome = self.propose(&command).await?;
         let Outcome::Registered { server } = outcome else {
             return Err(unexpected(&command, &outcome));
         };
-        tracing::info!(%server, name = identity.id, address, %incarnation, "chunkserver registered");
+        tracing::info!(%server, name, root, address, %incarnation, "chunkserver registered");
         self.memory.programs.lock().heard(server, peer);
         drop((level_stays, admitted));
-        let subject = subject(&identity.id, &address);
+        let subject = subject(name, &address);
         self.memory.processes.lock().registered(peer.incarnation, &subject);
         self.memory.probes.lock().servers.remove(&server);
         if boot_before.is_none() {
@@ -69,7 +75,7 @@ impl Master {
         self.fleet.announce();
         if boot_before != Some(boot) {
             let verb = boot_before.map_or("joined", |_| "restarted");
-            let text = format!("{} {verb} at {address}", identity.id);
+            let text = format!("{name} {verb} at {address}");
             self.log_note("SERVER_STARTED", &text, None).await;
         }
         Ok(Response::Registered { server })
@@ -94,11 +100,15 @@ impl Master {
                 read::server(view, server)?,
                 read::now(view)?,
                 read::level(view)?,
+                roots::of_server(view, server)?,
             ))
         });
-        let (was_removed, row, now, level) = known.await?;
+        let (was_removed, row, now, level, root) = known.await?;
         if was_removed {
-            let cannot = format!("{} (number {server}) cannot join the cluster", identity.id);
+            let cannot = format!(
+                "{} (number {server}) cannot join the cluster",
+                identity.name_and_root().0
+            );
             return Err(Refusal::ServerRemoved { server }.to_wire(&cannot));
         }
         let epoch = self.epoch();
@@ -109,6 +119,10 @@ impl Master {
             None => return Ok(self.heartbeat_reply(None, now, Vec::new())),
         }
         self.check_process(peer, server)?;
+        // Restored masters may remember a key that the server has replaced since, and would sign its tokens with that key.
+        if epoch.is_some() && root != identity.name_and_root().1 {
+            return Err(unknown(server));
+        }
         self.memory.programs.lock().heard(server, peer);
         check_program(peer, level)?;
         if let Some(own) = epoch {
@@ -146,7 +160,9 @@ impl Master {
     }
 
     /// Returns the answer to a heartbeat. `epoch` is `None` if this master does not lead.
-    fn heartbeat_reply(&self, epoch: Option<Epoch>, now: StateTime, orders: Vec<Order>) -> Response {
+    fn heartbeat_reply(&self, epoch: Option<Epoch>, now: StateTime, mut orders: Vec<Order>) -> Response {
+        let oldest = self.keys.ring.oldest();
+        orders.extend((oldest > FIRST_ROOT).then_some(Order::RetireRoots { oldest }));
         Response::HeartbeatReply {
             epoch,
             now,
@@ -239,7 +255,7 @@ pub(in crate::server) fn check(
     server: ServerId,
     incarnation: Incarnation,
 ) -> Result<(), WireError> {
-    if row.name != identity.id {
+    if row.name != identity.name_and_root().0 {
         let message = format!(
             "{identity} is sending heartbeats as chunkserver number {server}, but that number belongs to {}",
             row.name

@@ -38,17 +38,23 @@ impl Master {
         asker: &Identity,
         user: Option<&str>,
     ) -> Result<CommandSource, WireError> {
-        let seen = &self.memory.levels.seen;
-        if seen.load(Ordering::Relaxed) < LEVEL_ACCESS {
-            seen.fetch_max(read::level(&*self.grant_rows().await?)?, Ordering::Relaxed);
-        }
         let sender = || Sender {
             key: asker.holder(),
             user: user.map(|user| cut(user, AUDIT_USER_BYTES_MAX).to_owned()),
         };
-        Ok(CommandSource(
-            (seen.load(Ordering::Relaxed) >= LEVEL_ACCESS).then(sender),
-        ))
+        Ok(CommandSource(self.has_seen_level(LEVEL_ACCESS).await?.then(sender)))
+    }
+
+    /// Returns whether this master's rows have reached the feature level `level`. Once they have, this reads no row.
+    ///
+    /// # Errors
+    /// If this master cannot read its rows.
+    pub(in crate::server) async fn has_seen_level(&self, level: u32) -> Result<bool, WireError> {
+        let seen = &self.memory.levels.seen;
+        if seen.load(Ordering::Relaxed) < level {
+            seen.fetch_max(read::level(&*self.grant_rows().await?)?, Ordering::Relaxed);
+        }
+        Ok(seen.load(Ordering::Relaxed) >= level)
     }
 
     /// Returns `view` confined to the rights that `asker` has in it. Every view that answers a client must pass through here.

@@ -38,6 +38,7 @@ impl Master {
             Admin::Restore(request) => self.restore(request).await,
             Admin::Keys(request) => self.key_request(operator, request).await,
             Admin::Audit(query) => self.audit_page(query).await,
+            Admin::Roots(request) => self.root_request(operator, request).await,
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,
@@ -51,6 +52,7 @@ impl Master {
                 };
                 let _level_stays = self.memory.levels.rising.read().await;
                 let level = self.cluster_level().await?;
+                self.check_new_master(id.0, &node).await?;
                 let added = match replaces {
                     Some(lost) => self.raft.replace_member(lost.0, id.0, node, level, CHANGE_MAX).await,
                     None => self.raft.add_member(id.0, node, level, CHANGE_MAX).await,

@@ -175,6 +175,7 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::FinishUpgrade { .. }
         | Admin::Mute { .. }
         | Admin::Keys(_)
+        | Admin::Roots(_)
         | Admin::Audit(_)
         | Admin::Settings { .. }
         | Admin::ChangeSetting { .. }

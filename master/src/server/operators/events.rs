@@ -27,7 +27,7 @@ pub(in crate::server) fn note_command(
 /// Returns a note about this moment, which `operator` has caused if there is one.
 pub(in crate::server) fn note_event(code: &str, text: &str, operator: Option<&Identity>) -> Event {
     Event {
-        operator: operator.map(|operator| cut(&operator.id, HEALTH_TEXT_BYTES_MAX).to_owned()),
+        operator: operator.map(|operator| cut(operator.name_and_root().0, HEALTH_TEXT_BYTES_MAX).to_owned()),
         ..note(code, text, wall_ms())
     }
 }

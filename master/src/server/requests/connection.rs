@@ -19,6 +19,7 @@ use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::roles;
+use crate::roots::is_probe;
 use crate::server::keys::uses::InUse;
 use crate::server::shared::Master;
 
@@ -35,14 +36,21 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     if let Some(run) = chunkserver {
         master.memory.processes.lock().connected(run);
     }
-    let _in_use = InUse::new(&master, connection.peer());
-    let revoked = master.wait_until_revoked(&connection.peer().introduction.identity);
+    let identity = &connection.peer().introduction.identity;
+    let _in_use = (!is_probe(identity)).then(|| InUse::new(&master, connection.peer()));
+    let revoked = master.wait_until_revoked(identity);
     let mut revoked = std::pin::pin!(revoked);
+    let mut retired = std::pin::pin!(master.keys.ring.wait_until_retired(identity.name_and_root().1));
     loop {
         let frame = tokio::select! {
             frame = incoming.recv() => frame,
             () = &mut revoked => {
                 tracing::info!(peer = %connection.peer(), "closing a connection, because its key has been revoked");
+                connection.close();
+                None
+            }
+            () = &mut retired => {
+                tracing::info!(peer = %connection.peer(), "closing a connection, because its root key has been retired");
                 connection.close();
                 None
             }
@@ -128,6 +136,7 @@ async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<
             .help("the client may be newer than this master; upgrade the masters first")
     })?;
     master.check_not_revoked(&peer.identity)?;
+    master.check_root(&peer.identity).await?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
     let timeout = || {

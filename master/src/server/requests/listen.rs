@@ -32,7 +32,7 @@ fn acceptor(master: &Arc<Master>) -> Acceptor {
     let keys = master.keys.clone();
     let admit = move |hello: &Hello| -> Result<Key, WireError> {
         roles::admit(&hello.from.identity)?;
-        Ok(keys.of(&hello.from.identity))
+        keys.ring.key_of(&hello.from.identity)
     };
     let checking = Arc::clone(master);
     Acceptor {

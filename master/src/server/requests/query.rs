@@ -226,8 +226,11 @@ impl Master {
         let found = read_view(view, move |view| {
             read::rights::check_ticket(view).map_err(|error| refused("cannot connect to a chunkserver", error))?;
             let now = read::now(view)?;
-            let row = read::server(view, id)?;
-            Ok(row.map(|server| keys.access(id, &server, &asker, now)))
+            let Some(server) = read::server(view, id)? else {
+                return Ok(None);
+            };
+            let key = keys.of_server(view, id, &server)?;
+            Ok(Some(keys.access(id, &server, &key, &asker, now)))
         });
         match found.await? {
             Some(access) => Ok(Response::Access(access)),

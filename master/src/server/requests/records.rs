@@ -57,7 +57,8 @@ impl Master {
     fn signed_order(&self, carrier: &Identity, signed: SignedAppend) -> Result<AppendCommand, WireError> {
         let writer = signed.unverified().writer.clone();
         let may_write = matches!(writer.role, Role::Client | Role::Operator);
-        let order = signed.check(&self.keys.of(&writer)).filter(|_| may_write);
+        let order = self.keys.ring.key_of(&writer).ok().and_then(|key| signed.check(&key));
+        let order = order.filter(|_| may_write);
         order.ok_or_else(|| {
             tracing::warn!(%carrier, %writer, "rejected a record without a valid signature from its writer");
             WireError::new(

@@ -143,6 +143,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Audit(AuditQuery::default()),
         OtherRole: TlsStatus,
         OtherRole: SetTls { mode: gabion_protocol::tls::TlsMode::Off, force: false, apply: false },
+        OtherRole: Roots(RootRequest::Status),
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all

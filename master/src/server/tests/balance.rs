@@ -81,7 +81,11 @@ fn a_copy_moves_to_the_empty_server_unless_an_operator_stopped_it() {
         let dropped = beat_until(&mut servers, full, |orders| {
             orders.iter().find_map(|order| match order {
                 Order::Drop { chunk, replica } => Some((*chunk, *replica)),
-                Order::Replicate(_) | Order::Verify { .. } | Order::Compact(_) | Order::CompactWithHint(..) => None,
+                Order::Replicate(_)
+                | Order::Verify { .. }
+                | Order::Compact(_)
+                | Order::CompactWithHint(..)
+                | Order::RetireRoots { .. } => None,
             })
         })
         .await;

@@ -105,7 +105,11 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
         let dropped = beat_until(&mut servers, leaving, |orders| {
             orders.iter().find_map(|order| match order {
                 Order::Drop { chunk, replica } => Some((*chunk, *replica)),
-                Order::Replicate(_) | Order::Verify { .. } | Order::Compact(_) | Order::CompactWithHint(..) => None,
+                Order::Replicate(_)
+                | Order::Verify { .. }
+                | Order::Compact(_)
+                | Order::CompactWithHint(..)
+                | Order::RetireRoots { .. } => None,
             })
         })
         .await;

@@ -90,6 +90,7 @@ impl Cluster {
                 id: member.id,
                 dir: dir.path().join(format!("m{}", member.id)),
                 key_file: Some(key_file.clone()),
+                previous_key_file: None,
                 insecure: false,
                 raft_listen: member.raft.clone(),
                 raft_advertise: None,

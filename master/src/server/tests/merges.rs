@@ -16,7 +16,7 @@ const PIECES: u64 = 9;
 fn build_order(orders: &[Order]) -> Option<CompactOrder> {
     orders.iter().find_map(|order| match order {
         Order::Compact(build) | Order::CompactWithHint(build, _) => Some(build.clone()),
-        Order::Replicate(_) | Order::Drop { .. } | Order::Verify { .. } => None,
+        Order::Replicate(_) | Order::Drop { .. } | Order::Verify { .. } | Order::RetireRoots { .. } => None,
     })
 }
 

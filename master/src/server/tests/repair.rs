@@ -80,7 +80,11 @@ pub(super) async fn beat_until<T>(
 pub(super) fn replicate_order(orders: &[Order]) -> Option<ReplicateOrder> {
     orders.iter().find_map(|order| match order {
         Order::Replicate(copy) => Some(copy.clone()),
-        Order::Drop { .. } | Order::Verify { .. } | Order::Compact(_) | Order::CompactWithHint(..) => None,
+        Order::Drop { .. }
+        | Order::Verify { .. }
+        | Order::Compact(_)
+        | Order::CompactWithHint(..)
+        | Order::RetireRoots { .. } => None,
     })
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{Loaded, Report};
 use crate::state::access::audit;
 use crate::state::key::{
-    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, FormerPathKey, KeyRestrictionKey, SessionKey,
-    SessionOwnerKey,
+    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, FormerPathKey, KeyRestrictionKey, ServerKey,
+    ServerRootKey, SessionKey, SessionOwnerKey,
 };
 
 impl Loaded {
@@ -24,6 +24,11 @@ impl Loaded {
         for (SessionOwnerKey(session), _) in self.all() {
             if !self.has(&SessionKey(session)) {
                 report.find(format!("session {session} has an owner, but is missing"));
+            }
+        }
+        for (ServerRootKey(server), _) in self.all() {
+            if !self.has(&ServerKey(server)) {
+                report.find(format!("chunkserver number {server} has a root key, but is missing"));
             }
         }
         for (FormerPathKey(ino), _) in self.all() {

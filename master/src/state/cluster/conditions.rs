@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
+use gabion_protocol::keys::FIRST_ROOT;
 use gabion_protocol::limits::MAINTENANCE_MS_MAX;
 use gabion_protocol::messages::master::AdminStateChange;
 
@@ -119,6 +120,7 @@ fn forget(tx: &mut Tx<'_>, server: ServerId, after: Option<ChunkId>, limit: usiz
         tx.delete(&name);
     }
     tx.delete(&ServerKey(server));
+    super::roots::set_for_server(tx, server, FIRST_ROOT)?;
     tx.delete(&ConditionKey(server));
     restored::record_removal(tx, server)?;
     Ok(false)

@@ -13,7 +13,7 @@
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
-use gabion_protocol::messages::master::LEVEL_ACCESS;
+use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_ROOTS};
 
 use super::{deadlines, events, settings};
 use crate::state::commands::client_command::rules;
@@ -40,6 +40,7 @@ impl Command {
             Self::Client(request) => rules(&request.op).level,
             Self::ClientAs { request, .. } => rules(&request.op).level.max(LEVEL_ACCESS),
             Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
+            Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => LEVEL_ROOTS,
             Self::Tick { .. }
             | Self::RegisterServer { .. }
             | Self::ReplicasDropped { .. }

@@ -7,6 +7,7 @@
 //! | `sessions` | running each command of a client exactly once |
 //! | [`level`] | which commands may be logged while several releases run together |
 //! | [`settings`] | the settings that operators have changed |
+//! | [`roots`] | which root keys are retired, and which one each chunkserver uses |
 //! | [`events`] | the event history, active findings and their mutes |
 //! | `clock`, `deadlines` | state time, and the work that is due |
 
@@ -15,6 +16,7 @@ pub mod conditions;
 pub(super) mod deadlines;
 pub mod events;
 pub mod level;
+pub mod roots;
 pub(super) mod servers;
 pub(super) mod sessions;
 pub mod settings;

@@ -5,7 +5,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::master::{Damage as Found, Registration};
 use gabion_protocol::text;
 
-use super::conditions;
+use super::{conditions, roots};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{ChunkKey, Damage, DamageKey, Named, Server, ServerKey, ServerNameKey};
 use crate::state::recovery::restored;
@@ -16,7 +16,7 @@ use crate::state::tx::{ApplyError, Tx, at_most};
 /// Bytes of a damage report's text that are stored.
 pub const DAMAGE_TEXT_BYTES_MAX: usize = 200;
 
-/// Registers a chunkserver, or admits a known one again.
+/// Registers a chunkserver, or admits a known one again. Its key was issued from the root key with the number `root`.
 ///
 /// A directory is identified by its number, name and incarnation, and its boot counter only grows: a copied, older or
 /// foreign directory is refused. An empty directory gets a new number, also under a known name: the old number is
@@ -25,6 +25,7 @@ pub const DAMAGE_TEXT_BYTES_MAX: usize = 200;
 pub(in crate::state) fn register(
     tx: &mut Tx<'_>,
     name: &str,
+    root: u32,
     registration: &Registration,
 ) -> Result<Outcome, ApplyError> {
     let Registration { address, rack, .. } = registration;
@@ -59,6 +60,7 @@ pub(in crate::state) fn register(
     };
     tx.put(&ServerKey(server), &row);
     tx.put(&ServerNameKey(name.to_owned()), &Named { server });
+    roots::set_for_server(tx, server, root)?;
     Ok(Outcome::Registered { server })
 }
 

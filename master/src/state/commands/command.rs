@@ -196,6 +196,22 @@ pub enum Command {
     },
     /// Records that keys are in use. Answer: `Done`.
     KeysUsed(Vec<(Identity, KeyUse)>),
+    /// As [`Self::RegisterServer`], for a chunkserver whose key is from a later root key than the first.
+    RegisterServerWithRoot {
+        /// The name in its key, without the number of the root key.
+        name: String,
+        /// The number of that root key.
+        root: u32,
+        /// What it says about itself.
+        registration: Registration,
+    },
+    /// Permanently retires root keys. Answer: `Done`.
+    RetireRoots {
+        /// The number of the oldest root key that remains valid.
+        oldest: u32,
+        /// The event that reports the change. It is stored together with it, unless nothing changes.
+        event: Event,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -253,7 +269,10 @@ impl Command {
             },
             Self::KeysUsed(_) => "cannot record the use of keys".to_owned(),
             Self::Tick { .. } => "cannot advance the cluster clock".to_owned(),
-            Self::RegisterServer { name, .. } => format!("cannot register chunkserver {name}"),
+            Self::RetireRoots { .. } => "cannot retire the old root key".to_owned(),
+            Self::RegisterServer { name, .. } | Self::RegisterServerWithRoot { name, .. } => {
+                format!("cannot register chunkserver {name}")
+            }
             Self::ReplicasDropped { server, .. } => {
                 format!("cannot mark replicas on chunkserver number {server} as removed")
             }

@@ -151,6 +151,7 @@ table! {
         LastBackupKey = 24 => LastBackup,
         AccessPolicyKey = 25 => AccessPolicy,
         AuditCounterKey = 26 => AuditCounter,
+        OldestRootKey = 27 => OldestRoot,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
         OperatorSettingsKey = 60 => OperatorSettings,
@@ -427,6 +428,9 @@ table! {
         /// The number of the record among those of all keys.
         number: u64,
     } => StoredAudit,
+
+    /// The root keys that chunkservers use. A chunkserver whose key is from the cluster's first root key has no row.
+    ServerRoot = 52: ServerRootKey(ServerId) => ServerRoot,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

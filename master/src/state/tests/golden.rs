@@ -26,6 +26,7 @@ mod inventory;
 mod merges;
 mod quotas;
 mod recovery;
+mod roots;
 mod salvage;
 mod settings;
 mod unlinked;
@@ -967,6 +968,7 @@ fn bytes_are_frozen() {
         recovery::all,
         settings::all,
         access::all,
+        roots::all,
     ] {
         part(&mut golden);
     }

@@ -155,6 +155,8 @@ pub enum Admin {
         /// Whether to make the change. Otherwise it is only checked.
         apply: bool,
     },
+    /// A request about root keys. Answer: `Response::Roots`.
+    Roots(super::RootRequest),
 }
 
 impl Admin {
@@ -164,6 +166,7 @@ impl Admin {
         match self {
             Self::Backup(request) => *request != BackupRequest::Record,
             Self::Restore(request) => *request != RestoreRequest::Finish,
+            Self::Roots(request) => !matches!(request, super::RootRequest::Retire { apply: true, .. }),
             Self::Keys(request) => !matches!(request, super::KeyRequest::Change { apply: true, .. }),
             Self::Audit(_)
             | Self::ScrubStatus

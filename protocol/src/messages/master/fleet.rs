@@ -91,6 +91,12 @@ pub enum Order {
     Compact(CompactOrder),
     /// As [`Self::Compact`], with the hint to store beside the chunk. Needs [`crate::hello::LEVEL_HINTS`].
     CompactWithHint(CompactOrder, Hint),
+    /// Refuse peers whose keys were issued from a retired root key. Once there is one, every master repeats this with each
+    /// heartbeat, even if it does not lead. Needs [`super::LEVEL_ROOTS`].
+    RetireRoots {
+        /// The number of the oldest root key that is not retired.
+        oldest: u32,
+    },
 }
 
 /// An order to make a replica of a sealed chunk from others.

@@ -31,6 +31,7 @@ mod programs;
 mod quota;
 mod record;
 mod recovery;
+mod roots;
 mod salvage;
 mod scrub;
 mod settings;
@@ -90,6 +91,7 @@ pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use recovery::{
     BackupFile, BackupRequest, BackupSource, ExportPage, MissingFile, RecoveryAnswer, RestoreRequest, RestoreStatus,
 };
+pub use roots::{HeldRoots, LEVEL_ROOTS, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use salvage::{
     ChunkLookup, ChunkStanding, FoundChunk, KnownInode, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent,
     UNFINISHED_DIRECTORY,
@@ -572,4 +574,6 @@ pub enum Response {
     Audit(AuditPage),
     /// The cluster's TLS mode.
     Tls(TlsStatus),
+    /// The state of a rotation of the root key.
+    Roots(RootStatus),
 }

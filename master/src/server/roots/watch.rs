@@ -1,0 +1,104 @@
+//! Spreads a retirement, and hands over leadership if this master lacks a root key that is in use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::keys::{FIRST_ROOT, Identity};
+use gabion_protocol::messages::master::LEVEL_ROOTS;
+
+use super::plan::{Users, missing};
+use crate::server::shared::{Master, read_many};
+use crate::state::{LEVEL_FIRST, roots};
+use crate::timer::every;
+
+/// How often a master reads its rows, and how often it reports to the other masters.
+const PERIOD: Duration = Duration::from_millis(500);
+
+/// Runs until it is cancelled.
+pub(in crate::server) async fn run(master: Arc<Master>) {
+    let own = async {
+        let mut timer = every(PERIOD);
+        loop {
+            timer.tick().await;
+            if let Err(error) = master.refresh_roots().await {
+                tracing::debug!(%error, "cannot update the retired root keys");
+            }
+            if let Err(error) = master.hand_over_if_root_is_missing().await {
+                tracing::debug!(%error, "cannot check whether this master has all root keys that are in use");
+            }
+        }
+    };
+    let reports = async {
+        let mut timer = every(PERIOD);
+        while master.keys.ring.has_later_root() {
+            timer.tick().await;
+            if master.has_seen_level(LEVEL_ROOTS).await.unwrap_or(false) {
+                master.raft.survey_roots().await;
+            }
+        }
+    };
+    tokio::join!(Box::pin(own), Box::pin(reports));
+}
+
+impl Master {
+    /// Puts the retirement in this master's rows into effect.
+    ///
+    /// # Errors
+    /// If the rows cannot be read, or the retirement cannot be stored.
+    pub(in crate::server) async fn refresh_roots(&self) -> Result<(), WireError> {
+        // Only a leader knows that its rows lack no retirement. On a new master, they may still be empty.
+        let is_leading = self.epoch().is_some();
+        let oldest = self.read_stale(|view| roots::oldest(view)).await?;
+        if is_leading || oldest > FIRST_ROOT {
+            self.keys.ring.learn(oldest).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a key whose root key is retired, or is too new for the cluster's feature level.
+    ///
+    /// # Errors
+    /// [`gabion_protocol::ErrorCode::WrongKey`]; or as [`Self::require_level`].
+    pub(in crate::server) async fn check_root(&self, identity: &Identity) -> Result<(), WireError> {
+        self.keys.ring.check_not_retired(identity)?;
+        let root = identity.name_and_root().1;
+        if root == FIRST_ROOT || self.has_seen_level(LEVEL_ROOTS).await? {
+            return Ok(());
+        }
+        // A new master does not know the level yet, and has nothing to serve but its own status.
+        if !self.has_seen_level(LEVEL_FIRST).await? {
+            return Ok(());
+        }
+        // The rows of a follower may be behind.
+        self.leading()?;
+        let cannot = format!("cannot accept a key that was issued from root key {root}");
+        Box::pin(self.require_level(LEVEL_ROOTS, &cannot)).await
+    }
+
+    /// A leader can neither admit the users of a root key that it lacks, nor sign tokens for them. This happens to a master that
+    /// was down during a rotation, and has returned with its old configuration.
+    async fn hand_over_if_root_is_missing(&self) -> Result<(), WireError> {
+        let (own, mut peers) = (self.keys.ring.report(), self.raft.take_reported_roots());
+        peers.retain(|_, held| held.roots != own.roots);
+        if peers.is_empty() || self.epoch().is_none() {
+            return Ok(());
+        }
+        let users = read_many(self.raft.stale_view().await, |view| Ok(Users::read(view)?)).await?;
+        let (needed, voters) = (users.needed_roots(), self.raft.metrics().voters);
+        peers.retain(|id, held| voters.contains_key(id) && missing(held, &needed).is_none());
+        let (Some(root), Some(successor)) = (missing(&own, &needed), peers.into_keys().next()) else {
+            return Ok(());
+        };
+        tracing::error!(
+            root,
+            successor,
+            "this master lacks a root key that is in use, so it is transferring leadership; give it the same key_file \
+             and previous_key_file as the other masters"
+        );
+        if let Err(error) = self.raft.transfer_leader(successor).await {
+            tracing::warn!(%error, "cannot transfer leadership");
+        }
+        Ok(())
+    }
+}
