@@ -355,7 +355,11 @@ impl LateOrders {
         orders
             .filter_map(|order| match order {
                 Order::Drop { chunk, replica } => Some((chunk, replica)),
-                Order::Replicate(_) | Order::Compact(_) | Order::CompactWithHint(..) | Order::Verify { .. } => None,
+                Order::Replicate(_)
+                | Order::Compact(_)
+                | Order::CompactWithHint(..)
+                | Order::Verify { .. }
+                | Order::RetireRoots { .. } => None,
             })
             .collect()
     }

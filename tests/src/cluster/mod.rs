@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use gabion_protocol::FsPath;
-use gabion_protocol::keys::{Identity, KeyFile, KeyOwner, Role};
+use gabion_protocol::keys::{Identity, KeyFile, Role, RootKey};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -209,7 +209,7 @@ pub struct Access {
 pub struct Cluster {
     plan: Plan,
     nodes: BTreeMap<String, Node>,
-    root: KeyFile,
+    root: RootKey,
     operator: KeyFile,
     runtime: Runtime,
     network: Option<Network>,
@@ -225,6 +225,16 @@ fn temporary_dir() -> TempDir {
         .prefix("gabion-test-")
         .tempdir()
         .expect("a temporary directory can be made")
+}
+
+/// Returns the root key in the file `path`, and the key with which the harness questions the servers.
+fn load_root(path: &Path) -> (RootKey, KeyFile) {
+    let root = RootKey::load(path).expect("the file holds a root key");
+    let operator = root.issue(&Identity {
+        role: Role::Operator,
+        id: "tests".to_owned(),
+    });
+    (root, operator)
 }
 
 impl Cluster {
@@ -248,11 +258,7 @@ impl Cluster {
                 .run()
                 .ok();
         }
-        let root = KeyFile::load_for(&keys, &KeyOwner::Root).expect("`keys new` writes a root key");
-        let operator = root.issue(Identity {
-            role: Role::Operator,
-            id: "tests".to_owned(),
-        });
+        let (root, operator) = load_root(&keys);
         let network = plan.namespaces.then(Network::new);
         let mut cluster = Self {
             host: match &plan.host {
@@ -309,6 +315,25 @@ impl Cluster {
             .run()
             .ok();
         out
+    }
+
+    /// Replaces the keys of the harness and of its tools, after a test has replaced the file `root.key`.
+    ///
+    /// # Panics
+    /// If a key cannot be issued.
+    pub fn reissue_keys(&mut self) {
+        (self.root, self.operator) = load_root(&self.path().join("root.key"));
+        self.reissue("client", "tester", "client.key");
+        self.reissue("operator", "tester", "operator.key");
+    }
+
+    /// As [`Self::issue`], in place of an existing file.
+    ///
+    /// # Panics
+    /// If the key cannot be issued.
+    pub fn reissue(&self, role: &str, id: &str, file: &str) {
+        let new = self.issue(role, id, "reissued.key");
+        std::fs::rename(new, self.path().join(file)).expect("a key file can be replaced");
     }
 
     /// Issues a key unless an earlier cluster has left it.
