@@ -128,7 +128,7 @@ fn a_damaged_or_incomplete_backup_is_refused_with_the_reason() {
     restore(&other, "m1", &good)
         .args(["--set", &format!("dir={}", other.scratch("new").display())])
         .run()
-        .fails(6, &["original root key"]);
+        .fails(6, &["current root key"]);
     other
         .operator()
         .args(["admin", "backup", "create"])

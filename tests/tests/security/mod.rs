@@ -10,6 +10,7 @@ mod modified_client;
 mod mount;
 mod procedures;
 mod released;
+mod roots;
 mod tls;
 
 use gabion_protocol::keys::{KeyFile, KeyOwner};
