@@ -133,6 +133,7 @@ fn every_setting_is_listed_with_its_default() {
         let mut optional = match printed.get("raft_listen") {
             Some(address) => vec![
                 "cluster.level=1".to_owned(),
+                "previous_key_file=previous-root.key".to_owned(),
                 format!("raft_advertise={address}"),
                 "raft.keep_log_size=1GiB".to_owned(),
                 "reserve=1GiB".to_owned(),
