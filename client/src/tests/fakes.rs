@@ -13,7 +13,7 @@ use gabion_protocol::keys::{self, Identity, KeyFile, Role, Ticket};
 use gabion_protocol::messages::data::{self, FromServer, ToServer, WriteSpec};
 use gabion_protocol::messages::decode;
 use gabion_protocol::messages::master::*;
-use gabion_protocol::net::{Acceptor, Connection, Incoming, accept};
+use gabion_protocol::net::{Acceptor, Connection, Incoming, TlsPolicy, accept};
 use gabion_protocol::token::{Grant, Mode, Token};
 use gabion_protocol::*;
 use parking_lot::Mutex;
