@@ -29,7 +29,7 @@ pub(super) const RECORD_BYTES_MAX: usize = HEADER_BYTES + CONTENT_BYTES_MAX + 25
 /// Size of the buffers in which records are sealed and opened. They stay in a core's cache between the copy, the cipher
 /// and the system call.
 pub(super) const BUFFER_BYTES: usize = 128 << 10;
-/// Most bytes of content that are sealed at one time. A key update fits behind them.
+/// Most bytes of content that are sealed at one time. A key update fits before them.
 const BATCH_BYTES_MAX: usize = (BUFFER_BYTES / CONTENT_BYTES_MAX - 1) * CONTENT_BYTES_MAX;
 /// Records after which a key is replaced. RFC 8446, section 5.5, allows 2^24.5.
 const RECORDS_PER_KEY: u64 = 1 << 23;
@@ -41,6 +41,8 @@ const CLOSE_NOTIFY: [u8; 2] = [1, 0];
 const KEY_UPDATE: [u8; 5] = [24, 0, 0, 1, 0];
 /// A key update that asks the receiver to update its own key too.
 const KEY_UPDATE_REQUESTED: [u8; 5] = [24, 0, 0, 1, 1];
+/// Bytes of the record that holds a key update.
+const KEY_UPDATE_BYTES: usize = KEY_UPDATE.len() + OVERHEAD_BYTES;
 
 /// Returns both directions of a connection, given the traffic secrets of this side and of the peer.
 pub(super) fn pair(own: Prk, peer: Prk) -> io::Result<(Sealer, Opener)> {
@@ -133,9 +135,8 @@ impl Keys {
 
 /// Consecutive records whose content is being filled in.
 pub(super) struct Batch {
+    /// Room for a key update, followed by the records.
     buffer: Buffer,
-    /// Bytes of the records, without the room for a key update.
-    len: usize,
 }
 
 impl Batch {
@@ -143,12 +144,12 @@ impl Batch {
     pub(super) fn new(pool: &Pool, wanted: usize) -> Self {
         let content = wanted.min(BATCH_BYTES_MAX);
         let len = content + content.div_ceil(CONTENT_BYTES_MAX) * OVERHEAD_BYTES;
-        let buffer = pool.take(len + KEY_UPDATE.len() + OVERHEAD_BYTES);
-        Self { buffer, len }
+        let buffer = pool.take(KEY_UPDATE_BYTES + len);
+        Self { buffer }
     }
 
     fn records(&mut self) -> impl Iterator<Item = &mut [u8]> {
-        self.buffer.as_mut()[..self.len].chunks_mut(CONTENT_BYTES_MAX + OVERHEAD_BYTES)
+        self.buffer.as_mut()[KEY_UPDATE_BYTES..].chunks_mut(CONTENT_BYTES_MAX + OVERHEAD_BYTES)
     }
 
     /// Returns the places of the content. All of them must be filled, because a pooled buffer holds older bytes.
@@ -171,19 +172,22 @@ pub(in crate::net) struct Sealer {
 }
 
 impl Sealer {
-    /// Seals `batch` and returns the bytes to send. They end with a key update if one is due.
+    /// Seals `batch` and returns the bytes to send. They begin with a key update if one is due, because a requested update must
+    /// precede the next data (RFC 8446, section 4.6.3).
     pub(super) fn seal(&mut self, mut batch: Batch) -> io::Result<Bytes> {
+        let is_update_due =
+            self.is_update_requested.swap(false, Ordering::Relaxed) || self.keys.sequence >= self.records_per_key;
+        if is_update_due {
+            let record = &mut batch.buffer.as_mut()[..KEY_UPDATE_BYTES];
+            content(record).copy_from_slice(&KEY_UPDATE);
+            self.seal_record(HANDSHAKE, record)?;
+            self.keys = self.keys.next()?;
+        }
         for record in batch.records() {
             self.seal_record(APPLICATION_DATA, record)?;
         }
-        if self.keys.sequence < self.records_per_key && !self.is_update_requested.swap(false, Ordering::Relaxed) {
-            return Ok(batch.buffer.freeze().slice(..batch.len));
-        }
-        let record = &mut batch.buffer.as_mut()[batch.len..];
-        content(record).copy_from_slice(&KEY_UPDATE);
-        self.seal_record(HANDSHAKE, record)?;
-        self.keys = self.keys.next()?;
-        Ok(batch.buffer.freeze())
+        let start = if is_update_due { 0 } else { KEY_UPDATE_BYTES };
+        Ok(batch.buffer.freeze().slice(start..))
     }
 
     /// Returns the last record of a connection.

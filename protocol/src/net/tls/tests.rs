@@ -115,7 +115,7 @@ async fn a_key_is_replaced_at_its_limit() {
         lengths.push(sealed.len());
         records.extend(sealed);
     }
-    assert_eq!(lengths, [23, 23, 50, 23, 23, 50, 23], "a key update has 27 bytes");
+    assert_eq!(lengths, [23, 23, 23, 50, 23, 23, 50], "a key update has 27 bytes");
     assert_eq!(deliver(&records, socket, read_half).await, ((0..7).collect(), false));
 }
 
