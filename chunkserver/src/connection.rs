@@ -50,7 +50,7 @@ pub(crate) async fn serve(
             frame = incoming.recv() => {
                 let Some(frame) = frame else { break };
                 if let Err(error) = session.apply(frame) {
-                    tracing::warn!(peer = %connection.peer(), %error, "closing connection after a protocol violation");
+                    tracing::warn!(peer = %connection.peer(), %error, "closing a connection");
                     break;
                 }
             }
@@ -80,7 +80,7 @@ impl ConnectionHandler {
     /// Handles a frame.
     ///
     /// # Errors
-    /// [`ErrorCode::Protocol`] if the peer broke the protocol, which ends the connection.
+    /// The reason to end the connection: the peer broke the protocol, or it needs a new ticket.
     fn apply(&mut self, frame: Frame) -> Result<(), WireError> {
         match frame.kind {
             Kind::DataRequest => self.request(frame),
@@ -114,6 +114,7 @@ impl ConnectionHandler {
     ///
     /// # Errors
     /// [`ErrorCode::Protocol`] if it does not decode, if there are too many requests at a time, or if its stream exists already.
+    /// [`ErrorCode::BadToken`] if it needs a valid ticket.
     fn request(&mut self, frame: Frame) -> Result<(), WireError> {
         let request = Request::decode(&frame.message).map_err(|error| broken(&error.to_string()))?;
         // The protocol's limit is the same for the peer: one that exceeds it breaks the protocol.
@@ -257,6 +258,7 @@ impl ConnectionHandler {
                 owner_max,
                 limit,
             } => {
+                self.check_ticket()?;
                 let asker = self.connection.peer().introduction.identity.clone();
                 self.spawn(Operation::Other, room, stream, async move {
                     // The records name files, and no token limits which of them are listed.
@@ -275,6 +277,16 @@ impl ConnectionHandler {
             Request::Probe => self.spawn(Operation::Other, room, stream, async { Ok(Response::Alive) }),
         }
         Ok(())
+    }
+
+    /// Checks that the connection's ticket has not expired. A request without a token needs this, or a revoked key could repeat
+    /// it for as long as its connection stays open. Any other key simply connects again.
+    fn check_ticket(&self) -> Result<(), WireError> {
+        let (_, now) = self.pipeline.masters.standing()?;
+        match self.connection.peer().ticket_expires {
+            Some(expires) if now < expires => Ok(()),
+            _ => Err(WireError::new(ErrorCode::BadToken, "the access ticket has expired")),
+        }
     }
 
     /// Runs a request that has one reply without payload, and holds `held` until that is sent.

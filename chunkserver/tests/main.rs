@@ -13,6 +13,7 @@ mod masters;
 mod offline;
 mod replication;
 mod scrub;
+mod tickets;
 
 /// A suite whose file lies here and that nobody named above would never run, and never be missed.
 #[test]

@@ -267,6 +267,17 @@ impl WireError {
         self
     }
 
+    /// Returns the error with its control characters escaped, for an error from a peer that is not trusted.
+    pub(crate) fn into_printable(mut self) -> Self {
+        let tried = self.tried.iter_mut();
+        let tried = tried.flat_map(|tried| [&mut tried.what, &mut tried.result]);
+        let optional = [&mut self.leader, &mut self.why, &mut self.help].into_iter().flatten();
+        for text in tried.chain(optional).chain([&mut self.message]) {
+            *text = clip(crate::text::printable(text).into_owned());
+        }
+        self
+    }
+
     /// Returns whether another attempt may succeed, perhaps at another server.
     #[must_use]
     pub fn is_transient(&self) -> bool {

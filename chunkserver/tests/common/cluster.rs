@@ -167,6 +167,11 @@ impl FakeMaster {
         this
     }
 
+    /// Moves the cluster's time forward to `now`.
+    pub(crate) fn set_time(&self, now: StateTime) {
+        self.now.store(now.0, Ordering::Relaxed);
+    }
+
     async fn serve(self, socket: tokio::net::TcpStream) {
         let acceptor = Acceptor {
             cluster: root().cluster,
@@ -281,11 +286,14 @@ impl FakeMaster {
     }
 }
 
+/// The time at which every ticket expires.
+pub(crate) const TICKETS_EXPIRE: StateTime = StateTime(1 << 40);
+
 fn access(bearer: &Identity, server: ServerId, address: String) -> ServerAccess {
     let ticket = Ticket {
         bearer: bearer.clone(),
         server,
-        expires: StateTime(u64::MAX),
+        expires: TICKETS_EXPIRE,
         nonce: Incarnation::random().0,
     };
     let bearer_key = root().issue(bearer.clone()).key;
@@ -471,7 +479,10 @@ pub(crate) async fn connect(address: &str, number: u32) -> Result<Connection, Wi
 }
 
 pub(crate) async fn connect_as(client: &str, address: &str, number: u32) -> Result<Connection, WireError> {
-    let who = identity(Role::Client, client);
+    connect_with_identity(identity(Role::Client, client), address, number).await
+}
+
+pub(crate) async fn connect_with_identity(who: Identity, address: &str, number: u32) -> Result<Connection, WireError> {
     let access = access(&who, ServerId(number), address.to_owned());
     let key = unwrap_connection_key(&root().issue(who.clone()).key, &access.ticket, &access.wrapped_key);
     assert_eq!(key, connection_key(&server_key(number), &access.ticket));

@@ -20,6 +20,7 @@ use super::writer::{self, Outgoing};
 use crate::error::{ErrorCode, WireError};
 use crate::frame::{Frame, FrameLimits, Kind};
 use crate::hello::PeerInfo;
+use crate::ids::StateTime;
 use crate::limits::{SEND_QUEUE_FRAMES, STREAMS_PER_CONNECTION_MAX};
 use crate::messages::{Answer, decode, encode, encode_for};
 use crate::tls::TlsSetting;
@@ -38,6 +39,8 @@ pub struct Peer {
     pub address: String,
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
+    /// When the ticket that the peer presented expires, if it presented one.
+    pub ticket_expires: Option<StateTime>,
 }
 
 impl std::fmt::Display for Peer {

@@ -140,7 +140,9 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         link.send(Kind::Hello, &hello).await?;
         answer = link.next().await?;
     }
-    let challenge = link.decode::<Answer<Challenge>>(&answer, Kind::Challenge)??;
+    // Whoever answers at the address can refuse, without any proof.
+    let challenge = link.decode::<Answer<Challenge>>(&answer, Kind::Challenge)?;
+    let challenge = challenge.map_err(WireError::into_printable)?;
     let transcript = link.transcript(&hello, challenge.version, &challenge.from);
     if !transcript.proves(&dialer.key, Purpose::ProofOfAcceptor, &challenge.proof) {
         return Err(WireError::new(
@@ -168,6 +170,7 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         version: challenge.version,
         address: address.to_owned(),
         is_encrypted: link.is_encrypted(),
+        ticket_expires: None,
     };
     let setup = Setup {
         side: Side::Dialer,
@@ -255,6 +258,7 @@ async fn server_handshake<T>(
         version,
         address,
         is_encrypted: link.is_encrypted(),
+        ticket_expires: hello.ticket.map(|ticket| ticket.expires),
     };
     let (sender, incoming) = mpsc::channel(SEND_QUEUE_FRAMES);
     let connection = Connection::start(peer, setup, link, Some(sender));

@@ -125,6 +125,18 @@ async fn a_wrong_key_role_or_cluster_is_refused_by_both() {
 }
 
 #[tokio::test]
+async fn a_refusal_without_proof_cannot_control_the_terminal() {
+    const TEXT: &str = "no\u{1b}[2J";
+    let refusal = WireError::new(ErrorCode::WrongRole, TEXT).why(TEXT).help(TEXT);
+    let refusing = Acceptor {
+        admit: Arc::new(move |_: &Hello| Err(refusal.clone().tried(TEXT, TEXT))),
+        ..acceptor()
+    };
+    let report = meet(&dialer(client_key()), &refusing).await.0.unwrap_err().report();
+    assert_eq!(report.matches(r"no\u{1b}[2J").count(), 5, "{report}");
+}
+
+#[tokio::test]
 async fn a_ticket_opens_its_server_only() {
     let server_key = |name: &str| root().identity_key(CLUSTER, &identity(Role::Chunkserver, name));
     let chunkserver = |name: &'static str| Acceptor {
