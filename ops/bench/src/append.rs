@@ -3,7 +3,7 @@
 //! measured as well.
 
 use anyhow::{Result, ensure};
-use gabion_client::{Client, FsPath};
+use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
 
 use crate::rates::{self, Rates};
@@ -44,7 +44,7 @@ pub(crate) async fn run(client: &Client, arguments: &Append) -> Result<Vec<Rates
 }
 
 async fn steps(path: &FsPath, arguments: &Append) -> Result<Vec<Rates>> {
-    let clients = rates::connect_many(arguments.writers, arguments.sessions).await?;
+    let clients = rates::connect_many(&Config::discover()?, arguments.writers, arguments.sessions).await?;
     let mut files = Vec::new();
     for client in &clients {
         files.push(client.open_file(path).await?);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, CreateOptions, FsPath};
+use gabion_client::{Client, Config, CreateOptions, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::messages::master::Admin;
 
@@ -106,7 +106,7 @@ async fn fill(client: &Client, arguments: &Fill, top: &FsPath, script: &Path) ->
     for number in 0..arguments.files.div_ceil(PER_DIRECTORY) {
         client.create_dir(&directory(top, number)).await?;
     }
-    let clients = rates::connect_many(arguments.clients, arguments.sessions).await?;
+    let clients = rates::connect_many(&Config::discover()?, arguments.clients, arguments.sessions).await?;
     let content: Arc<[u8]> = (0..arguments.size.0).map(|at| (at % 251) as u8).collect();
     let in_top = top.clone();
     let filling = rates::drive("create", &clients, arguments.files, move |client, number| {

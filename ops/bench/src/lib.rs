@@ -14,6 +14,7 @@
 //! | [`random`] | range reads at random places |
 //! | [`s3`] | the S3 gateway beside the client library |
 //! | [`tls`] | the same work with and without TLS |
+//! | [`grants`] | the same work with a full key and with a confined one |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
 //! | [`heal`] | repair after the loss of a chunkserver, and what that costs clients |
 //! | [`reclaim`] | reclaim of a removed tree of small files, and what that costs clients |
@@ -32,6 +33,7 @@ mod data;
 mod failover;
 mod fill;
 mod goals;
+mod grants;
 mod heal;
 mod local;
 mod machine;
@@ -165,6 +167,13 @@ Examples:
   # Measure the cost of TLS on a temporary cluster
   gabion-bench --local 3x3 tls")]
     Tls(tls::Tls),
+    /// Compare small files and metadata operations with a full key and with a key that is confined to one directory. This
+    /// issues a key and grants it a directory, so it needs a local cluster
+    #[command(after_help = "\
+Examples:
+  # Measure the cost of grants on a temporary cluster
+  gabion-bench --local 3x3 grants")]
+    Grants(grants::Grants),
     /// Show the CPU and memory usage of each node in a local cluster
     Usage(UsageArguments),
 }
@@ -261,6 +270,7 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Heal(sizes) => heal::show(format, &heal::run(&connect().await?, sizes, script).await?),
         Benchmark::Reclaim(tree) => reclaim::show(format, &reclaim::run(&connect().await?, tree).await?),
         Benchmark::Tls(work) => report::throughput(format, &tls::run(&connect().await?, work).await?),
+        Benchmark::Grants(work) => grants::show(format, &grants::run(&connect().await?, work).await?),
         Benchmark::Usage(usage) => show_usage(format, &watch(usage).await?),
     };
     gabion_protocol::output::data(&text).map_err(|_| anyhow::anyhow!("cannot write the report"))

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::{Client, CreateOptions, FsPath};
+use gabion_client::{Client, Config, CreateOptions, FsPath};
 
 use crate::fill::directory;
 use crate::rates::{self, Rates};
@@ -46,7 +46,8 @@ pub(crate) async fn run(client: &Client, arguments: &Meta) -> Result<Vec<Rates>>
         };
         let top = FsPath::parse(&format!("/gabion-bench/meta-{}-{clients}", std::process::id()))?;
         client.create_dir_all(&top).await?;
-        let steps = steps(&top, rates::connect_many(*clients, arguments.sessions).await?, count).await;
+        let clients = rates::connect_many(&Config::discover()?, *clients, arguments.sessions).await?;
+        let steps = steps(&top, clients, count).await;
         client.delete_all(&top).await?;
         all.extend(steps?);
     }
@@ -80,7 +81,8 @@ pub(crate) fn fdatasync(dir: &Path) -> Result<Rates> {
     timed
 }
 
-async fn steps(top: &FsPath, clients: Vec<Client>, count: u64) -> Result<Vec<Rates>> {
+/// Creates, reads, lists, renames and deletes `count` files in the existing directory `top`.
+pub(crate) async fn steps(top: &FsPath, clients: Vec<Client>, count: u64) -> Result<Vec<Rates>> {
     // Each directory has one page of files, so that listing reads whole pages and no directory is unusually large.
     let directories = count.div_ceil(u64::from(PAGE));
     for number in 0..directories {

@@ -52,10 +52,10 @@ impl Rates {
 ///
 /// # Errors
 /// The error of the first session that cannot connect.
-pub(crate) async fn connect_many(clients: usize, sessions: usize) -> Result<Vec<Client>> {
+pub(crate) async fn connect_many(config: &Config, clients: usize, sessions: usize) -> Result<Vec<Client>> {
     let mut connected = Vec::with_capacity(clients);
     for _ in 0..sessions.clamp(1, clients.max(1)) {
-        connected.push(Client::connect(Config::discover()?).await?);
+        connected.push(Client::connect(config.clone()).await?);
     }
     Ok(connected.iter().cycle().take(clients).cloned().collect())
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, FsPath};
+use gabion_client::{Client, Config, FsPath};
 
 use crate::beside::{self, Load, LoadArguments, READ_BYTES_MAX};
 use crate::failover::put;
@@ -115,7 +115,7 @@ async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<R
 }
 
 async fn store(client: &Client, arguments: &Reclaim, tree: &FsPath) -> Result<()> {
-    let clients = rates::connect_many(arguments.clients, 4).await?;
+    let clients = rates::connect_many(&Config::discover()?, arguments.clients, 4).await?;
     let directory = |number: u64| tree.join(&format!("{:03}", number / PER_DIRECTORY));
     for number in (0..arguments.files).step_by(PER_DIRECTORY as usize) {
         client.create_dir_all(&directory(number)?).await?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, Error, ErrorCode, FsPath};
+use gabion_client::{Client, Config, Error, ErrorCode, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use hyper::Method;
@@ -107,7 +107,9 @@ async fn compare(top: &FsPath, directory: &FsPath, arguments: &S3) -> Result<Vec
         };
         buckets.push((url, Arc::new(Bucket::create(url, &name, key).await?)));
     }
-    let native = rates::connect_many(clients, SESSIONS).await?.into_iter();
+    let native = rates::connect_many(&Config::discover()?, clients, SESSIONS)
+        .await?
+        .into_iter();
     let native = native.map(|client| Target::Native(client, directory.clone()));
     let mut ways = vec![("native".to_owned(), native.collect())];
     for (through, bucket) in &buckets {

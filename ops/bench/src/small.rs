@@ -1,7 +1,7 @@
 //! Measures small files: written with all their replicas synced, and read back verified.
 
 use anyhow::{Result, ensure};
-use gabion_client::{Client, FsPath};
+use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
 
 use crate::fill::{PER_DIRECTORY, directory, file, put};
@@ -9,8 +9,10 @@ use crate::rates::{self, Rates};
 
 /// The default size of a file, bytes.
 pub(crate) const DEFAULT_BYTES: u64 = 4 << 10;
-const DEFAULT_CLIENTS: usize = 64;
-const DEFAULT_SESSIONS: usize = 4;
+/// The default number of clients.
+pub(crate) const DEFAULT_CLIENTS: usize = 64;
+/// The default number of sessions that the clients share.
+pub(crate) const DEFAULT_SESSIONS: usize = 4;
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -52,13 +54,14 @@ pub(crate) async fn run(client: &Client, arguments: &Small) -> Result<Vec<Rates>
         "--count and --clients must be at least 1"
     );
     let top = FsPath::parse(&format!("/gabion-bench/small-{}", std::process::id()))?;
-    let steps = steps(&top, arguments).await;
+    let steps = steps(&Config::discover()?, &top, arguments).await;
     client.delete_all(&top).await?;
     steps
 }
 
-async fn steps(top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
-    let clients = rates::connect_many(arguments.clients, arguments.sessions).await?;
+/// Writes the files below `top` and reads them back, with clients that use `config`.
+pub(crate) async fn steps(config: &Config, top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
+    let clients = rates::connect_many(config, arguments.clients, arguments.sessions).await?;
     for number in 0..arguments.count.div_ceil(PER_DIRECTORY) {
         clients[0].create_dir_all(&directory(top, number)).await?;
     }
