@@ -120,7 +120,8 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         return Err(error.help("check the `dir` and `key_file` settings").into());
     }
     // A backup may be older than a retirement, which must not be undone. A root key that is not configured is retired too.
-    let oldest_root = source.oldest_root.max(stored_oldest(&config.dir)?).max(keys.oldest());
+    let recorded_root = source.oldest_root.max(stored_oldest(&config.dir)?);
+    let oldest_root = recorded_root.max(keys.oldest());
     keys.check_not_retired(oldest_root)
         .map_err(|error| error.to_wire(error.to_string()))?;
     if !arguments.force {
@@ -147,6 +148,11 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         output::note(format_args!(
             "Keys from root key {oldest_root} will be accepted. If you have retired it, remove previous_key_file from the \
              configuration before you restore."
+        ));
+    } else if oldest_root > recorded_root {
+        output::note(format_args!(
+            "Only keys from root key {oldest_root} will be accepted. The restore permanently retires root key \
+             {recorded_root}; if keys from it are still in use, set previous_key_file before you restore."
         ));
     } else if oldest_root > FIRST_ROOT {
         output::note(format_args!("Only keys from root key {oldest_root} will be accepted."));

@@ -72,7 +72,10 @@ impl RootsError {
             }
             Self::Retired { .. } => "set key_file to the cluster's current root key",
             Self::Store(error) if error.is_damage() => {
-                return WireError::new(ErrorCode::Corrupt, message).help("copy that file from another master");
+                return WireError::new(ErrorCode::Corrupt, message).help(
+                    "copy that file from another master; if there is none, remove every retired root key from the \
+                     configuration, and then delete the file",
+                );
             }
             Self::Store(_) => return WireError::new(ErrorCode::DiskFailed, message),
         };

@@ -1,8 +1,10 @@
 //! Answers operators' requests about root keys, and checks the root keys of a master that is being added.
 
+use std::time::{Duration, Instant};
+
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::{LEVEL_ROOTS, Response, RootRequest, RootStatus};
+use gabion_protocol::messages::master::{LEVEL_ROOTS, MasterRoots, Response, RootRequest, RootStatus};
 use gabion_protocol::process::wall_ms;
 
 use super::plan::{self, Users};
@@ -10,6 +12,10 @@ use crate::raft::MasterNode;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
 use crate::state::Command;
+
+/// How long a survey of the masters is repeated, and the pause between two attempts.
+const SURVEY_RETRIES: Duration = Duration::from_secs(3);
+const SURVEY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Master {
     /// Answers an operator's request about root keys.
@@ -53,7 +59,20 @@ impl Master {
         self.record_key_uses().await?;
         let users = read_many(self.view().await?, |view| Ok(Users::read(view)?)).await?;
         self.refresh_roots().await?;
-        Ok(users.status(self.raft.survey_roots().await, wall_ms()))
+        Ok(users.status(self.survey_all_roots().await, wall_ms()))
+    }
+
+    /// Asks every master for its root keys, and asks again for a while if one does not answer. The steps of a rotation restart
+    /// the masters and close their connections, so a single failure means little.
+    async fn survey_all_roots(&self) -> Vec<MasterRoots> {
+        let began = Instant::now();
+        loop {
+            let masters = self.raft.survey_roots().await;
+            if masters.iter().all(|master| master.held.is_ok()) || began.elapsed() >= SURVEY_RETRIES {
+                return masters;
+            }
+            tokio::time::sleep(SURVEY_PAUSE).await;
+        }
     }
 
     /// Tells a master that is being added which root keys are retired, and refuses it if it lacks one that is in use. A master

@@ -95,6 +95,13 @@ pub(super) fn missing(held: &HeldRoots, needed: &BTreeSet<u32>) -> Option<u32> {
     needed.iter().copied().find(is_missing)
 }
 
+/// Returns whether a master with the root keys `other` should lead instead of one with `own`. A newer root key counts even before
+/// it is `needed`, because only a leader that holds it can record its first use.
+pub(super) fn is_better_leader(other: &HeldRoots, own: &HeldRoots, needed: &BTreeSet<u32>) -> bool {
+    let newest = |held: &HeldRoots| held.roots.iter().map(|root| root.number).max();
+    missing(other, needed).is_none() && (missing(own, needed).is_some() || newest(other) > newest(own))
+}
+
 /// Describes the masters that do not answer, lack one of the `needed` root keys, or hold another key under the same number.
 fn problems(masters: &[MasterRoots], oldest: u32, needed: &BTreeSet<u32>) -> Vec<String> {
     let (mut problems, mut first_holders) = (Vec::new(), BTreeMap::new());

@@ -1,4 +1,4 @@
-//! Spreads a retirement, and hands over leadership if this master lacks a root key that is in use.
+//! Spreads a retirement, and hands over leadership if this master lacks a root key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::messages::master::LEVEL_ROOTS;
 
-use super::plan::{Users, missing};
+use super::plan::{Users, is_better_leader};
 use crate::server::shared::{Master, read_many};
 use crate::state::{LEVEL_FIRST, roots};
 use crate::timer::every;
@@ -86,15 +86,14 @@ impl Master {
         }
         let users = read_many(self.raft.stale_view().await, |view| Ok(Users::read(view)?)).await?;
         let (needed, voters) = (users.needed_roots(), self.raft.metrics().voters);
-        peers.retain(|id, held| voters.contains_key(id) && missing(held, &needed).is_none());
-        let (Some(root), Some(successor)) = (missing(&own, &needed), peers.into_keys().next()) else {
+        peers.retain(|id, held| voters.contains_key(id) && is_better_leader(held, &own, &needed));
+        let Some(successor) = peers.into_keys().next() else {
             return Ok(());
         };
-        tracing::error!(
-            root,
+        tracing::warn!(
             successor,
-            "this master lacks a root key that is in use, so it is transferring leadership; give it the same key_file \
-             and previous_key_file as the other masters"
+            "this master lacks a root key that another master has, so it is transferring leadership; give it the same \
+             key_file and previous_key_file as that master"
         );
         if let Err(error) = self.raft.transfer_leader(successor).await {
             tracing::warn!(%error, "cannot transfer leadership");

@@ -59,12 +59,8 @@ fn follow(cluster: &mut Cluster, step: &[String], server: &str, directory: &str)
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
     let mut printed = String::new();
     for command in step {
-        if command.starts_with("systemctl restart ") {
-            cluster.stop(server);
-            cluster.start(server);
-            cluster.wait_ready();
-            continue;
-        }
+        let restart = command.split_once("systemctl restart ");
+        let command = restart.map_or(command.as_str(), |(before, _)| before.trim_end_matches(" && "));
         let command = command
             .replace("node1.example.net", server)
             .replace("--id c1", &format!("--id {server}"))
@@ -74,8 +70,13 @@ fn follow(cluster: &mut Cluster, step: &[String], server: &str, directory: &str)
         let shell = operator.tool(Path::new("/bin/bash")).args(["-euc", &command]);
         let shell = shell.env("PATH", &path).env("HOME", cluster.scratch(""));
         let outcome = shell.directory(&cluster.scratch(directory)).run().ok();
-        assert!(!outcome.stderr.contains("root key 1, and has no record"), "{outcome}");
+        assert!(!outcome.stderr.contains("has no record of its retirement"), "{outcome}");
         printed = outcome.text();
+        if restart.is_some() {
+            cluster.stop(server);
+            cluster.start(server);
+            cluster.wait_ready();
+        }
     }
     printed
 }
@@ -98,7 +99,9 @@ fn the_root_key_is_replaced_twice_and_names_keep_their_rights() {
         let mut printed = Vec::new();
         for (number, step) in (1..).zip(&steps) {
             let servers = match number {
-                2 | 8 => &masters[..],
+                // An operator may have to repeat this step.
+                2 => &[&masters[..], &masters[..1]].concat()[..],
+                8 => &masters[..],
                 4 | 5 => &chunkservers[..],
                 _ => &masters[..1],
             };

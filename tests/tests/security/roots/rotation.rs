@@ -141,6 +141,17 @@ fn a_master_that_missed_the_rotation_follows_but_does_not_lead() {
 }
 
 #[test]
+fn a_leader_without_the_new_root_key_hands_over_before_its_first_use() {
+    let mut cluster = start(Cluster::plan());
+    create_next_root(&cluster);
+    cluster.make_leader("m3");
+    give_roots(&mut cluster, "m1", &[NEW, OLD]);
+    give_new_key(&mut cluster, "c1");
+    assert_eq!(cluster.wait_leader(), "m1");
+    assert_eq!(status(&cluster)["old_servers"], serde_json::json!(["c2", "c3"]));
+}
+
+#[test]
 fn a_master_that_is_added_midway_needs_both_root_keys() {
     let mut cluster = start(Cluster::plan().masters(1));
     prepare_retirement(&mut cluster);
