@@ -57,6 +57,26 @@ fn a_confined_key_can_mount_the_root_and_its_own_directory() {
     own.run("[[ $(stat -f -c %b .) == 1024 ]]; echo text > f; [[ $(cat f) == text ]]");
 }
 
+/// `rsync --delete` and backup programs would take an empty listing for the removal of every file.
+#[test]
+fn a_directory_that_is_out_of_reach_does_not_look_empty() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "touch /teams/a/file");
+    let mounts = ["/teams/a", "/"].map(|path| mount(&cluster, &ann, &["--cache", "1h", path]));
+    let [mut own, mut root] = mounts.each_ref().map(Mount::program);
+    assert!(own.run("listdir('.')").contains("file"));
+    assert!(root.run("listdir('.')").contains("shared"));
+    operate(&cluster, "admin key withdraw ann /teams/a --apply");
+    own.fails("listdir('.')", "ESTALE");
+    operate(&cluster, "admin key withdraw ann /shared --apply");
+    root.fails("listdir('.')", "EACCES");
+    ann.may_not(&cluster, "list /");
+}
+
 #[test]
 fn an_open_file_fails_once_it_leaves_the_grant_or_the_key_is_revoked() {
     if !is_possible(&[]) {

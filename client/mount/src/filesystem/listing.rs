@@ -9,7 +9,7 @@ use gabion_protocol::limits::LIST_PAGE_MAX;
 use super::names::Found;
 use super::tables::{Filesystem, Listing};
 use crate::attributes::{Stat, stat_filter};
-use crate::errors::{Result, by_name};
+use crate::errors::{Result, by_inode};
 use crate::nodes::{Node, Place};
 
 /// The position of the first entry after `.` and `..`.
@@ -85,10 +85,11 @@ impl Filesystem {
             let cursor = listing.cursors.range(..=position).next_back();
             let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
             let (at, asked) = (self.context.at(place), Instant::now());
+            // The C library takes `ENOENT` for the end of the listing, so a directory that is out of reach would look empty.
             let page = at
                 .list(&place.path, after, LIST_PAGE_MAX as u32, stat_filter())
                 .await
-                .map_err(by_name)?;
+                .map_err(by_inode)?;
             if let Some(last) = page.entries.last() {
                 listing
                     .cursors

@@ -234,6 +234,10 @@ fn list_ancestor(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Children, ReadError> {
+    // A program that mirrors an empty root would delete its copy.
+    if let Some(rights) = rows.rights().filter(|rights| rights.grants.is_empty()) {
+        return Err(Need::READ.denial(rights, path).into());
+    }
     let path = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?.0.path;
     let names = rows
         .rights()
