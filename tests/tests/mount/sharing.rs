@@ -48,7 +48,8 @@ fn writers_of_one_file_keep_each_others_bytes() {
     one.run("f = open('f', O_CREAT | O_RDWR); write(f, b'....'); fsync(f); pwrite(f, b'a', 0)");
     other.fails("open('f', O_CREAT | O_EXCL)", "EEXIST");
     other.run("f = open('f', O_RDWR); pwrite(f, b'bbb', 2); close(f)");
-    one.run("fsync(f); assert pread(f, 9, 0) == b'a.bbb'");
+    // The first byte may have been flushed long ago, and then only a new `open` must show the others.
+    one.run("fsync(f); assert pread(open('f', O_RDONLY), 9, 0) == b'a.bbb'");
 
     other.run("unlink('f')");
     one.fails("write(f, b'lost'); close(f)", "ESTALE");
