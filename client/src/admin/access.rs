@@ -61,7 +61,7 @@ impl Operator {
 
     /// Sends a request that needs [`LEVEL_ACCESS`]. A master of an older release causes the same error code as a cluster whose
     /// upgrade is not finished.
-    async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
+    pub(super) async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
         match self.inner.masters.admin(request).await {
             Err(error) if error.code == ErrorCode::Protocol => {
                 let message = format!("this operation requires feature level {LEVEL_ACCESS}");

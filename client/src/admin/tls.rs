@@ -13,7 +13,7 @@ impl Operator {
     /// `ErrorCode::Protocol` if a master runs an older release; `ErrorCode::WrongRole` without the key of an operator, and
     /// any error of reaching the masters ([`Error`]).
     pub async fn tls_status(&self) -> Result<TlsStatus, Error> {
-        let answer = self.inner.masters.admin(Admin::TlsStatus).await;
+        let answer = self.ask_about_access(Admin::TlsStatus).await;
         unpack!(answer, Response::Tls(status) => status).context(|| "cannot read the TLS mode")
     }
 
@@ -24,7 +24,7 @@ impl Operator {
     /// `ErrorCode::Conflict` if chunkservers cannot use TLS, or if keys have recently connected without it and `force` is
     /// false; `ErrorCode::WrongVersion` below feature level 3; otherwise as [`Self::tls_status`].
     pub async fn set_tls_mode(&self, mode: TlsMode, force: bool, apply: bool) -> Result<TlsStatus, Error> {
-        let answer = self.inner.masters.admin(Admin::SetTls { mode, force, apply }).await;
+        let answer = self.ask_about_access(Admin::SetTls { mode, force, apply }).await;
         unpack!(answer, Response::Tls(status) => status).context(|| "cannot change the TLS mode")
     }
 }

@@ -184,7 +184,8 @@ checks! {
         "Some keys are confined to directories, but keys without a grant can still access everything, or TLS is \
          not required.",
         "Anyone who has such a key, or who can intercept a connection without TLS, can bypass the grants.",
-        "Grant every key its directories. Then run `gabion admin key default none` and `gabion admin tls require`.";
+        "Grant every key its directories. Then run `gabion admin key default none` or `gabion admin tls require`, \
+         whichever is still missing.";
     SCRUB_LATE: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver has not completed a scrub pass within `health.scrub_age`.",
         "Damaged replicas on its disks may go unnoticed.",

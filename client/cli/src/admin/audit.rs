@@ -91,6 +91,16 @@ async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
     let (mut output, format) = (Output::stdout(), arguments.printing.output);
     let (began, mut after) = (Instant::now(), 0);
     let (mut listing, mut incomplete) = (Listing::default(), BTreeSet::new());
+    // With --follow, the command must outlast an outage, and the key may be used later.
+    if let Some(name) = arguments.key.as_ref().filter(|_| !arguments.follow) {
+        let known = context.operator.keys().await?.keys;
+        if known.iter().all(|key| key.identity.id != *name) {
+            let name = text::printable(name);
+            note(format!(
+                "warning: no key named {name} has been used; check the spelling"
+            ));
+        }
+    }
     loop {
         // The age grows with the time that has passed, so that an outage does not make records too old to be shown.
         let age = arguments.since.map(|since| since.0.saturating_add(began.elapsed()));

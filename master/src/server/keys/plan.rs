@@ -51,12 +51,7 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
     let mut plan = KeyPlan::default();
     for KeyEffect { holder, old, new } in &effects {
         let name = &holder.id;
-        if !known.iter().any(|key| key.identity == *holder && !key.uses.is_empty()) {
-            plan.warnings.push(format!(
-                "no {} key named {name} has been used yet; check the spelling",
-                holder.role
-            ));
-        }
+        plan.warnings.extend(unused(holder, &known));
         if old.is_revoked {
             plan.warnings.push(format!(
                 "the key for {holder} is already revoked, and cannot be used again"
@@ -98,6 +93,19 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
         _ => {}
     }
     Ok(plan)
+}
+
+/// Returns a warning if the key of `holder` has never been used, because the operator may have meant another one.
+fn unused(holder: &Identity, known: &[KeyInfo]) -> Option<String> {
+    let is_namesake = |key: &&KeyInfo| key.identity.id == holder.id && !key.uses.is_empty();
+    let roles: Vec<_> = known.iter().filter(is_namesake).map(|key| key.identity.role).collect();
+    let (role, name) = (holder.role, &holder.id);
+    let advice = match roles.first() {
+        Some(_) if roles.contains(&role) => return None,
+        Some(other) => format!("this change does not affect the {other} key of that name"),
+        None => "check the spelling".to_owned(),
+    };
+    Some(format!("no {role} key named {name} has been used yet; {advice}"))
 }
 
 /// Returns a warning if a key can still use `path` after its grant there is withdrawn.

@@ -105,15 +105,17 @@ impl Master {
         })
     }
 
-    /// Returns the keys that have recently connected without TLS. Those of chunkservers are left out, because the feature
-    /// level already guarantees that they can use it.
+    /// Returns the keys that have recently connected without TLS, except revoked ones. Those of chunkservers are left out too,
+    /// because the feature level already guarantees that they can use it.
     async fn plain_keys(&self) -> Result<Vec<PlainKey>, WireError> {
         self.record_key_uses().await?;
         let (all, now_ms) = (
             read_many(self.view().await?, |view| Ok(keys::all(view)?)).await?,
             wall_ms(),
         );
-        let plain = all.into_iter().filter(|key| key.identity.role != Role::Chunkserver);
+        let plain = all
+            .into_iter()
+            .filter(|key| key.identity.role != Role::Chunkserver && !key.is_revoked);
         let mut plain: Vec<_> = plain.filter_map(|key| plain_use(key, now_ms)).collect();
         plain.sort_by_key(|key| (key.level, key.ago_ms));
         plain.truncate(BATCH_ROWS_MAX);
