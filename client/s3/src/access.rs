@@ -14,7 +14,7 @@ use crate::errors::from_cluster;
 use crate::headers::{body_length, parameters};
 use crate::keys::{AccessKey, KeyCache};
 use crate::memory::REQUEST_BYTES;
-use crate::rights::operations::{self, Call, Handler};
+use crate::rights::operations::{self, Handler};
 use crate::verified::{Admission, Verified};
 use crate::xml_input;
 
@@ -118,26 +118,13 @@ impl S3Access for Gatekeeper {
             return Err(s3_error!(NotImplemented, "{operation} is not supported by Gabion."));
         };
         check_parameters(operation, context.uri())?;
-        let key = path.get_object_key();
-        let authorize = || async {
-            let Some((bucket, action)) = path.get_bucket_name().zip(action) else {
-                return match request.requester.key {
-                    Some(_) => Ok(None),
-                    None => Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request.")),
-                };
-            };
-            let rights = request.rights_in(bucket).await?;
-            request.state.settings.get_or_init(|| Arc::clone(&rights.settings));
-            let call = Call {
-                operation,
-                action,
-                key,
-                uri: &request.uri,
-                headers: &request.headers,
-            };
-            operations::authorize(&rights, call).map(|()| Some(rights))
+        let admission = Admission {
+            handler,
+            operation: operation.to_owned(),
+            subject: path.get_bucket_name().map(str::to_owned).zip(action),
+            key: path.get_object_key().map(str::to_owned),
         };
-        let mut rights = authorize().await?;
+        request.authorize(&admission).await?;
         let weight = match handler {
             Handler::ServiceWithDocument => document_weight(&request.headers)?,
             Handler::Service | Handler::Configuration(_) => 1,
@@ -146,11 +133,10 @@ impl S3Access for Gatekeeper {
         let permits = self.turn(&request, weight).await?;
         // The settings may have changed while the request was waiting.
         if began.elapsed() > RECHECK_TIME {
-            rights = authorize().await?;
+            request.authorize(&admission).await?;
         }
         request.state.permits.get_or_init(|| permits);
-        let key = key.unwrap_or_default().to_owned();
-        request.admission.get_or_init(|| Admission { handler, rights, key });
+        request.admission.get_or_init(|| admission);
         match handler {
             Handler::Service => Ok(()),
             // This stops s3s. The dispatcher discards the error, and continues with the handler.

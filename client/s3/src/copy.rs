@@ -16,6 +16,8 @@ use crate::errors::{from_cluster, precondition_failed};
 use crate::headers::header;
 use crate::part_sizes::PART_SIZES;
 use crate::payload::Payload;
+use crate::policy::{Action, Target};
+use crate::rights::Rights;
 use crate::store::{self, Object, Store};
 use crate::verified::Verified;
 use crate::write;
@@ -25,17 +27,19 @@ pub(crate) struct Source {
     pub(crate) object: Object,
     pub(crate) reader: Option<FileReader>,
     pub(crate) found: Metadata,
+    /// The rights of the requester in the bucket of the source.
+    rights: Rights,
 }
 
 impl Source {
     /// Opens `source`. Fails if it is missing, the signer of `request` may not read it, or a condition on it is false.
     pub(crate) async fn open(store: &Store, source: &CopySource, request: &Verified) -> S3Result<Self> {
-        let (bucket, key) = match source {
+        let (bucket, key, names_version) = match source {
             CopySource::Bucket {
                 bucket,
                 key,
                 version_id,
-            } if matches!(version_id.as_deref(), None | Some("null")) => (bucket, key),
+            } if matches!(version_id.as_deref(), None | Some("null")) => (bucket, key, version_id.is_some()),
             _ => {
                 return Err(s3_error!(
                     NotImplemented,
@@ -48,10 +52,18 @@ impl Source {
             object.open().await.map(|(reader, found)| (object, reader, found))
         };
         let rights = request.rights_in(bucket).await?;
+        if names_version {
+            rights.check(Action::GetObjectVersion, Target::Object(key))?;
+        }
         let (object, reader, found) = rights.read(key, open, |(.., found)| found).await?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
         match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
-            Decision::Proceed => Ok(Self { object, reader, found }),
+            Decision::Proceed => Ok(Self {
+                object,
+                reader,
+                found,
+                rights,
+            }),
             Decision::NotModified | Decision::Failed => Err(precondition_failed()),
         }
     }
@@ -89,6 +101,7 @@ async fn copy_to(
 ) -> S3Result<(Metadata, Digests)> {
     let headers = &request.headers;
     let source = Source::open(store, source, request).await?;
+    check_copied_tags(&source, target, request)?;
     let destination = Destination::prepare(target, headers).await?;
     let changes = new_attributes(&source.found, headers)?;
     let digests = attributes::digests(&source.found);
@@ -130,6 +143,17 @@ async fn copy_to(
         attributes::digests(&copied)
     };
     Ok((copied, digests))
+}
+
+/// Fails with `AccessDenied` if the copy would get tags from `source` that the requester may not read there, or may not set
+/// on `target`. As in S3, a source without tags needs neither right.
+fn check_copied_tags(source: &Source, target: &Object, request: &Verified) -> S3Result {
+    if is_replaced(&request.headers, "x-amz-tagging-directive")? || attributes::tags(&source.found).is_empty() {
+        return Ok(());
+    }
+    let (from, to) = (Target::Object(&source.object.key), Target::Object(&target.key));
+    source.rights.check(Action::GetObjectTagging, from)?;
+    request.rights().check(Action::PutObjectTagging, to)
 }
 
 /// Copies the object `found` to itself, which only replaces its attributes with `changes`.

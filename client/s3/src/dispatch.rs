@@ -184,6 +184,7 @@ impl Dispatcher {
             trailers: sender.trailers,
             state,
             settings: Arc::clone(&self.settings),
+            rights: Mutex::default(),
             admission: OnceLock::new(),
             document: OnceLock::new(),
             body: Mutex::new(sender.body),
@@ -202,8 +203,8 @@ impl Dispatcher {
                 self.pass(routable(&request, document.clone())?).await
             }
             Handler::Configuration(task) => {
-                let keys = &self.gatekeeper.keys;
-                Box::pin(configuration::run(&self.store, keys, task, &admission.key, &request)).await
+                let (keys, key) = (&self.gatekeeper.keys, admission.key.as_deref().unwrap_or_default());
+                Box::pin(configuration::run(&self.store, keys, task, key, &request)).await
             }
         }
     }

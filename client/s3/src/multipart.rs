@@ -1,6 +1,7 @@
 //! The operations of a multipart upload. Completing one joins its parts by reference, so no byte is moved.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::FileVersion;
@@ -65,7 +66,7 @@ fn echo(key: &str) -> String {
 pub(crate) async fn upload_part(
     store: &Store,
     input: UploadPartInput,
-    request: &Verified,
+    request: &Arc<Verified>,
 ) -> S3Result<UploadPartOutput> {
     let object = uploads::object(store, &input.bucket, &input.key).await?;
     let upload = Upload::open(&object, &input.upload_id).await?;
@@ -163,7 +164,6 @@ pub(crate) async fn complete(
     request: &Verified,
     part_bytes_min: u64,
 ) -> S3Result<CompleteMultipartUploadOutput> {
-    request.confirm_writing().await?;
     let Verified { headers, uri, .. } = request;
     let object = uploads::object(store, &input.bucket, &input.key).await?;
     let listed = input

@@ -1,6 +1,7 @@
 //! The bytes of a new object, a part or a document, on their way from a request or from another object.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream};
@@ -47,8 +48,11 @@ impl Payload {
         }
     }
 
-    fn of_body(request: &Verified, verifier: Verifier) -> S3Result<Self> {
-        let bytes = request.take_body().map_err(|error| from_body(&error)).boxed();
+    /// Returns the body of `request`. Its bytes end with an error if the request is not allowed any more by then.
+    fn of_body(request: &Arc<Verified>, verifier: Verifier) -> S3Result<Self> {
+        let confirmation = stream::once(Arc::clone(request).confirm()).map_ok(|()| Bytes::new());
+        let bytes = request.take_body().map_err(|error| from_body(&error));
+        let bytes = bytes.chain(confirmation).boxed();
         Ok(Self {
             trailers: request.trailers.clone(),
             ..Self::new(body_length(&request.headers)?, bytes, verifier)
@@ -56,9 +60,8 @@ impl Payload {
     }
 
     /// Returns the object or part in `request`, for which the checksum `required` will be computed. Fails if the request
-    /// announces no body or one that is too long, and as [`Verifier::new`]. The bytes end with an error if the requester
-    /// has lost the right to write them.
-    pub(crate) fn of_request(request: &Verified, required: Option<Algorithm>) -> S3Result<Self> {
+    /// announces no body or one that is too long, and as [`Verifier::new`].
+    pub(crate) fn of_request(request: &Arc<Verified>, required: Option<Algorithm>) -> S3Result<Self> {
         let mut payload = Self::of_body(request, Verifier::new(&request.headers, required)?)?;
         if payload.length.is_none() && !request.headers.contains_key(TRANSFER_ENCODING) {
             return Err(s3_error!(
@@ -67,14 +70,12 @@ impl Payload {
             ));
         }
         payload.limit(BYTES_MAX, too_large)?;
-        let confirmation = stream::once(request.confirm_writing()).map_ok(|()| Bytes::new());
-        payload.bytes = payload.bytes.chain(confirmation).boxed();
         Ok(payload)
     }
 
     /// Returns the document in `request`. Fails with `too_long` if it has more than `bytes_max` bytes, and as
     /// [`Verifier::new`].
-    pub(crate) fn of_document(request: &Verified, bytes_max: u64, too_long: fn(u64) -> S3Error) -> S3Result<Self> {
+    pub(crate) fn of_document(request: &Arc<Verified>, bytes_max: u64, too_long: fn(u64) -> S3Error) -> S3Result<Self> {
         let mut headers = request.headers.clone();
         // The checksum header of CompleteMultipartUpload describes the object, not the document.
         if parameter(&request.uri, "uploadId").is_some()

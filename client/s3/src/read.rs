@@ -17,6 +17,7 @@ use crate::errors::{self, from_cluster};
 use crate::headers::{header, parameters};
 use crate::lifecycle::{Candidate, Lifecycle};
 use crate::part_sizes;
+use crate::policy::{Action, Target};
 use crate::store::Store;
 use crate::verified::Verified;
 
@@ -115,10 +116,13 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
         headers.insert("x-amz-checksum-type", value(checksum.kind().as_str())?);
         headers.insert(name.map_err(S3Error::internal_error)?, value(checksum.value)?);
     }
-    if let tags @ 1.. = attributes::tags(object).len() {
+    let rights = request.rights();
+    if let tags @ 1.. = attributes::tags(object).len()
+        && rights.check(Action::GetObjectTagging, Target::Object(key)).is_ok()
+    {
         headers.insert("x-amz-tagging-count", tags.into());
     }
-    headers.extend(expiration(&request.rights().settings.lifecycle, key, object).map(|text| (EXPIRATION, text)));
+    headers.extend(expiration(&rights.settings.lifecycle, key, object).map(|text| (EXPIRATION, text)));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, (selected.end - selected.start).into());
     Ok((headers, selected))

@@ -68,7 +68,7 @@ impl S3 for Operations {
             ));
         }
         let document = request.document.get().cloned().unwrap_or_default();
-        let settings = configuration::initial_settings(request.rights(), &request.headers, &document)?;
+        let settings = configuration::initial_settings(&request.rights(), &request.headers, &document)?;
         buckets::create(&self.store.bucket(&input.bucket)?, settings).await?;
         let location = Some(format!("/{}", input.bucket));
         Ok(S3Response::new(CreateBucketOutput { location }))
@@ -164,8 +164,7 @@ impl S3 for Operations {
 
     async fn delete_objects(&self, request: S3Request<DeleteObjectsInput>) -> Answer<DeleteObjectsOutput> {
         let (input, request) = split(request);
-        // The policy may have changed while the list of keys was arriving.
-        let rights = request.rights_in(&input.bucket).await?;
+        let rights = request.rights();
         let deleting = delete::delete_many(&self.store, input, &rights, self.removal);
         on_behalf_of(audited_user(&request), deleting)
             .await

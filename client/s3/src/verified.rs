@@ -6,11 +6,11 @@ use bytes::Bytes;
 use hyper::http::Extensions;
 use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
-use s3s::{Body, S3Result, TrailingHeaders};
+use s3s::{Body, S3Result, TrailingHeaders, s3_error};
 
-use crate::policy::{Action, Target};
+use crate::policy::Action;
 use crate::request::RequestState;
-use crate::rights::operations::Handler;
+use crate::rights::operations::{self, Call, Handler};
 use crate::rights::{Requester, Rights};
 use crate::settings::SettingsCache;
 
@@ -24,6 +24,8 @@ pub(crate) struct Verified {
     pub(crate) trailers: Option<TrailingHeaders>,
     pub(crate) state: Arc<RequestState>,
     pub(crate) settings: Arc<SettingsCache>,
+    /// The rights in its bucket with which it was last authorised. ListBuckets has none.
+    pub(crate) rights: Mutex<Option<Arc<Rights>>>,
     /// Set by the gatekeeper when it admits the request.
     pub(crate) admission: OnceLock<Admission>,
     /// The XML document in the body, once it has been read and simplified.
@@ -34,10 +36,11 @@ pub(crate) struct Verified {
 /// What the gatekeeper has found out about a request that it admits.
 pub(crate) struct Admission {
     pub(crate) handler: Handler,
-    /// `None` only for ListBuckets.
-    pub(crate) rights: Option<Rights>,
-    /// The key of the object; empty if the request is for a bucket.
-    pub(crate) key: String,
+    pub(crate) operation: String,
+    /// The bucket, and the main action in it. `None` only for ListBuckets.
+    pub(crate) subject: Option<(String, Action)>,
+    /// The key of the object; `None` if the request is for a bucket.
+    pub(crate) key: Option<String>,
 }
 
 impl Verified {
@@ -51,43 +54,52 @@ impl Verified {
         std::mem::take(&mut self.body.lock())
     }
 
-    /// Returns the rights of the requester in the bucket of the request.
-    pub(crate) fn rights(&self) -> &Rights {
-        let rights = self.admission.get().and_then(|admission| admission.rights.as_ref());
+    /// Returns the rights with which the request was last authorised.
+    pub(crate) fn rights(&self) -> Arc<Rights> {
+        let rights = self.rights.lock().clone();
         rights.expect("only operations on a bucket ask, and they run only after their admission")
     }
 
-    /// Returns the rights of the requester in `bucket`. Fails if its settings cannot be read.
+    /// Returns the current rights of the requester in `bucket`. Fails if its settings cannot be read.
     pub(crate) async fn rights_in(&self, bucket: &str) -> S3Result<Rights> {
-        current_rights(&self.settings, Arc::clone(&self.requester), bucket.to_owned()).await
+        let settings = match self.requester.is_member(bucket) {
+            true => self.settings.find(bucket).await?,
+            // A grant of a deleted bucket must not open a new one of the same name, not even for a moment.
+            false => Box::pin(self.settings.find_confirmed(bucket)).await?,
+        };
+        Ok(Rights {
+            requester: Arc::clone(&self.requester),
+            bucket: bucket.to_owned(),
+            settings,
+        })
     }
 
-    /// Returns a future that fails unless the object of the request may still be written. A body can take hours to
-    /// arrive, and by then the policy may have changed, or the bucket may be another one of the same name.
-    pub(crate) fn confirm_writing(&self) -> impl Future<Output = S3Result> + use<> {
-        let (cache, requester) = (Arc::clone(&self.settings), Arc::clone(&self.requester));
-        let bucket = self.rights().bucket.clone();
-        let key = self
-            .admission
-            .get()
-            .map(|admission| admission.key.clone())
-            .unwrap_or_default();
-        async move {
-            let rights = current_rights(&cache, requester, bucket).await?;
-            rights.check(Action::PutObject, Target::Object(&key))
-        }
+    /// Fails with `AccessDenied` unless the current settings of the bucket allow everything in the head of the request.
+    pub(crate) async fn authorize(&self, admission: &Admission) -> S3Result {
+        let Some((bucket, action)) = &admission.subject else {
+            return match self.requester.key {
+                Some(_) => Ok(()),
+                None => Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request.")),
+            };
+        };
+        let rights = Arc::new(self.rights_in(bucket).await?);
+        self.state.settings.get_or_init(|| Arc::clone(&rights.settings));
+        let call = Call {
+            operation: &admission.operation,
+            action: *action,
+            key: admission.key.as_deref(),
+            uri: &self.uri,
+            headers: &self.headers,
+        };
+        operations::authorize(&rights, call)?;
+        *self.rights.lock() = Some(rights);
+        Ok(())
     }
-}
 
-async fn current_rights(cache: &SettingsCache, requester: Arc<Requester>, bucket: String) -> S3Result<Rights> {
-    let settings = match requester.is_member(&bucket) {
-        true => cache.find(&bucket).await?,
-        // A grant of a deleted bucket must not open a new one of the same name, not even for a moment.
-        false => Box::pin(cache.find_confirmed(&bucket)).await?,
-    };
-    Ok(Rights {
-        requester,
-        bucket,
-        settings,
-    })
+    /// Authorises an admitted request again. A body can take hours to arrive, and by then the policy may have changed, or
+    /// the bucket may be another one of the same name.
+    pub(crate) async fn confirm(self: Arc<Self>) -> S3Result {
+        let admission = self.admission.get().expect("a body is read only after the admission");
+        self.authorize(admission).await
+    }
 }

@@ -1,5 +1,7 @@
 //! PutObject, tags, and the repetition of conditional writes.
 
+use std::sync::Arc;
+
 use gabion_client::{Metadata, Precondition};
 use hyper::HeaderMap;
 use s3s::dto::{ETag, PutObjectInput, PutObjectOutput, Tag};
@@ -15,7 +17,7 @@ use crate::payload::Payload;
 use crate::store::{self, Object, Store};
 use crate::verified::Verified;
 
-pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Verified) -> S3Result<PutObjectOutput> {
+pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Arc<Verified>) -> S3Result<PutObjectOutput> {
     let (payload, headers) = (Payload::of_request(request, None)?, &request.headers);
     let object = store.object(&input.bucket, &input.key)?;
     let mut changes = attributes::for_metadata(headers)?;

@@ -120,8 +120,76 @@ fn a_slow_body_does_not_keep_a_grant_alive() {
     write.write(list);
     write.response().fails(403, "AccessDenied");
     delete.write(list);
-    assert_eq!(delete.response().ok().one("Code"), "AccessDenied");
+    delete.response().fails(403, "AccessDenied");
     assert_eq!(get(&s3, "/data/k").text(), "private");
+}
+
+#[test]
+fn every_right_of_a_request_is_checked_again_after_its_body() {
+    let (_cluster, s3) = start(&["--allow-anonymous"]);
+    put(&s3, "/data/k", "kept");
+    let ann = &s3.add_key(&["ann", "--policy-only"]);
+    let everything = ["", "/*"].map(|what| statement("Allow", "ann", &["*"], what));
+    put_policy(&s3, &everything).ok();
+    let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+    let public = "<AccessControlPolicy><AccessControlList><Grant><Grantee>\
+                  <URI>http://acs.amazonaws.com/groups/global/AllUsers</URI></Grantee>\
+                  <Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>";
+    let own_policy = &json!({ "Statement": everything }).to_string();
+    let write = |target| s3.request("PUT", target).key(ann);
+    let running = [
+        (write("/data/k?tagging"), tags),
+        (write("/data/k?acl"), public),
+        (write("/data?tagging"), tags),
+        (write("/data?policy"), own_policy),
+        (write("/data/k").header("x-amz-tagging", "a=b"), "new"),
+        (write("/data/k").header("x-amz-acl", "public-read"), "new"),
+    ];
+    let running = running.map(|(request, body)| (admitted(request.body(body)), body));
+    put_policy(&s3, &[statement("Allow", "ann", &["PutObject"], "/*")]).ok();
+    for (mut exchange, body) in running {
+        exchange.write(body);
+        exchange.response().fails(403, "AccessDenied");
+    }
+    let found = get(&s3, "/data/k");
+    assert_eq!((&*found.text(), found.header("x-amz-tagging-count")), ("kept", ""));
+}
+
+#[test]
+fn tags_are_counted_and_copied_only_with_the_rights_for_tags() {
+    let (_cluster, s3) = start(&[]);
+    for key in ["shown", "hidden"] {
+        let write = s3.request("PUT", &format!("/data/{key}"));
+        write.header("x-amz-tagging", "a=b").ok();
+    }
+    put(&s3, "/data/plain", "");
+    let ann = &s3.add_key(&["ann", "--policy-only"]);
+    let grants = [
+        statement("Allow", "ann", &["GetObject", "PutObject"], "/*"),
+        statement("Allow", "ann", &["GetObjectTagging"], "/shown"),
+        statement("Allow", "ann", &["PutObjectTagging"], "/tagged"),
+    ];
+    put_policy(&s3, &grants).ok();
+    for method in ["GET", "HEAD"] {
+        for (path, count) in [("/data/shown", "1"), ("/data/hidden", "")] {
+            let found = s3.request(method, path).key(ann).ok();
+            assert_eq!(found.header("x-amz-tagging-count"), count, "{method} {path}");
+        }
+    }
+    for (from, to, missing) in [
+        ("data/hidden", "/data/tagged", "s3:GetObjectTagging"),
+        ("data/shown", "/data/bare", "s3:PutObjectTagging"),
+        ("data/plain?versionId=null", "/data/bare", "s3:GetObjectVersion"),
+    ] {
+        let denial = copy(&s3, from, to).key(ann).fails(403, "AccessDenied");
+        assert!(denial.one("Message").contains(missing), "{}", denial.text());
+    }
+    copy(&s3, "data/shown", "/data/tagged").key(ann).ok();
+    copy(&s3, "data/plain", "/data/bare").key(ann).ok();
+    let without_tags = copy(&s3, "data/hidden", "/data/bare").header("x-amz-tagging-directive", "REPLACE");
+    without_tags.key(ann).ok();
+    let keys = ["tagged", "bare"].map(|key| get(&s3, &format!("/data/{key}?tagging")).all("Key").concat());
+    assert_eq!(keys, ["a", ""]);
 }
 
 #[test]

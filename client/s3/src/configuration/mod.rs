@@ -6,6 +6,8 @@
 mod answers;
 mod creation;
 
+use std::sync::Arc;
+
 use gabion_client::{AttributeChange, Precondition};
 use hyper::StatusCode;
 use s3s::{HttpResponse, S3Result, s3_error};
@@ -32,7 +34,7 @@ pub(crate) async fn run(
     keys: &KeyCache,
     task: Task,
     key: &str,
-    request: &Verified,
+    request: &Arc<Verified>,
 ) -> S3Result<HttpResponse> {
     let bucket = store.bucket(&request.rights().bucket)?;
     let stored = Stored::read(&bucket).await?;
@@ -119,7 +121,7 @@ async fn check_effect(kind: Kind, new: &Settings, keys: &KeyCache, request: &Ver
 }
 
 /// Returns the ACL in the header or in the body of `request`. Fails if the bucket does not take it.
-async fn requested_acl(request: &Verified) -> S3Result<Acl> {
+async fn requested_acl(request: &Arc<Verified>) -> S3Result<Acl> {
     let body = Payload::of_document(request, ACL_BYTES_MAX, Kind::too_long)?;
     let (body, ..) = body.into_bytes().await?;
     let acl = match (request.headers.contains_key("x-amz-acl"), body.is_empty()) {
@@ -135,7 +137,7 @@ async fn requested_acl(request: &Verified) -> S3Result<Acl> {
     request.rights().check_acl(acl).map(|()| acl)
 }
 
-async fn put_object_acl(store: &Store, key: &str, request: &Verified) -> S3Result {
+async fn put_object_acl(store: &Store, key: &str, request: &Arc<Verified>) -> S3Result {
     let removal = || AttributeChange::Remove {
         name: acl::ATTRIBUTE.to_owned(),
     };
