@@ -5,7 +5,7 @@ use gabion_client::{AttributeChange, Error, ErrorCode, FileReader, Metadata, Pre
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
-use s3s::{S3ErrorCode, S3Result, s3_error};
+use s3s::{S3ErrorCode, S3Response, S3Result, s3_error};
 
 use crate::acl::Acl;
 use crate::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
@@ -69,17 +69,17 @@ impl Source {
     }
 }
 
-pub(crate) async fn copy(store: &Store, input: CopyObjectInput, request: &Verified) -> S3Result<CopyObjectOutput> {
+pub(crate) async fn copy(
+    store: &Store,
+    input: CopyObjectInput,
+    request: &Verified,
+) -> S3Result<S3Response<CopyObjectOutput>> {
     let target = store.object(&input.bucket, &input.key)?;
     let (made, digests) = match Box::pin(copy_to(store, &input.copy_source, &target, request)).await {
         Ok(copied) => copied,
-        Err(error) => {
-            let made = write::made_by(&target, write::origin(&request.headers))
-                .await?
-                .ok_or(error)?;
-            let digests = attributes::digests(&made);
-            (made, digests)
-        }
+        Err(error) => write::made_by(&target, write::origin(&request.headers))
+            .await?
+            .ok_or(error)?,
     };
     let result = CopyObjectResult {
         e_tag: Some(ETag::Strong(digests.etag)),
@@ -87,10 +87,11 @@ pub(crate) async fn copy(store: &Store, input: CopyObjectInput, request: &Verifi
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    Ok(CopyObjectOutput {
+    let output = CopyObjectOutput {
         copy_object_result: Some(with_checksum!(result, digests.checksum)),
         ..Default::default()
-    })
+    };
+    Ok(write::respond(output, request, &target, &made))
 }
 
 async fn copy_to(

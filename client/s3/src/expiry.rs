@@ -173,6 +173,6 @@ fn has_expired(rules: &Lifecycle, key: &str, object: &Metadata) -> bool {
 
 fn is_overdue(rules: &Lifecycle, upload: &Metadata) -> bool {
     let known = attributes::text(upload, UPLOAD_KEY).zip(objects::upload_began_ms(&upload.entry.name));
-    let abortion_ms = known.and_then(|(key, began_ms)| rules.abortion_ms(key, began_ms));
-    abortion_ms.is_some_and(|ms| ms <= wall_ms())
+    let abortion = known.and_then(|(key, began_ms)| rules.abortion(key, began_ms));
+    abortion.is_some_and(|(ms, _)| ms <= wall_ms())
 }

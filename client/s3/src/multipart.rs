@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use gabion_client::FileVersion;
 use gabion_client::objects::TAGS;
+use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
 use hyper::HeaderMap;
 use s3s::dto::{
@@ -13,7 +13,7 @@ use s3s::dto::{
     CopyPartResult, CreateMultipartUploadInput, CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput,
     Part, Range, StorageClass, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
 };
-use s3s::{S3Error, S3Result, s3_error};
+use s3s::{S3Error, S3Response, S3Result, s3_error};
 
 use crate::acl::{self, Acl};
 use crate::attributes::{self, ORIGIN};
@@ -30,8 +30,9 @@ use crate::{destination, listing, part_sizes, write};
 pub(crate) async fn create(
     store: &Store,
     input: CreateMultipartUploadInput,
-    headers: &HeaderMap,
+    request: &Verified,
 ) -> S3Result<CreateMultipartUploadOutput> {
+    let headers = &request.headers;
     let object = store.object(&input.bucket, &input.key)?;
     if object.is_directory() {
         return Err(destination::directory_with_bytes());
@@ -44,8 +45,17 @@ pub(crate) async fn create(
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
     object.bucket.require().await?;
+    let id = Upload::create(&object, scheme, changes).await?;
+    let (abort_date, abort_rule_id) = request
+        .rights()
+        .settings
+        .lifecycle
+        .abortion_values(&input.key, &id)
+        .unzip();
     Ok(CreateMultipartUploadOutput {
-        upload_id: Some(Upload::create(&object, scheme, changes).await?),
+        abort_date,
+        abort_rule_id,
+        upload_id: Some(id),
         bucket: Some(input.bucket),
         key: Some(echo(&input.key)),
         checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
@@ -116,7 +126,7 @@ pub(crate) async fn copy_part(
     })
 }
 
-pub(crate) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result<ListPartsOutput> {
+pub(crate) async fn list_parts(store: &Store, input: ListPartsInput, request: &Verified) -> S3Result<ListPartsOutput> {
     let object = uploads::object(store, &input.bucket, &input.key).await?;
     let upload = Upload::open(&object, &input.upload_id).await?;
     let (limit, after) = (
@@ -137,7 +147,11 @@ pub(crate) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result
     let mut parts: Vec<Part> = parts.try_collect().await?;
     let is_truncated = parts.len() > limit && limit > 0;
     parts.truncate(limit);
+    let settings = &request.rights().settings;
+    let (abort_date, abort_rule_id) = settings.lifecycle.abortion_values(&input.key, &input.upload_id).unzip();
     Ok(ListPartsOutput {
+        abort_date,
+        abort_rule_id,
         bucket: Some(input.bucket),
         key: Some(echo(&input.key)),
         upload_id: Some(input.upload_id),
@@ -163,7 +177,7 @@ pub(crate) async fn complete(
     input: CompleteMultipartUploadInput,
     request: &Verified,
     part_bytes_min: u64,
-) -> S3Result<CompleteMultipartUploadOutput> {
+) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
     let Verified { headers, uri, .. } = request;
     let object = uploads::object(store, &input.bucket, &input.key).await?;
     let listed = input
@@ -178,12 +192,11 @@ pub(crate) async fn complete(
         ),
         Err(error) => (Err(error), None),
     };
-    let digests = match joined {
-        Ok(digests) => digests,
+    let (made, digests) = match joined {
+        Ok(joined) => joined,
         Err(error) => {
             let earlier = write::made_by(&object, Some(&input.upload_id)).await?;
-            let earlier = earlier.as_ref().map(attributes::digests);
-            match earlier.filter(|earlier| Some(&earlier.etag) == listed_etag.as_ref()) {
+            match earlier.filter(|(_, digests)| Some(&digests.etag) == listed_etag.as_ref()) {
                 Some(earlier) => earlier,
                 // The parts are gone if the bucket was deleted meanwhile.
                 None => return Err(object.bucket.require().await.err().unwrap_or(error)),
@@ -201,7 +214,12 @@ pub(crate) async fn complete(
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    Ok(with_checksum!(output, digests.checksum))
+    Ok(write::respond(
+        with_checksum!(output, digests.checksum),
+        request,
+        &object,
+        &made,
+    ))
 }
 
 async fn join(
@@ -210,7 +228,7 @@ async fn join(
     listed: Vec<CompletedPart>,
     headers: &HeaderMap,
     part_bytes_min: u64,
-) -> S3Result<Digests> {
+) -> S3Result<(Metadata, Digests)> {
     let destination = Destination::prepare(object, headers).await?;
     let Parts {
         sources,
@@ -266,8 +284,7 @@ async fn join(
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
     changes.extend(part_sizes::attribute(&sizes));
-    upload.publish(&sources, &destination, changes).await?;
-    Ok(digests)
+    Ok((upload.publish(&sources, &destination, changes).await?, digests))
 }
 
 /// The parts of an object, in order.

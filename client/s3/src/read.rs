@@ -15,13 +15,10 @@ use crate::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::conditions::{self, Decision};
 use crate::errors::{self, from_cluster};
 use crate::headers::{header, parameters};
-use crate::lifecycle::{Candidate, Lifecycle};
 use crate::part_sizes;
 use crate::policy::{Action, Target};
 use crate::store::Store;
 use crate::verified::Verified;
-
-const EXPIRATION: HeaderName = HeaderName::from_static("x-amz-expiration");
 
 pub(crate) async fn get(
     store: &Store,
@@ -122,25 +119,10 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
     {
         headers.insert("x-amz-tagging-count", tags.into());
     }
-    headers.extend(expiration(&rights.settings.lifecycle, key, object).map(|text| (EXPIRATION, text)));
+    headers.extend(rights.settings.lifecycle.expiration_headers(key, object));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, (selected.end - selected.start).into());
     Ok((headers, selected))
-}
-
-/// Returns the header that says when a rule of `lifecycle` lets `object` expire, if any does.
-fn expiration(lifecycle: &Lifecycle, key: &str, object: &Metadata) -> Option<HeaderValue> {
-    let candidate = lifecycle.expires_objects().then(|| Candidate::new(key, object))??;
-    let (ms, rule) = lifecycle.expiry(&candidate)?;
-    let mut date = Vec::new();
-    attributes::timestamp(ms)
-        .format(TimestampFormat::HttpDate, &mut date)
-        .ok()?;
-    let (date, rule) = (
-        String::from_utf8(date).ok()?,
-        String::from_iter(form_urlencoded::byte_serialize(rule.as_bytes())),
-    );
-    value(format!("expiry-date=\"{date}\", rule-id=\"{rule}\"")).ok()
 }
 
 /// Replaces the stored headers for which the query has a `response-*` parameter.

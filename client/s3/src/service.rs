@@ -146,12 +146,12 @@ impl S3 for Operations {
 
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> Answer<PutObjectOutput> {
         let (input, request) = split(request);
-        write::put(&self.store, input, &request).await.map(S3Response::new)
+        write::put(&self.store, input, &request).await
     }
 
     async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> Answer<CopyObjectOutput> {
         let (input, request) = split(request);
-        copy::copy(&self.store, input, &request).await.map(S3Response::new)
+        copy::copy(&self.store, input, &request).await
     }
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> Answer<DeleteObjectOutput> {
@@ -202,7 +202,7 @@ impl S3 for Operations {
         request: S3Request<CreateMultipartUploadInput>,
     ) -> Answer<CreateMultipartUploadOutput> {
         let (input, request) = split(request);
-        multipart::create(&self.store, input, &request.headers)
+        multipart::create(&self.store, input, &request)
             .await
             .map(S3Response::new)
     }
@@ -222,7 +222,8 @@ impl S3 for Operations {
     }
 
     async fn list_parts(&self, request: S3Request<ListPartsInput>) -> Answer<ListPartsOutput> {
-        multipart::list_parts(&self.store, request.input)
+        let (input, request) = split(request);
+        multipart::list_parts(&self.store, input, &request)
             .await
             .map(S3Response::new)
     }
@@ -232,9 +233,7 @@ impl S3 for Operations {
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> Answer<CompleteMultipartUploadOutput> {
         let (input, request) = split(request);
-        multipart::complete(&self.store, input, &request, self.part_bytes_min)
-            .await
-            .map(S3Response::new)
+        multipart::complete(&self.store, input, &request, self.part_bytes_min).await
     }
 
     async fn abort_multipart_upload(

@@ -193,7 +193,7 @@ impl<'a> Upload<'a> {
         parts: &[(i32, FileVersion)],
         to: &Destination<'_>,
         changes: Vec<AttributeChange>,
-    ) -> S3Result {
+    ) -> S3Result<Metadata> {
         to.clear().await?;
         // A late repetition of a part causes this. The client's next attempt finds out whether its list still holds.
         let changed = || {
@@ -242,7 +242,7 @@ impl<'a> Upload<'a> {
                 joined.map(|_| path).map_err(failed)?
             }
         };
-        to.move_in(&staged, changes).await.map(drop)
+        to.move_in(&staged, changes).await
     }
 
     /// Deletes the upload and its parts for good.

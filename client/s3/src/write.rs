@@ -5,11 +5,11 @@ use std::sync::Arc;
 use gabion_client::{Metadata, Precondition};
 use hyper::HeaderMap;
 use s3s::dto::{ETag, PutObjectInput, PutObjectOutput, Tag};
-use s3s::{S3ErrorCode, S3Result};
+use s3s::{S3ErrorCode, S3Response, S3Result};
 
 use crate::acl::Acl;
 use crate::attributes::{self, ORIGIN};
-use crate::checksums::{Checksum, with_checksum};
+use crate::checksums::{Checksum, Digests, with_checksum};
 use crate::destination::Destination;
 use crate::errors::precondition_failed;
 use crate::headers::header;
@@ -17,7 +17,11 @@ use crate::payload::Payload;
 use crate::store::{self, Object, Store};
 use crate::verified::Verified;
 
-pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Arc<Verified>) -> S3Result<PutObjectOutput> {
+pub(crate) async fn put(
+    store: &Store,
+    input: PutObjectInput,
+    request: &Arc<Verified>,
+) -> S3Result<S3Response<PutObjectOutput>> {
     let (payload, headers) = (Payload::of_request(request, None)?, &request.headers);
     let object = store.object(&input.bucket, &input.key)?;
     let mut changes = attributes::for_metadata(headers)?;
@@ -26,20 +30,19 @@ pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Arc<Veri
     let origin = origin(headers);
     changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
 
-    let digests = match Destination::prepare(&object, headers).await {
+    let (made, digests) = match Destination::prepare(&object, headers).await {
         Ok(destination) => match Box::pin(destination.write(payload, changes)).await {
-            Ok((_, digests)) => digests,
             Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => {
-                attributes::digests(&made_by(&object, origin).await?.ok_or(error)?)
+                made_by(&object, origin).await?.ok_or(error)?
             }
-            Err(error) => return Err(error),
+            written => written?,
         },
         Err(error) => {
-            let earlier = attributes::digests(&made_by(&object, origin).await?.ok_or(error)?);
-            if payload.digest().await?.etag != earlier.etag {
+            let (made, digests) = made_by(&object, origin).await?.ok_or(error)?;
+            if payload.digest().await?.etag != digests.etag {
                 return Err(precondition_failed());
             }
-            earlier
+            (made, digests)
         }
     };
     let output = PutObjectOutput {
@@ -47,7 +50,18 @@ pub(crate) async fn put(store: &Store, input: PutObjectInput, request: &Arc<Veri
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    Ok(with_checksum!(output, digests.checksum))
+    Ok(respond(
+        with_checksum!(output, digests.checksum),
+        request,
+        &object,
+        &made,
+    ))
+}
+
+/// Returns the response to a `request` that has stored `object` as `made`. Besides `output`, it says when the object expires.
+pub(crate) fn respond<T>(output: T, request: &Verified, object: &Object, made: &Metadata) -> S3Response<T> {
+    let settings = &request.rights().settings;
+    S3Response::with_headers(output, settings.lifecycle.expiration_headers(&object.key, made))
 }
 
 /// Returns the id that all attempts of a conditional write share. An SDK repeats a request whose answer was lost, and
@@ -57,15 +71,19 @@ pub(crate) fn origin(headers: &HeaderMap) -> Option<&str> {
     header(headers, "amz-sdk-invocation-id").filter(|id| is_conditional && !id.is_empty())
 }
 
-/// Returns `object` if the request or upload `origin` has made it.
-pub(crate) async fn made_by(object: &Object, origin: Option<&str>) -> S3Result<Option<Metadata>> {
+/// Returns `object` and its digests if the request or upload `origin` has made it.
+pub(crate) async fn made_by(object: &Object, origin: Option<&str>) -> S3Result<Option<(Metadata, Digests)>> {
     if origin.is_none() {
         return Ok(None);
     }
-    Ok(object
+    let found = object
         .find()
         .await?
-        .filter(|found| attributes::text(found, ORIGIN) == origin))
+        .filter(|found| attributes::text(found, ORIGIN) == origin);
+    Ok(found.map(|found| {
+        let digests = attributes::digests(&found);
+        (found, digests)
+    }))
 }
 
 /// Replaces the tags of `object`. Fails if there is no such object, or the tags are invalid.

@@ -71,6 +71,21 @@ impl Element {
         &self.children
     }
 
+    pub(crate) fn children_mut(&mut self) -> &mut [Self] {
+        &mut self.children
+    }
+
+    /// Makes an element `name` with `text` the first child, in place of any that have this name.
+    pub(crate) fn set_first(&mut self, name: &str, text: String) {
+        self.children.retain(|child| child.name != name);
+        let child = Self {
+            name: name.to_owned(),
+            text,
+            children: Vec::new(),
+        };
+        self.children.insert(0, child);
+    }
+
     /// Returns the children that are called `name`.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
         self.children.iter().filter(move |child| child.name == name)

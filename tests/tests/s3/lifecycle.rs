@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use gabion_client::AttributeUpdate;
 use gabion_protocol::process::wall_ms;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{DEADLINE, until};
+use gabion_tests::{DEADLINE, MIB, content, until};
 use rustix::process::Signal;
+use serde_json::json;
 
-use super::{Attributes, begin_upload, copy, get, put, start};
+use super::{Attributes, begin_upload, complete, copy, get, put, put_part, start};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -81,7 +82,7 @@ fn rules_select_by_age_date_prefix_tag_and_size() {
     let expiration = get(&s3, "/data/date/future");
     assert_eq!(
         expiration.header("x-amz-expiration"),
-        r#"expiry-date="Tue, 01 Jan 2999 00:00:00 GMT", rule-id="""#
+        r#"expiry-date="Tue, 01 Jan 2999 00:00:00 GMT", rule-id="rule-3""#
     );
     // A copy of the directory comes first in a pass, and must not inherit the rules.
     cluster.gabion().args(["cp", "-r", "/s3/data", "/s3/backup"]).run().ok();
@@ -96,6 +97,50 @@ fn rules_select_by_age_date_prefix_tag_and_size() {
     assert_eq!(get(&s3, "/data").all("Key"), Vec::from_iter(kept));
     assert_eq!(get(&s3, "/backup").all("Key").len(), objects.len());
     assert_eq!(cluster.names("/s3/data/age"), ["young"]);
+}
+
+#[test]
+fn every_write_says_when_its_object_expires() {
+    let (_cluster, s3) = start(&[]);
+    let (tag, date) = (
+        "<Tag><Key>keep</Key><Value>no</Value></Tag>",
+        "<Expiration><Date>2999-01-01T00:00:00Z</Date></Expiration>",
+    );
+    let unfiltered =
+        format!("<LifecycleConfiguration><Rule><Status>Enabled</Status>{date}</Rule></LifecycleConfiguration>");
+    s3.request("PUT", "/data?lifecycle")
+        .body(unfiltered)
+        .fails(400, "MalformedXML");
+    let abortion =
+        "<AbortIncompleteMultipartUpload><DaysAfterInitiation>2</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+    put_rules(&s3, &[("Enabled", tag, date), ("Enabled", "", abortion)]);
+    assert_eq!(get(&s3, "/data?lifecycle").all("ID"), ["rule-1", "rule-2"]);
+
+    let expiring = r#"expiry-date="Tue, 01 Jan 2999 00:00:00 GMT", rule-id="rule-1""#;
+    for (tags, expected) in [("keep=no", expiring), ("keep=yes", "")] {
+        let tagged = |method, target| s3.request(method, target).header("x-amz-tagging", tags);
+        let begun = tagged("POST", "/data/parts?uploads").ok();
+        let upload = &format!("/data/parts?uploadId={}", begun.one("UploadId"));
+        for answer in [&begun, &get(&s3, upload)] {
+            assert_eq!(answer.header("x-amz-abort-rule-id"), "rule-2");
+            assert!(answer.header("x-amz-abort-date").ends_with(" 00:00:00 GMT"));
+        }
+        let completion = complete(&s3, upload, &[&put_part(&s3, upload, 1, "x")]);
+        let form = s3.form("data", "form").condition(json!({ "key": "form" }));
+        for request in [
+            tagged("PUT", "/data/k"),
+            tagged("PUT", "/data/k").body(content::bytes(1, MIB)),
+            tagged("PUT", "/data/k").body("x"),
+            copy(&s3, "data/k", "/data/copy"),
+            copy(&s3, "data/k", "/data/k").header("x-amz-metadata-directive", "REPLACE"),
+            // The second completion is a retry.
+            completion.clone(),
+            completion,
+            form.fixed("x-amz-tagging", tags).signed(60).with("x"),
+        ] {
+            assert_eq!(request.ok().header("x-amz-expiration"), expected, "{}", request.head());
+        }
+    }
 }
 
 /// Two gateways are paused again and again in the middle of their passes, while the next objects are replaced.

@@ -17,6 +17,7 @@ pub(crate) use creation::initial_settings;
 use crate::acl::{self, Acl, PUBLIC_READ};
 use crate::headers::header;
 use crate::keys::{CACHE_TIME, KeyCache};
+use crate::lifecycle::Lifecycle;
 use crate::payload::Payload;
 use crate::rights::operations::Task;
 use crate::settings::{Kind, Settings, Stored};
@@ -81,7 +82,7 @@ pub(crate) async fn wait_for_gateways() {
 /// it is not a valid setting of this `kind` for `bucket`.
 pub(crate) fn check(kind: Kind, body: &[u8], bucket: &str) -> S3Result<(String, Settings)> {
     let document = match kind.root() {
-        Some(root) => Element::parse(body, root)?.to_xml(),
+        Some(root) => complete(kind, Element::parse(body, root)?)?,
         None => json_input::decode(body).map_err(|why| s3_error!(MalformedPolicy, "The policy is refused: {why}."))?,
     };
     if document.len() as u64 > kind.bytes_max() {
@@ -90,6 +91,14 @@ pub(crate) fn check(kind: Kind, body: &[u8], bucket: &str) -> S3Result<(String, 
     let mut settings = Settings::default();
     settings.set(kind, &document, bucket)?;
     Ok((document, settings))
+}
+
+/// Returns `document` as XML, with the elements that S3 adds to a setting of this `kind`.
+fn complete(kind: Kind, mut document: Element) -> S3Result<String> {
+    if kind == Kind::Lifecycle {
+        Lifecycle::name_rules(&mut document)?;
+    }
+    Ok(document.to_xml())
 }
 
 /// Fails if a `new` setting is valid, but would not do what its author expects.

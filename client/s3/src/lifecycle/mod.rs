@@ -1,5 +1,6 @@
 //! Lifecycle rules: when an object expires, and when an unfinished upload is aborted. [`crate::expiry`] applies them.
 
+mod headers;
 mod parse;
 
 use gabion_client::Metadata;
@@ -76,11 +77,11 @@ impl Lifecycle {
         times.min()
     }
 
-    /// Returns when an upload for `key` that began at `began_ms` is aborted.
-    pub(crate) fn abortion_ms(&self, key: &str, began_ms: i64) -> Option<i64> {
+    /// Returns when an upload for `key` that began at `began_ms` is aborted, and the id of the rule.
+    pub(crate) fn abortion(&self, key: &str, began_ms: i64) -> Option<(i64, &str)> {
         let rules = self.rules.iter().filter(|rule| key.starts_with(&rule.filter.prefix));
-        let days = rules.filter_map(|rule| rule.upload_days).min()?;
-        Some(midnight_after(began_ms, days))
+        let times = rules.filter_map(|rule| Some((midnight_after(began_ms, rule.upload_days?), rule.id.as_str())));
+        times.min()
     }
 
     /// Returns prefixes that together cover each object that can expire exactly once.
@@ -147,8 +148,19 @@ mod tests {
         assert_eq!(expiry("u", 2, "v", 1), None);
         assert_eq!(lifecycle.prefixes(), ["a"]);
         assert_eq!(
-            ["u", "a"].map(|key| lifecycle.abortion_ms(key, 1)),
-            [Some(2 * DAY_MS), None]
+            ["u", "a"].map(|key| lifecycle.abortion(key, 1)),
+            [Some((2 * DAY_MS, "")), None]
+        );
+    }
+
+    #[test]
+    fn a_rule_without_an_id_gets_one_that_no_other_rule_has() {
+        let sent = "<L><Rule><A/></Rule><Rule><A/><ID>rule-1</ID></Rule><Rule><ID/></Rule></L>";
+        let mut configuration = Element::parse(sent.as_bytes(), "L").unwrap();
+        Lifecycle::name_rules(&mut configuration).unwrap();
+        assert_eq!(
+            configuration.to_xml(),
+            "<L><Rule><ID>rule-2</ID><A></A></Rule><Rule><A></A><ID>rule-1</ID></Rule><Rule><ID>rule-3</ID></Rule></L>"
         );
     }
 
@@ -156,7 +168,9 @@ mod tests {
     fn a_rule_that_could_delete_more_than_was_meant_is_refused() {
         let day = "<Expiration><Days>1</Days></Expiration>";
         assert!(parse(&[&format!("<Filter/>{day}")]).is_ok());
+        assert!(parse(&[&format!("<Prefix/>{day}")]).is_ok());
         for filter in [
+            "",
             "<Filter>logs/</Filter>",
             "<Filter><prefix>a</prefix></Filter>",
             "<Filter><And/></Filter>",

@@ -39,6 +39,20 @@ impl Lifecycle {
         }
         Ok(Self { rules })
     }
+
+    /// Gives an unused ID to each rule of `configuration` that has none, as S3 does. Responses name a rule by its ID.
+    pub(crate) fn name_rules(configuration: &mut Element) -> S3Result {
+        let ids = configuration.children().iter().map(|rule| text(rule, "ID"));
+        let ids: Vec<_> = ids.collect::<S3Result<_>>()?;
+        let used = BTreeSet::from_iter(&ids);
+        let unused = (1u32..).map(|number| format!("rule-{number}"));
+        let rules = configuration.children_mut().iter_mut().zip(&ids);
+        let unnamed = rules.filter(|(_, id)| id.is_empty());
+        for ((rule, _), id) in unnamed.zip(unused.filter(|id| !used.contains(id))) {
+            rule.set_first("ID", id);
+        }
+        Ok(())
+    }
 }
 
 fn rule(element: &Element) -> S3Result<Rule> {
@@ -53,7 +67,13 @@ fn rule(element: &Element) -> S3Result<Rule> {
     let filter = match (element.optional("Filter")?, element.optional("Prefix")?) {
         (Some(_), Some(_)) => return Err(malformed("a Rule cannot have both a Filter and a Prefix")),
         (Some(found), None) => filter(found)?,
-        (None, _) => conditions(element)?,
+        (None, Some(_)) => conditions(element)?,
+        // S3 refuses this too. A filter that was forgotten must not let the whole bucket expire.
+        (None, None) => {
+            return Err(malformed(
+                "every Rule needs a Filter or a Prefix; an empty Filter selects all objects",
+            ));
+        }
     };
     let (expires, aborts) = (element.optional("Expiration")?, element.optional(ABORTION)?);
     if expires.or(aborts).or(element.optional(NONCURRENT)?).is_none() {
