@@ -25,13 +25,9 @@ const SUBRESOURCES: &str = "accelerate acl analytics cors defaultObjectAcl delet
     metrics notification object-lock partNumber policy replication requestPayment restore select select-type \
     storageClass tagging torrent uploadId uploads versionId versioning versions website";
 /// Parameters that select an operation, but are younger than version 2, so that clients do not sign them.
-const UNSIGNED_SUBRESOURCES: [&str; 5] = [
-    "attributes",
-    "encryption",
-    "ownershipControls",
-    "policyStatus",
-    "publicAccessBlock",
-];
+const UNSIGNED_SUBRESOURCES: [&str; 4] = ["encryption", "ownershipControls", "policyStatus", "publicAccessBlock"];
+/// The parameter that selects GetObjectAttributes. Clients do not sign it either.
+const ATTRIBUTES: &str = "attributes";
 
 /// What a request claims about its signer.
 #[derive(Debug)]
@@ -49,6 +45,8 @@ impl Claim {
             Some(authorization) => in_header(head, authorization, now_ms)?,
             None => in_url(head, now_ms)?,
         };
+        let amz_lines = amz_headers(head)?;
+        check_operation(head, &amz_lines)?;
         let value = |name| {
             head.headers
                 .get(name)
@@ -59,7 +57,7 @@ impl Claim {
             value("content-md5"),
             value("content-type"),
             time.as_bytes(),
-            amz_headers(head)?.as_bytes(),
+            amz_lines.as_bytes(),
         ]
         .join(&b'\n');
         let path = head.uri.path();
@@ -139,12 +137,26 @@ fn in_url(head: &Parts, now_ms: i64) -> S3Result<(String, String, String)> {
             ));
         }
     }
-    match parameters(&head.uri).find(|(name, _)| UNSIGNED_SUBRESOURCES.contains(&&**name)) {
-        Some((name, _)) => Err(s3_error!(
+    Ok((access_key.into(), signature.into(), expires.into()))
+}
+
+/// Fails if the signature does not determine the operation. Otherwise anybody who has seen one request could turn it into
+/// another, such as the creation of a bucket into the removal of its public access block. `amz_lines` are the signed headers.
+fn check_operation(head: &Parts, amz_lines: &str) -> S3Result {
+    let unsigned = UNSIGNED_SUBRESOURCES
+        .into_iter()
+        .find(|name| parameter(&head.uri, name).is_some());
+    // GetObjectAttributes also has a header of its own, which is signed. It stands in for the parameter.
+    let has_header = amz_lines
+        .lines()
+        .any(|line| line.starts_with("x-amz-object-attributes:"));
+    let is_altered = has_header != parameter(&head.uri, ATTRIBUTES).is_some();
+    match unsigned.or_else(|| is_altered.then_some(ATTRIBUTES)) {
+        Some(name) => Err(s3_error!(
             AccessDenied,
             "A signature of version 2 does not cover the parameter {name}. Use version 4."
         )),
-        None => Ok((access_key.into(), signature.into(), expires.into())),
+        None => Ok(()),
     }
 }
 

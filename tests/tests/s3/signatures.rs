@@ -52,6 +52,29 @@ fn version_2_allows_only_what_was_signed() {
 }
 
 #[test]
+fn a_header_of_version_2_cannot_be_used_for_another_operation() {
+    let (_cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "secret");
+    for (method, target, parameter) in [
+        ("PUT", "/data", "?ownershipControls"),
+        ("DELETE", "/data", "?publicAccessBlock"),
+        ("GET", "/data", "?policyStatus"),
+        ("GET", "/data", "?encryption"),
+        ("GET", "/data/k", "?attributes"),
+    ] {
+        let altered = s3.request(method, target).version_2().appending(parameter);
+        assert!(altered.fails(403, "AccessDenied").one("Message").contains("version 4"));
+    }
+    // This is how boto3 signs GetObjectAttributes.
+    let attributes = s3
+        .request("GET", "/data/k")
+        .header("x-amz-object-attributes", "ObjectSize");
+    let attributes = attributes.version_2();
+    attributes.fails(403, "AccessDenied");
+    assert_eq!(attributes.appending("?attributes").ok().one("ObjectSize"), "6");
+}
+
+#[test]
 fn a_change_with_version_2_cannot_be_replayed() {
     let (cluster, _patient) = start(&[]);
     let s3 = Gateway::start(&cluster, &["--client-timeout", "5s"]);
