@@ -8,12 +8,13 @@ use hyper::{HeaderMap, Uri};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use crate::errors::from_cluster;
 use crate::headers::{body_length, parameters};
 use crate::keys::{AccessKey, KeyCache};
 use crate::memory::REQUEST_BYTES;
+use crate::request::Place;
 use crate::rights::operations::{self, Handler};
 use crate::verified::{Admission, Verified};
 use crate::xml_input;
@@ -72,22 +73,22 @@ impl Gatekeeper {
         })
     }
 
-    /// Waits until `request` may use the memory of `weight` requests. Fails with `SlowDown` if that takes too long.
-    async fn turn(
-        &self,
-        request: &Verified,
-        weight: u32,
-    ) -> S3Result<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)> {
+    /// Waits for the place in which the fields of a form are read. It counts as anonymous, because the signature is among
+    /// those fields. Fails with `SlowDown` if that takes too long.
+    pub(crate) async fn place_for_form(&self) -> S3Result<Place> {
+        self.turn(None, 1).await
+    }
+
+    /// Waits until a request of `signer` may use the memory of `weight` requests. Fails with `SlowDown` if that takes too long.
+    async fn turn(&self, signer: Option<&AccessKey>, weight: u32) -> S3Result<Place> {
         let turn = async {
             let mut anonymous = None;
-            if request.requester.key.is_none() {
+            if signer.is_none() {
                 let share = Arc::clone(&self.anonymous).acquire_many_owned(weight.min(self.anonymous_max));
                 anonymous = Some(share.await.ok()?);
             }
-            Some((
-                Arc::clone(&self.running).acquire_many_owned(weight).await.ok()?,
-                anonymous,
-            ))
+            let _running = Arc::clone(&self.running).acquire_many_owned(weight).await.ok()?;
+            Some(Place { _running, anonymous })
         };
         tokio::time::timeout(self.wait, turn).await.ok().flatten().ok_or_else(|| {
             s3_error!(
@@ -130,12 +131,16 @@ impl S3Access for Gatekeeper {
             Handler::Service | Handler::Configuration(_) => 1,
         };
         let began = Instant::now();
-        let permits = self.turn(&request, weight).await?;
+        let reserved = request.reserved.lock().take();
+        let place = match reserved {
+            Some(place) => place,
+            None => self.turn(request.requester.key.as_ref(), weight).await?,
+        };
         // The settings may have changed while the request was waiting.
         if began.elapsed() > RECHECK_TIME {
             request.authorize(&admission).await?;
         }
-        request.state.permits.get_or_init(|| permits);
+        request.state.place.get_or_init(|| place);
         request.admission.get_or_init(|| admission);
         match handler {
             Handler::Service => Ok(()),

@@ -24,7 +24,7 @@ use crate::address::Domain;
 use crate::headers::header;
 use crate::keys::AccessKey;
 use crate::payload::Payload;
-use crate::request::RequestState;
+use crate::request::{Place, RequestState};
 use crate::rights::Requester;
 use crate::rights::operations::Handler;
 use crate::screen::{Screen, Signing};
@@ -49,6 +49,8 @@ struct Authenticated {
     key: Option<AccessKey>,
     body: Body,
     trailers: Option<TrailingHeaders>,
+    /// The place in which a form was read.
+    reserved: Option<Place>,
 }
 
 impl Authenticated {
@@ -57,6 +59,7 @@ impl Authenticated {
             key,
             body,
             trailers: None,
+            reserved: None,
         }
     }
 }
@@ -124,6 +127,7 @@ impl Dispatcher {
                     key: Some(self.gatekeeper.signer(signed.credentials).await?),
                     body: signed.body,
                     trailers: signed.trailers,
+                    reserved: None,
                 }
             }
         };
@@ -142,6 +146,7 @@ impl Dispatcher {
             }
             None => return Err(s3_error!(InvalidBucketName)),
         };
+        let mut place = self.gatekeeper.place_for_form().await?;
         let (form, rest) = forms::read_fields(&head.headers, body).await?;
         let (key, lengths) = match forms::Claim::of(&form)? {
             Some(claim) => {
@@ -151,6 +156,7 @@ impl Dispatcher {
                 }
                 let key = self.gatekeeper.key(claim.access_key).await?;
                 claim.verify(&key.secret)?;
+                place.anonymous = None;
                 (Some(key), forms::check_policy(&form, &bucket, wall_ms())?)
             }
             None => self.screen.check_anonymous().map(|()| (None, forms::ANY_LENGTH))?,
@@ -162,7 +168,11 @@ impl Dispatcher {
         (head.uri, head.headers) = form.to_request(&bucket)?;
         head.method = Method::PUT;
         let file = forms::file(rest, lengths, Arc::clone(&state));
-        let mut response = self.run(head, Authenticated::new(key, file), state).await?;
+        let sender = Authenticated {
+            reserved: Some(place),
+            ..Authenticated::new(key, file)
+        };
+        let mut response = self.run(head, sender, state).await?;
         if response.status().is_success() {
             forms::respond(&form, &bucket, &bucket_url, &mut response);
         }
@@ -185,6 +195,7 @@ impl Dispatcher {
             state,
             settings: Arc::clone(&self.settings),
             rights: Mutex::default(),
+            reserved: Mutex::new(sender.reserved),
             admission: OnceLock::new(),
             document: OnceLock::new(),
             body: Mutex::new(sender.body),

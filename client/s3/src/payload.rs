@@ -184,7 +184,11 @@ impl Payload {
     pub(crate) async fn into_bytes(mut self) -> S3Result<(Bytes, Digests, u32)> {
         let mut all = BytesMut::with_capacity(self.length.unwrap_or(0) as usize);
         while let Some(bytes) = self.next().await? {
-            all.extend_from_slice(&bytes);
+            match all.capacity() {
+                // What was read ahead is taken over, because a copy would exceed the memory of the request.
+                0 => all = bytes.into(),
+                _ => all.extend_from_slice(&bytes),
+            }
         }
         let (digests, crc) = self.finish()?;
         Ok((all.freeze(), digests, crc))

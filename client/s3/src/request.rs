@@ -21,13 +21,21 @@ use crate::settings::Settings;
 /// What a client must send within each timeout. A byte now and then does not keep a request alive.
 const PROGRESS_BYTES_MIN: usize = 4096;
 
+/// A request's share of the gateway's memory.
+#[derive(Debug)]
+pub(crate) struct Place {
+    pub(crate) _running: OwnedSemaphorePermit,
+    /// A request whose sender is unknown also needs a share of the part that such requests may use.
+    pub(crate) anonymous: Option<OwnedSemaphorePermit>,
+}
+
 /// What is known of a running request.
 #[derive(Debug, Default)]
 pub(crate) struct RequestState {
     /// Whether it has arrived over HTTPS.
     pub(crate) is_secure: bool,
-    /// Its share of the gateway's memory. An anonymous request has a second one, of the part that such requests may use.
-    pub(crate) permits: OnceLock<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)>,
+    /// Set when it is admitted.
+    pub(crate) place: OnceLock<Place>,
     /// The settings of its bucket, whose CORS rules apply to the response even if that is an error.
     pub(crate) settings: OnceLock<Arc<Settings>>,
     /// Kept here because `s3s` wraps it in private types.

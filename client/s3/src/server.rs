@@ -235,7 +235,7 @@ impl Server {
             let mut call = Box::pin(server.call(request, &state));
             match disconnected.run_until_cancelled(&mut call).await {
                 Some(answered) => answered,
-                None if state.permits.get().is_some() => call.await,
+                None if state.place.get().is_some() => call.await,
                 None => Err(s3_error!(RequestTimeout, "The client has disconnected.")),
             }
         });

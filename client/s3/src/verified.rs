@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use s3s::{Body, S3Result, TrailingHeaders, s3_error};
 
 use crate::policy::Action;
-use crate::request::RequestState;
+use crate::request::{Place, RequestState};
 use crate::rights::operations::{self, Call, Handler};
 use crate::rights::{Requester, Rights};
 use crate::settings::SettingsCache;
@@ -26,6 +26,8 @@ pub(crate) struct Verified {
     pub(crate) settings: Arc<SettingsCache>,
     /// The rights in its bucket with which it was last authorised. ListBuckets has none.
     pub(crate) rights: Mutex<Option<Arc<Rights>>>,
+    /// The place that a form has taken before its admission.
+    pub(crate) reserved: Mutex<Option<Place>>,
     /// Set by the gatekeeper when it admits the request.
     pub(crate) admission: OnceLock<Admission>,
     /// The XML document in the body, once it has been read and simplified.

@@ -4,7 +4,7 @@ use gabion_tests::s3::{Gateway, Key};
 use gabion_tests::{GIB, KIB, MIB, content};
 use serde_json::json;
 
-use super::{get, put, put_policy, start, statement};
+use super::{admitted, get, put, put_policy, start, statement};
 
 #[test]
 fn a_form_stores_its_file_with_its_fields() {
@@ -145,4 +145,29 @@ fn the_bucket_policy_applies_to_forms() {
         denied.with("x").fails(403, "AccessDenied");
     }
     assert_eq!(get(&s3, "/data").all("Key"), ["inbox/k"]);
+}
+
+/// The least memory has 16 places for requests, of which unknown senders get 8.
+#[test]
+fn a_form_counts_against_the_memory_before_its_fields_are_read() {
+    let (cluster, _patient) = start(&[]);
+    let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", "5s"]);
+    let form = s3.form("data", "k").condition(json!({ "key": "k" })).signed(600);
+    let file = content::bytes(1, 64 * KIB);
+    let body = form.body(&file);
+    let (start, end) = body.split_at(body.len() / 2);
+    let begin_eight = || Vec::from_iter((0..8).map(|_| admitted(form.with(&file))));
+
+    let mut running = begin_eight();
+    form.with("").fails(503, "SlowDown");
+    put(&s3, "/data/signed", "");
+    // Once its signature has arrived, a form keeps its place, but makes room for another unknown sender.
+    running.iter_mut().for_each(|exchange| exchange.write(start));
+    let _unknown = begin_eight();
+    s3.request("GET", "/data").fails(503, "SlowDown");
+    for mut exchange in running {
+        exchange.write(end);
+        exchange.response().ok();
+    }
+    assert!(get(&s3, "/data/k").body == file);
 }

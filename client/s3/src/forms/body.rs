@@ -24,7 +24,8 @@ pub(crate) struct Rest {
     file_bytes: u64,
 }
 
-/// Reads the fields of the form in `body`. Fails if they are malformed or too long.
+/// Reads the fields of the form in `body`. Fails if they are malformed or too long. This also buffers the first
+/// piece of the file, so the request must have its share of the memory already.
 pub(crate) async fn read_fields(headers: &HeaderMap, body: Body) -> S3Result<(Form, Rest)> {
     let (delimiter, mut body, mut start) = (framing::delimiter(headers)?, body.fuse(), Vec::new());
     while start.len() <= FIELDS_BYTES_MAX
