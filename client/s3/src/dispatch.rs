@@ -10,6 +10,7 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use gabion_client::on_behalf_of;
 use gabion_protocol::process::wall_ms;
 use hyper::header::CONTENT_LENGTH;
 use hyper::http::request::Parts;
@@ -33,6 +34,9 @@ use crate::settings::SettingsCache;
 use crate::store::Store;
 use crate::verified::Verified;
 use crate::{configuration, forms, normalize, screen, signature, signature_v2, xml_input};
+
+/// The user of an unsigned request in the audit trail. No access key can have this name.
+const ANONYMOUS: &str = "(anonymous)";
 
 /// Verifies requests and runs their operations.
 pub(crate) struct Dispatcher {
@@ -179,7 +183,7 @@ impl Dispatcher {
         Ok(response)
     }
 
-    /// Takes a request through the second pass, which authorises it, and then to its handler.
+    /// Runs a request on behalf of its `sender`, whom the audit trail then names for everything that it records.
     async fn run(&self, mut head: Parts, sender: Authenticated, state: Arc<RequestState>) -> S3Result<HttpResponse> {
         normalize::add_query_headers(&mut head.headers, &head.uri)?;
         let request = Arc::new(Verified {
@@ -200,7 +204,13 @@ impl Dispatcher {
             document: OnceLock::new(),
             body: Mutex::new(sender.body),
         });
-        let response = self.pass(routable(&request, Bytes::new())?).await?;
+        let user = request.requester.key.as_ref().map_or(ANONYMOUS, |key| &key.name);
+        on_behalf_of(user, self.route(&request)).await
+    }
+
+    /// Takes a request through the second pass, which authorises it, and then to its handler.
+    async fn route(&self, request: &Arc<Verified>) -> S3Result<HttpResponse> {
+        let response = self.pass(routable(request, Bytes::new())?).await?;
         let Some(admission) = request.admission.get() else {
             return Ok(response);
         };
@@ -208,14 +218,14 @@ impl Dispatcher {
             Handler::Service => Ok(response),
             // The gatekeeper has stopped the pass, which is repeated with the document.
             Handler::ServiceWithDocument => {
-                let body = Payload::of_document(&request, xml_input::BYTES_MAX, xml_input::too_long)?;
+                let body = Payload::of_document(request, xml_input::BYTES_MAX, xml_input::too_long)?;
                 let document = xml_input::simplify(&body.into_bytes().await?.0)?;
                 let document = request.document.get_or_init(|| document.into());
-                self.pass(routable(&request, document.clone())?).await
+                self.pass(routable(request, document.clone())?).await
             }
             Handler::Configuration(task) => {
                 let (keys, key) = (&self.gatekeeper.keys, admission.key.as_deref().unwrap_or_default());
-                Box::pin(configuration::run(&self.store, keys, task, key, &request)).await
+                Box::pin(configuration::run(&self.store, keys, task, key, request)).await
             }
         }
     }

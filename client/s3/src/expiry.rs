@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::objects::{self, TAGS, UPLOAD_KEY};
-use gabion_client::{AttributeFilter, ErrorCode, FsPath, KeyQuery, Metadata, Precondition};
+use gabion_client::{AttributeFilter, ErrorCode, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
 use gabion_protocol::process::wall_ms;
 use s3s::S3Result;
 
@@ -20,6 +20,8 @@ use crate::settings::{Kind, Settings, SettingsCache, Stored};
 use crate::store::{self, Bucket, Store};
 use crate::{attributes, uploads};
 
+/// The user of these removals in the audit trail. No access key can have this name.
+const AUDITED_USER: &str = "(lifecycle)";
 /// The keys that are read with one query.
 const PAGE_KEYS: u32 = 500;
 /// The objects that are removed at the same time. Requests share the sessions of the gateway, and must not wait.
@@ -36,7 +38,7 @@ impl Expiry {
     /// Passes over all buckets, with a pause of `interval` after each pass. This never returns.
     pub(crate) async fn run(self, interval: Duration) {
         loop {
-            if let Err(error) = self.pass().await {
+            if let Err(error) = on_behalf_of(AUDITED_USER, self.pass()).await {
                 tracing::warn!(
                     error = error.message(),
                     "failed to list the buckets for their lifecycle rules"

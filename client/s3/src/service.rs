@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use gabion_client::on_behalf_of;
 use s3s::dto::*;
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
@@ -22,11 +21,6 @@ type Answer<T> = S3Result<S3Response<T>>;
 /// fields of the input that stand for headers are empty, except for the source of a copy.
 fn split<T>(request: S3Request<T>) -> (T, Arc<Verified>) {
     (request.input, Verified::of(&request.extensions))
-}
-
-/// Returns the name that the audit trail gives the sender of a request.
-fn audited_user(request: &Verified) -> &str {
-    request.requester.key.as_ref().map_or("anonymous", |key| &key.name)
 }
 
 /// Carries out the requests that were admitted.
@@ -157,16 +151,13 @@ impl S3 for Operations {
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> Answer<DeleteObjectOutput> {
         let (input, request) = split(request);
         let etags = header(&request.headers, "if-match");
-        let deleting = delete::delete(&self.store, &input.bucket, &input.key, etags, self.removal);
-        on_behalf_of(audited_user(&request), deleting).await?;
+        delete::delete(&self.store, &input.bucket, &input.key, etags, self.removal).await?;
         Ok(S3Response::new(Default::default()))
     }
 
     async fn delete_objects(&self, request: S3Request<DeleteObjectsInput>) -> Answer<DeleteObjectsOutput> {
         let (input, request) = split(request);
-        let rights = request.rights();
-        let deleting = delete::delete_many(&self.store, input, &rights, self.removal);
-        on_behalf_of(audited_user(&request), deleting)
+        delete::delete_many(&self.store, input, &request.rights(), self.removal)
             .await
             .map(S3Response::new)
     }
