@@ -52,7 +52,7 @@ pub(crate) fn shows(cluster: &Cluster, name: &str, path: &str, status: u16, word
 }
 
 /// Returns the values of the server `name` by series.
-pub(super) fn metrics(cluster: &Cluster, name: &str) -> BTreeMap<String, f64> {
+pub(crate) fn metrics(cluster: &Cluster, name: &str) -> BTreeMap<String, f64> {
     let text = shows(cluster, name, "/metrics", 200, &[]).body;
     let samples = text.lines().filter(|line| !line.starts_with('#'));
     let samples = samples.map(|line| line.rsplit_once(' ').unwrap());
