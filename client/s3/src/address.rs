@@ -27,6 +27,16 @@ impl Domain {
         self.bucket_in(header(&head.headers, "host")?)
     }
 
+    /// Returns the bucket of a request if its name is valid, even if the key is not.
+    pub(crate) fn bucket(&self, head: &Parts) -> Option<String> {
+        let in_path = || {
+            let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
+            path.split('/').nth(1).map(str::to_owned)
+        };
+        let name = self.bucket_in_host(head).or_else(in_path);
+        name.filter(|name| s3s::path::check_bucket_name(name))
+    }
+
     /// Returns what a request is for, as `s3s` will see it, or `None` if its path or its bucket's name is invalid.
     pub(crate) fn path(&self, head: &Parts) -> Option<S3Path> {
         let path = percent_decode_str(head.uri.path()).decode_utf8().ok()?;

@@ -95,10 +95,9 @@ impl Dispatcher {
     /// Gives `state` the settings of the bucket, if a browser has sent the request, so that the page can read any error.
     pub(crate) async fn prepare_cors(&self, head: &Parts, state: &RequestState) -> S3Result {
         if head.headers.contains_key("origin")
-            && let Some(path) = self.domain.path(head)
-            && let Some(bucket) = path.get_bucket_name()
+            && let Some(bucket) = self.domain.bucket(head)
         {
-            let settings = Box::pin(self.settings.find(bucket)).await?;
+            let settings = Box::pin(self.settings.find(&bucket)).await?;
             state.settings.get_or_init(|| settings);
         }
         Ok(())

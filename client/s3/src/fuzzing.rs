@@ -34,6 +34,7 @@ pub fn screen_request(bytes: &[u8]) {
     let _ = (
         screen.check(&head),
         domain.path(&head),
+        domain.bucket(&head),
         claim.and_then(|claim| claim.verify(SECRET)),
     );
     let _ = normalize::add_query_headers(&mut head.headers.clone(), &head.uri);

@@ -64,11 +64,25 @@ fn preflights_and_responses_follow_the_first_matching_rule() {
     assert_eq!(read("https://example.org").ok().header(ALLOWED), "");
     // The rules grant no access, but the page can read why it has none.
     assert_eq!(read(APP).anonymous().fails(403, "AccessDenied").header(ALLOWED), APP);
+    let too_long = s3
+        .request("PUT", &format!("/data/{}", "k".repeat(1025)))
+        .header("origin", APP);
+    assert_eq!(too_long.fails(400, "KeyTooLongError").header(ALLOWED), APP);
     assert!(s3.request("GET", "/data/k").ok().header("vary").starts_with("Origin"));
 
     for (valid, invalid) in [(">PUT<", ">PATCH<"), ("//*.", "//*.*."), (">ETag<", ">a&#10;b<")] {
         let request = s3.request("PUT", "/data?cors").body(RULES.replace(valid, invalid));
         request.fails(400, "InvalidRequest");
+    }
+    let long_id = format!("<ID>{}</ID></CORSRule>", "a".repeat(256));
+    for (valid, invalid, code) in [
+        ("</CORSRule>", &*long_id, "InvalidArgument"),
+        (">60<", ">2147483648<", "MalformedXML"),
+        (">60<", ">-1<", "MalformedXML"),
+    ] {
+        s3.request("PUT", "/data?cors")
+            .body(RULES.replace(valid, invalid))
+            .fails(400, code);
     }
     other.request("DELETE", "/data?cors").ok();
     preflight(APP, "PUT", "").fails(403, "AccessForbidden");

@@ -9,6 +9,8 @@ use crate::xml_tree::Element;
 
 /// The most rules, as in S3.
 const RULES_MAX: usize = 100;
+/// The longest id of a rule, as in S3.
+const ID_CHARS_MAX: usize = 255;
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 
 impl Cors {
@@ -34,7 +36,15 @@ fn rule(element: &Element) -> S3Result<Rule> {
         "ExposeHeader",
         "MaxAgeSeconds",
     ])?;
-    element.optional("ID")?.map(Element::text).transpose()?;
+    let id = element.optional("ID")?.map(Element::text).transpose()?;
+    if id.is_some_and(|id| id.chars().count() > ID_CHARS_MAX) {
+        return Err(s3_error!(
+            InvalidArgument,
+            "The ID of a rule can have up to {ID_CHARS_MAX} characters."
+        ));
+    }
+    // SDKs read the value back as a signed number of 32 bits.
+    let max_age_seconds = element.value::<i32>("MaxAgeSeconds")?.map(u32::try_from).transpose();
     let values = |name: &str, is_valid: &dyn Fn(&str) -> bool, rule: &str| -> S3Result<Vec<String>> {
         let checked = element.all(name).map(|child| match child.text()?.trim_ascii() {
             text if is_valid(text) => Ok(text.to_owned()),
@@ -66,7 +76,7 @@ fn rule(element: &Element) -> S3Result<Rule> {
             &|text| !text.contains('*') && HeaderName::try_from(text).is_ok(),
             "It must be the name of one header, without a wildcard.",
         )?,
-        max_age_seconds: element.value("MaxAgeSeconds")?,
+        max_age_seconds: max_age_seconds.map_err(|_| malformed("MaxAgeSeconds cannot be negative"))?,
     };
     match rule.origins.is_empty() || rule.methods.is_empty() {
         true => Err(malformed("every CORSRule needs an AllowedOrigin and an AllowedMethod")),
