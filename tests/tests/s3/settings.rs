@@ -18,7 +18,8 @@ fn settings() -> [(&'static str, String, u16, &'static str); 6] {
         "<Rule><ID>é&amp;</ID><Status>Enabled</Status><Filter></Filter><Expiration><Days>1</Days></Expiration></Rule>";
     let tags = "<TagSet><Tag><Key>a</Key><Value>&lt;b&gt;</Value></Tag></TagSet>";
     let ownership = "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>";
-    let block = "<BlockPublicAcls>true</BlockPublicAcls>";
+    let block = "<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>false</IgnorePublicAcls>\
+                 <BlockPublicPolicy>true</BlockPublicPolicy><RestrictPublicBuckets>false</RestrictPublicBuckets>";
     [
         ("policy", format!("{policy:#}"), 204, "NoSuchBucketPolicy"),
         ("cors", xml("CORSConfiguration", cors), 200, "NoSuchCORSConfiguration"),
@@ -96,4 +97,36 @@ fn a_new_bucket_can_have_tags_and_uses_no_other_feature() {
     }
     assert_eq!(get(&s3, "/tagged?requestPayment").one("Payer"), "BucketOwner");
     assert_eq!(get(&s3, "/tagged?acl").one("Permission"), "FULL_CONTROL");
+}
+
+#[test]
+fn a_public_access_block_is_shown_as_it_is_enforced() {
+    let (_cluster, s3) = start(&["--allow-anonymous"]);
+    let acls = ["/data?acl", "/data/k?acl"];
+    s3.request("PUT", "/data/k").ok();
+    for target in acls {
+        s3.request("PUT", target).header("x-amz-acl", "public-read").ok();
+    }
+    let put_block = |switches| {
+        let document = format!("<PublicAccessBlockConfiguration>{switches}</PublicAccessBlockConfiguration>");
+        s3.request("PUT", "/data?publicAccessBlock").body(document)
+    };
+    put_block("<IgnorePublicAcls> TRUE </IgnorePublicAcls>").ok();
+    put_block("").fails(400, "InvalidRequest");
+    let shown = get(&s3, "/data?publicAccessBlock");
+    let names = [
+        "BlockPublicAcls",
+        "IgnorePublicAcls",
+        "BlockPublicPolicy",
+        "RestrictPublicBuckets",
+    ];
+    assert_eq!(names.map(|name| shown.one(name)), ["false", "true", "false", "false"]);
+    for target in acls {
+        assert_eq!(get(&s3, target).all("Permission"), ["FULL_CONTROL"]);
+    }
+    // The ACLs themselves were kept.
+    s3.request("DELETE", "/data?publicAccessBlock").ok();
+    for target in acls {
+        assert_eq!(get(&s3, target).all("Permission"), ["FULL_CONTROL", "READ"]);
+    }
 }

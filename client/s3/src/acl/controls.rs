@@ -1,9 +1,17 @@
 //! The settings of a bucket that restrict its ACLs and its policy.
 
-use s3s::S3Result;
+use s3s::{S3Result, s3_error};
 
 use crate::xml_input::malformed;
-use crate::xml_tree::Element;
+use crate::xml_tree::{Element, element};
+
+/// The elements of a public access block, in the order of the fields of [`PublicAccessBlock`].
+const SWITCHES: [&str; 4] = [
+    "BlockPublicAcls",
+    "IgnorePublicAcls",
+    "BlockPublicPolicy",
+    "RestrictPublicBuckets",
+];
 
 /// The four switches of S3's Block Public Access.
 #[derive(Debug, Clone, Copy, Default)]
@@ -23,23 +31,39 @@ impl PublicAccessBlock {
         ignores_policy: true,
     };
 
-    /// Reads a `PublicAccessBlockConfiguration`. Fails with `MalformedXML`.
+    /// Reads a `PublicAccessBlockConfiguration`. Fails with `MalformedXML`, or as S3 does if it names no switch.
     pub(crate) fn parse(configuration: &Element) -> S3Result<Self> {
-        let names = [
-            "BlockPublicAcls",
-            "IgnorePublicAcls",
-            "BlockPublicPolicy",
-            "RestrictPublicBuckets",
-        ];
-        configuration.allow_only(&names)?;
+        configuration.allow_only(&SWITCHES)?;
+        if configuration.children().is_empty() {
+            return Err(s3_error!(
+                InvalidRequest,
+                "A public access block needs at least one of {}.",
+                SWITCHES.join(", ")
+            ));
+        }
         let [refuses_acls, ignores_acls, refuses_policy, ignores_policy] =
-            names.map(|name| configuration.value::<bool>(name).map(Option::unwrap_or_default));
+            SWITCHES.map(|name| configuration.value::<bool>(name).map(Option::unwrap_or_default));
         Ok(Self {
             refuses_acls: refuses_acls?,
             ignores_acls: ignores_acls?,
             refuses_policy: refuses_policy?,
             ignores_policy: ignores_policy?,
         })
+    }
+
+    /// Returns the element as S3 does, with all four switches. SDKs would read the `TRUE` of Amazon's own examples as false.
+    pub(crate) fn to_xml(self) -> String {
+        let values = [
+            self.refuses_acls,
+            self.ignores_acls,
+            self.refuses_policy,
+            self.ignores_policy,
+        ];
+        let switches = SWITCHES
+            .iter()
+            .zip(values)
+            .map(|(name, is_on)| element(name, &is_on.to_string()));
+        element("PublicAccessBlockConfiguration", &String::from_iter(switches))
     }
 }
 

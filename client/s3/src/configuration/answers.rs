@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use s3s::{Body, HttpResponse, S3Error, S3Result};
 
-use crate::acl::{Acl, Ownership};
+use crate::acl::Acl;
 use crate::errors;
 use crate::rights::Requester;
 use crate::rights::operations::Task;
@@ -35,11 +35,11 @@ pub(super) fn setting(stored: &Stored, kind: Kind) -> S3Result<HttpResponse> {
     Ok(with_headers_of(kind, response))
 }
 
-/// Returns the response that shows `acl`. As in S3, a bucket that has turned ACLs off shows only private ones.
+/// Returns the response that shows `acl`. As in S3, a bucket that ignores public ACLs shows only private ones.
 pub(super) fn acl(stored: &Stored, acl: Acl) -> HttpResponse {
-    xml(&match Settings::new(stored).ownership {
-        Ownership::WithAcls => acl.to_xml(),
-        Ownership::WithoutAcls => Acl::Private.to_xml(),
+    xml(&match Settings::new(stored).honours_acls() {
+        true => acl.to_xml(),
+        false => Acl::Private.to_xml(),
     })
 }
 

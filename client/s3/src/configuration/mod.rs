@@ -14,7 +14,7 @@ use s3s::{HttpResponse, S3Result, s3_error};
 
 pub(crate) use creation::initial_settings;
 
-use crate::acl::{self, Acl, PUBLIC_READ};
+use crate::acl::{self, Acl, PUBLIC_READ, PublicAccessBlock};
 use crate::headers::header;
 use crate::keys::{CACHE_TIME, KeyCache};
 use crate::lifecycle::Lifecycle;
@@ -95,8 +95,10 @@ pub(crate) fn check(kind: Kind, body: &[u8], bucket: &str) -> S3Result<(String, 
 
 /// Returns `document` as XML, with the elements that S3 adds to a setting of this `kind`.
 fn complete(kind: Kind, mut document: Element) -> S3Result<String> {
-    if kind == Kind::Lifecycle {
-        Lifecycle::name_rules(&mut document)?;
+    match kind {
+        Kind::PublicAccessBlock => return PublicAccessBlock::parse(&document).map(PublicAccessBlock::to_xml),
+        Kind::Lifecycle => Lifecycle::name_rules(&mut document)?,
+        Kind::Acl | Kind::Cors | Kind::Ownership | Kind::Policy | Kind::Tags => {}
     }
     Ok(document.to_xml())
 }
