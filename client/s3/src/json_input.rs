@@ -22,6 +22,30 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
         .map_err(|error| format!("it is not valid JSON: {error}"))
 }
 
+/// Rewrites the policy of a form as standard JSON. Amazon's reference gives these policies the escapes `\$` and `\v`, and its
+/// examples have a comma after the last condition.
+pub(crate) fn standardize(text: &str) -> String {
+    let (mut standard, mut is_in_string) = (String::with_capacity(text.len()), false);
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' if is_in_string => match characters.next() {
+                Some('$') => standard.push('$'),
+                Some('v') => standard.push_str("\\u000b"),
+                escaped => standard.extend(std::iter::once(character).chain(escaped)),
+            },
+            ',' if !is_in_string && characters.as_str().trim_ascii_start().starts_with([']', '}']) => {
+                standard.push(' ')
+            }
+            _ => {
+                is_in_string ^= character == '"';
+                standard.push(character);
+            }
+        }
+    }
+    standard
+}
+
 /// Any JSON value in which no object repeats a name.
 struct UniqueNames;
 
@@ -61,5 +85,31 @@ impl<'de> Visitor<'de> for UniqueNames {
             }
         }
         Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn every_encoding_gives_the_same_text() {
+        let text = "\r\n{\"é\": 1}";
+        for sent in [text.to_owned(), format!("\u{feff}{text}")] {
+            let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(sent.encode_utf16().flat_map(unit));
+            for document in [sent.as_bytes(), &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)] {
+                assert_eq!(decode(document).as_deref(), Ok(text));
+            }
+        }
+    }
+
+    #[test]
+    fn amazons_notation_changes_no_other_text() {
+        let sent = r#"{"a": ["\$key\v", "\\$\\", "\",]", ], }"#;
+        let expected = json!({ "a": ["$key\u{b}", "\\$\\", "\",]"] });
+        assert_eq!(parse(&standardize(sent)), Ok(expected));
+        assert!(parse(sent).is_err() && parse(&standardize("[1,,]")).is_err());
     }
 }

@@ -111,11 +111,12 @@ fn value<'a>(element: &[u8], text: &'a str) -> S3Result<&'a str> {
     }
 }
 
-/// Returns the characters of a document in UTF-8, UTF-16 or Latin-1.
+/// Returns the characters of a document in UTF-8, UTF-16 or Latin-1. UTF-16 needs no byte order mark if it begins with an
+/// ASCII character.
 pub(crate) fn decode(document: &[u8]) -> S3Result<Cow<'_, str>> {
     match document {
-        [0xff, 0xfe, rest @ ..] | rest @ [b'<', 0, ..] => return decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, b'<', ..] => return decode_utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, ..] => return decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, ..] => return decode_utf16(rest, u16::from_be_bytes),
         _ => {}
     }
     let declared = match Reader::from_reader(document).read_event() {

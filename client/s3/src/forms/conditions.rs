@@ -40,7 +40,7 @@ fn conditions(encoded: &str, now_ms: i64) -> S3Result<Vec<Value>> {
     // Some encoders break their output into lines.
     let document = BASE64_STANDARD.decode(encoded.replace(['\r', '\n'], ""));
     let document = document.map_err(|_| invalid("it is not encoded in base64"))?;
-    let policy = json_input::decode(&document).and_then(|text| json_input::parse(&text));
+    let policy = json_input::decode(&document).and_then(|text| json_input::parse(&json_input::standardize(&text)));
     let Value::Object(mut policy) = policy.map_err(|why| invalid(&why))? else {
         return Err(invalid("it is not a JSON object"));
     };
@@ -132,4 +132,16 @@ fn invalid(why: &str) -> S3Error {
 /// The words are S3's, because applications look for them.
 fn denied(why: &str) -> S3Error {
     s3_error!(AccessDenied, "Invalid according to Policy: {why}.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_may_be_written_as_in_amazons_reference() {
+        let policy = r#"{ "expiration": "2007-12-01T12:00:00.000Z", "conditions": [ ["eq", "\$key", "a"], ] }"#;
+        let found = conditions(&BASE64_STANDARD.encode(policy), 0).unwrap();
+        assert_eq!(found, [serde_json::json!(["eq", "$key", "a"])]);
+    }
 }

@@ -31,6 +31,8 @@ impl<'a> Claim<'a> {
         };
         if has_any(&["x-amz-signature", "x-amz-credential", "x-amz-algorithm"]) {
             let (credential, date) = (required("x-amz-credential")?, required("x-amz-date")?);
+            // The SDK for .NET ends the credential with a slash, which is not part of the signing key.
+            let credential = credential.strip_suffix('/').unwrap_or(credential);
             let parts = Vec::from_iter(credential.split('/'));
             return match (required("x-amz-algorithm")?, &parts[..]) {
                 ("AWS4-HMAC-SHA256", [access_key, day, _, "s3", "aws4_request"]) if date.get(..8) == Some(day) => {
@@ -81,5 +83,26 @@ impl<'a> Claim<'a> {
                 "The signature does not match the form's policy. Check your secret key."
             )),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_may_end_with_a_slash() {
+        let mut form = Form::default();
+        for (name, value) in [
+            ("x-amz-algorithm", "AWS4-HMAC-SHA256"),
+            ("x-amz-credential", "k/20260101/r/s3/aws4_request/"),
+            ("x-amz-date", "20260101T000000Z"),
+            ("x-amz-signature", ""),
+            ("policy", ""),
+        ] {
+            form.add(name, value).unwrap();
+        }
+        let claim = Claim::of(&form).unwrap().unwrap();
+        assert_eq!(claim.credential, Some("k/20260101/r/s3/aws4_request"));
     }
 }
