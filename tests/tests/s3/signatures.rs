@@ -107,6 +107,11 @@ fn the_name_and_the_secret_of_a_key_can_be_chosen() {
         fs::write(file, invalid).unwrap();
         add().fails(2, &["8 to 128"]);
     }
+    let endless = s3.keys().args(["add", "ci", "--secret-file", "/dev/zero"]);
+    endless.run().fails(2, &["/dev/zero", "8 to 128"]);
+    let utf16 = Vec::from_iter("second-secret\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    fs::write(file, utf16).unwrap();
+    add().ok();
     let chosen = Key {
         id: "ci".to_owned(),
         secret: "second-secret".to_owned(),
