@@ -20,7 +20,8 @@ pub struct Form {
 }
 
 impl Form {
-    pub(super) fn new(request: Request, bucket: &str, key: &str) -> Self {
+    /// Begins a form that `request` will send, and that uploads the object `key` to `bucket`.
+    pub fn new(request: Request, bucket: &str, key: &str) -> Self {
         let form = Self {
             request,
             fields: Vec::new(),

@@ -53,7 +53,8 @@ pub struct Request {
 }
 
 impl Request {
-    pub(super) fn new(address: SocketAddr, key: Key, method: &str, target: &str) -> Self {
+    /// Begins a request to `address` that `key` will sign. `target` is a path and a query, both percent-encoded.
+    pub fn new(address: SocketAddr, key: Key, method: &str, target: &str) -> Self {
         let request = Self {
             address,
             key,
@@ -270,6 +271,12 @@ impl Request {
             body += &format!("{:x};chunk-signature={signature}\r\n{chunk}\r\n", chunk.len());
         }
         request.header("content-length", body.len()).head() + &body
+    }
+
+    /// Returns the whole request as it is sent.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        [self.head().as_bytes(), &self.body].concat()
     }
 
     /// Connects, and sends the head only.
