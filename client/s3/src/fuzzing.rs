@@ -8,47 +8,61 @@ use crate::acl::Acl;
 use crate::address::Domain;
 use crate::chunked::ChunkSplitter;
 use crate::policy::{Action, Question, Target};
-use crate::screen::Screen;
+use crate::screen::{Screen, Signing};
 use crate::settings::Kind;
 use crate::{configuration, forms, normalize, signature_v2, xml_input};
 
 const BUCKET: &str = "data";
-const SECRET: &str = "secret";
-/// The start of the year 2026.
-const NOW_MS: i64 = 1_767_225_600_000;
 
-/// Reads `bytes` as an HTTP request, and passes its head and its body to every parser that a request can reach. A parser
-/// is tried even if an earlier one has refused the request. No input may make this panic.
+/// Reads `bytes` as an HTTP request for the bucket `data`, and passes its head and its body to every parser that a request
+/// can reach. A parser is tried even if an earlier one has refused the request. No input may make this panic.
+///
+/// Returns whether the request passes the screening. A signature of version 2 or of a form must also be valid for `secret`
+/// at `now_ms`. Other signatures are left to `s3s`.
 #[doc(hidden)]
-pub fn screen_request(bytes: &[u8]) {
+#[must_use]
+pub fn screen_request(bytes: &[u8], secret: &str, now_ms: i64) -> bool {
     let end = memchr::memmem::find(bytes, b"\r\n\r\n");
     let (head, body) = end.map_or((&[][..], bytes), |end| (&bytes[..end], &bytes[end + 4..]));
-    let head = parse_head(head).unwrap_or_else(|| Request::new(()).into_parts().0);
-    let screen = Screen {
-        region: None,
-        allows_anonymous: true,
-        allows_version_2: true,
-    };
+    let parsed = parse_head(head);
+    let is_http = parsed.is_some();
+    let head = parsed.unwrap_or_else(|| Request::new(()).into_parts().0);
     let domain = Domain::new("localhost");
-    let claim = signature_v2::Claim::of(&head, domain.bucket_in_host(&head).as_deref(), NOW_MS);
-    let _ = (
-        screen.check(&head),
-        domain.path(&head),
-        domain.bucket(&head),
-        claim.and_then(|claim| claim.verify(SECRET)),
-    );
+    let _ = (domain.path(&head), domain.bucket(&head));
     let _ = normalize::add_query_headers(&mut head.headers.clone(), &head.uri);
     let _ = (
         normalize::routing_uri(&head.uri),
         normalize::routing_headers(&head.headers),
     );
-    let _ = (
-        read_form(&head.headers, body),
-        xml_input::simplify(body),
-        Acl::of_document(body),
-    );
-    for kind in Kind::ALL {
-        let _ = use_setting(kind, &head, body);
+    read_body(&head, body);
+
+    let screen = Screen {
+        region: None,
+        allows_anonymous: true,
+        allows_version_2: true,
+    };
+    let claim = signature_v2::Claim::of(&head, domain.bucket_in_host(&head).as_deref(), now_ms);
+    let version_2 = claim.and_then(|claim| claim.verify(secret));
+    let form = read_form(&head.headers, body, secret, now_ms);
+    let screened = screen.check(&head).and_then(|signing| match signing {
+        Signing::Version2 => version_2,
+        Signing::Form => form,
+        Signing::Version4 | Signing::Anonymous => Ok(()),
+    });
+    is_http && screened.is_ok()
+}
+
+/// Reads `body` as each kind of document whose size limit it keeps, and as chunks.
+fn read_body(head: &Parts, body: &[u8]) {
+    let _ = xml_input::simplify(body);
+    if body.len() as u64 <= configuration::ACL_BYTES_MAX {
+        let _ = Acl::of_document(body);
+    }
+    for kind in Kind::ALL
+        .into_iter()
+        .filter(|kind| body.len() as u64 <= kind.bytes_max())
+    {
+        let _ = use_setting(kind, head, body);
     }
     let (mut splitter, mut chunks) = (ChunkSplitter::default(), bytes::Bytes::copy_from_slice(body));
     while let Ok(Some(_)) = splitter.next(&mut chunks) {}
@@ -67,11 +81,12 @@ fn parse_head(head: &[u8]) -> Option<Parts> {
     Some(head)
 }
 
-fn read_form(headers: &HeaderMap, body: &[u8]) -> S3Result {
+fn read_form(headers: &HeaderMap, body: &[u8], secret: &str, now_ms: i64) -> S3Result {
     let delimiter = forms::delimiter(headers)?;
     let (form, offset) = forms::parse(body, &delimiter)?;
-    let _ = (form.to_request(BUCKET), forms::check_policy(&form, BUCKET, NOW_MS));
-    let _ = forms::Claim::of(&form).map(|claim| claim.map(|claim| claim.verify(SECRET)));
+    let (request, policy) = (form.to_request(BUCKET), forms::check_policy(&form, BUCKET, now_ms));
+    let signed = forms::Claim::of(&form)
+        .and_then(|claim| claim.map_or(Ok(()), |claim| claim.verify(secret).and(policy.map(drop))));
     forms::respond(
         &form,
         BUCKET,
@@ -82,7 +97,7 @@ fn read_form(headers: &HeaderMap, body: &[u8]) -> S3Result {
     body[offset..]
         .chunks(7)
         .try_for_each(|piece| scanner.push(piece).map(drop))?;
-    scanner.finish()
+    scanner.finish().and(request).and(signed)
 }
 
 fn use_setting(kind: Kind, head: &Parts, body: &[u8]) -> S3Result {
@@ -117,8 +132,8 @@ mod tests {
         ];
         for sample in samples.map(str::as_bytes) {
             for at in 0..sample.len() {
-                screen_request(&sample[..at]);
-                screen_request(&[&sample[..at], &sample[at + 1..]].concat());
+                let _ = screen_request(&sample[..at], "secret", 0);
+                let _ = screen_request(&[&sample[..at], &sample[at + 1..]].concat(), "secret", 0);
             }
         }
     }

@@ -6,6 +6,7 @@
 pub mod frames;
 mod golden;
 pub mod handshake;
+pub mod s3_gateway;
 pub mod status_port;
 
 use std::path::Path;
@@ -77,7 +78,12 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 mod tests {
     use super::*;
 
-    const TARGETS: &[Target] = &[frames::TARGET, handshake::TARGET, status_port::TARGET];
+    const TARGETS: &[Target] = &[
+        frames::TARGET,
+        handshake::TARGET,
+        s3_gateway::TARGET,
+        status_port::TARGET,
+    ];
 
     #[test]
     fn every_target_accepts_its_seeds_and_survives_damaged_ones() {

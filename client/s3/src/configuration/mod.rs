@@ -27,7 +27,7 @@ use crate::xml_tree::Element;
 use crate::{errors, json_input};
 
 /// The longest `AccessControlPolicy` in a request.
-const ACL_BYTES_MAX: u64 = 4 << 10;
+pub(crate) const ACL_BYTES_MAX: u64 = 4 << 10;
 
 /// Carries out `task` for a request that was admitted. `key` is that of the object, if the task is about one.
 pub(crate) async fn run(
