@@ -175,6 +175,15 @@ pub(crate) fn tags(file: &Metadata) -> Vec<dto::Tag> {
     decode_tags(file.attribute(TAGS).unwrap_or_default())
 }
 
+/// Returns the attribute with the tags that `changes` set. The masters' answer to a change has no extended attributes, so
+/// this is added to it wherever the lifecycle rules must judge a new object.
+pub(crate) fn tags_among(changes: &[AttributeChange]) -> Option<(String, Vec<u8>)> {
+    changes.iter().find_map(|change| match change {
+        AttributeChange::Set { name, value } if name == TAGS => Some((name.clone(), value.clone())),
+        _ => None,
+    })
+}
+
 fn decode_tags(encoded: &[u8]) -> Vec<dto::Tag> {
     let pairs = form_urlencoded::parse(encoded).into_owned();
     pairs

@@ -119,7 +119,7 @@ async fn copy_to(
         has_digests && [ETAG, CHECKSUM, PART_SIZES].contains(&name)
     });
     by_reference.extend_from_slice(&changes);
-    let copied = if source.object.path == target.path {
+    let mut copied = if source.object.path == target.path {
         copy_to_itself(destination, &source.found, by_reference, request).await?
     } else {
         destination.clear().await?;
@@ -138,6 +138,7 @@ async fn copy_to(
             Ok(_) => destination.move_in(&staged, Vec::new()).await?,
         }
     };
+    copied.attributes.extended.extend(attributes::tags_among(&changes));
     let digests = if has_digests {
         digests
     } else {

@@ -78,13 +78,15 @@ impl<'a> Destination<'a> {
         if self.object.is_directory() {
             return self.write_marker(payload, changes).await;
         }
+        let tags = attributes::tags_among(&changes);
         if payload.has_at_most(SHORT_BYTES_MAX).await? {
             let (bytes, digests, crc) = payload.into_bytes().await?;
             changes.extend(attributes::for_digests(&digests, bytes.len() as u64, crc));
             let change = store::change(self.precondition, changes);
-            let file = self
+            let mut file = self
                 .publish(|| Box::pin(self.put_short(&bytes, change.clone())))
                 .await?;
+            file.attributes.extended.extend(tags);
             return Ok((file, digests));
         }
         // The masters count a staged file against the bucket's quota only when it is renamed.
@@ -95,7 +97,9 @@ impl<'a> Destination<'a> {
         let paths = (&staged, &self.object.path);
         let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
-        Ok((self.move_in(&staged, Vec::new()).await?, digests))
+        let mut file = self.move_in(&staged, Vec::new()).await?;
+        file.attributes.extended.extend(tags);
+        Ok((file, digests))
     }
 
     /// Makes the file `staged` the object, and applies `changes` in the same step. The file is deleted if that fails.

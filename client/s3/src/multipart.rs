@@ -284,7 +284,10 @@ async fn join(
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
     changes.extend(part_sizes::attribute(&sizes));
-    Ok((upload.publish(&sources, &destination, changes).await?, digests))
+    let tags = attributes::tags_among(&changes);
+    let mut made = upload.publish(&sources, &destination, changes).await?;
+    made.attributes.extended.extend(tags);
+    Ok((made, digests))
 }
 
 /// The parts of an object, in order.
