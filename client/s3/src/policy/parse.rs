@@ -75,7 +75,23 @@ fn statement(value: &Value, bucket: &str) -> Parsed<Statement> {
             }
         }
     }
+    check_listing_conditions(&statement)?;
     Ok(statement)
+}
+
+/// Refuses a condition on the parameters of a listing in a statement about objects. It would read like a limit on their keys, but
+/// would not limit anything.
+fn check_listing_conditions(statement: &Statement) -> Parsed<()> {
+    let is_about_listing = |condition: &Condition| !matches!(condition.variable, Variable::SecureTransport);
+    let on_objects = statement.actions.iter().find(|action| action.scope() == Scope::Object);
+    match on_objects.filter(|_| statement.conditions.iter().any(is_about_listing)) {
+        Some(action) => Err(format!(
+            "s3:prefix and s3:delimiter apply only to listings, not to {}; to select objects, put the prefix into the \
+             Resource",
+            action.name()
+        )),
+        None => Ok(()),
+    }
 }
 
 fn principals(statement: &Map<String, Value>) -> Parsed<Vec<&str>> {
@@ -222,6 +238,11 @@ mod tests {
                 "Condition",
                 json!({ "StringLike": { "aws:Referer": "x" } }),
                 "aws:Referer",
+            ),
+            (
+                "Condition",
+                json!({ "StringLike": { "s3:prefix": "private/*" } }),
+                "only to listings",
             ),
             (
                 "Condition",
