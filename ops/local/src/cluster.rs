@@ -232,13 +232,24 @@ impl<'a> Node<'a> {
 
     /// Returns the text that this node's file has for `key`. Fails if the file cannot be read or has none.
     pub(crate) fn setting(&self, key: &str) -> Result<String, Failure> {
-        let file = self.config();
-        let invalid = |why: String| Failure::usage(why, format!("correct {}", file.display()));
-        let table: toml::Table = config::load(Some(&file), &[]).map_err(|error| invalid(error.to_string()))?;
-        let value = table.get(key).and_then(toml::Value::as_str);
-        value
-            .map(str::to_owned)
-            .ok_or_else(|| invalid(format!("the configuration of {} has no `{key}` setting", self.name)))
+        match self.settings()?.remove(key) {
+            Some(toml::Value::String(text)) => Ok(text),
+            _ => Err(self.invalid(format!("the configuration of {} has no `{key}` setting", self.name))),
+        }
+    }
+
+    /// Returns whether this node's file sets `key` to true. Fails if the file cannot be read, or the value is not a Boolean.
+    fn is_enabled(&self, key: &str) -> Result<bool, Failure> {
+        let value = self.settings()?.get(key).map_or(Some(false), toml::Value::as_bool);
+        value.ok_or_else(|| self.invalid(format!("the setting `{key}` of {} must be true or false", self.name)))
+    }
+
+    fn settings(&self) -> Result<toml::Table, Failure> {
+        config::load(Some(&self.config()), &[]).map_err(|error| self.invalid(error.to_string()))
+    }
+
+    fn invalid(&self, why: String) -> Failure {
+        Failure::usage(why, format!("correct {}", self.config().display()))
     }
 
     /// Returns the file among the arguments of [`Self::command`] that no other node has.
@@ -263,11 +274,10 @@ impl<'a> Node<'a> {
         let mut command = Command::new(self.program()?);
         match self.kind() {
             Kind::Master | Kind::Chunkserver => command.arg("--config"),
-            Kind::Gateway => command.args(["--quiet", "--listen", &self.setting("listen")?]).args([
-                "--masters",
-                &self.cluster.masters()?.join(","),
-                "--key-file",
-            ]),
+            Kind::Gateway => command
+                .args(self.is_enabled("allow_anonymous")?.then_some("--allow-anonymous"))
+                .args(["--quiet", "--listen", &self.setting("listen")?])
+                .args(["--masters", &self.cluster.masters()?.join(","), "--key-file"]),
         };
         command.arg(self.own_file());
         Ok(command)

@@ -84,7 +84,10 @@ fn add_gateway(cluster: &Cluster) -> Result<(), Failure> {
     issue_key(cluster, GATEWAY, Role::Client, GATEWAY)?;
     write(
         &gateway.config(),
-        &format!("# gabion-local passes this address to gabion-s3 as --listen.\nlisten = \"127.0.0.1:{port}\"\n"),
+        &format!(
+            "# gabion-local passes these settings to gabion-s3 as --listen and --allow-anonymous.\n\
+             listen = \"127.0.0.1:{port}\"\nallow_anonymous = false\n"
+        ),
     )?;
     nodes.push(gateway);
     write_node_list(cluster, &nodes)

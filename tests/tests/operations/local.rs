@@ -213,9 +213,12 @@ fn a_gateway_serves_when_up_returns() {
     let _ = local.run("env --s3").fails(3, &["up --s3"]);
     let _ = local.run("create --s3").ok();
     let address = format!("{}:7500", local.host);
-    std::fs::write(local.dir.join("s3/config.toml"), format!("listen = {address:?}")).unwrap();
+    let config = format!("listen = {address:?}\nallow_anonymous = true");
+    std::fs::write(local.dir.join("s3/config.toml"), config).unwrap();
     let _ = local.run("up").ok();
     std::net::TcpStream::connect(&address).unwrap();
+    let arguments = std::fs::read_to_string(format!("/proc/{}/cmdline", local.pid("s3").unwrap().as_raw_nonzero()));
+    assert!(arguments.unwrap().contains("--allow-anonymous"));
     assert!(!local.run("env").ok().text().contains("AWS_"));
     let settings = local.run("env --s3").ok().text();
     assert!(
