@@ -111,8 +111,8 @@ pub(crate) fn complete(answer: &mut HttpResponse, path: &str, id: &str, region: 
 fn explain(code: &str) -> &'static str {
     match code {
         "SignatureDoesNotMatch" => {
-            "The signature does not match. Check your secret key, and make sure that no proxy changes the host or the \
-             path."
+            "The signature does not match. Check your secret key. Signed headers such as Content-Type must have the \
+             values that were signed, and no proxy may change the host or the path."
         }
         "InvalidBucketName" => BUCKET_NAME_RULE,
         "KeyTooLongError" => "A key cannot be longer than 1024 bytes.",

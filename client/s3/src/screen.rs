@@ -103,7 +103,8 @@ impl Screen {
         self.allows_anonymous.then_some(()).ok_or_else(|| {
             s3_error!(
                 AccessDenied,
-                "The request is not signed. Run `gabion serve s3 keys show` to get an access key."
+                "The request is not signed, and this gateway runs without --allow-anonymous. Run `gabion serve s3 keys \
+                 show` to get an access key."
             )
         })
     }

@@ -70,7 +70,12 @@ fn preflights_and_responses_follow_the_first_matching_rule() {
     assert_eq!(too_long.fails(400, "KeyTooLongError").header(ALLOWED), APP);
     assert!(s3.request("GET", "/data/k").ok().header("vary").starts_with("Origin"));
 
-    for (valid, invalid) in [(">PUT<", ">PATCH<"), ("//*.", "//*.*."), (">ETag<", ">a&#10;b<")] {
+    for (valid, invalid) in [
+        (">PUT<", ">PATCH<"),
+        ("</AllowedOrigin>", "/</AllowedOrigin>"),
+        ("//*.", "//*.*."),
+        (">ETag<", ">a&#10;b<"),
+    ] {
         let request = s3.request("PUT", "/data?cors").body(RULES.replace(valid, invalid));
         request.fails(400, "InvalidRequest");
     }

@@ -25,7 +25,7 @@ def presign(operation: str, key: str, **more: object) -> str:
 def plan() -> dict:
     """Returns what the page needs for its uploads."""
     upload = s3.create_multipart_upload(Bucket=BUCKET, Key="parts")["UploadId"]
-    limits = [["content-length-range", 1, len(CONTENT)]]
+    limits = [["content-length-range", 1, len(CONTENT)], ["eq", "$Content-Type", "image/png"]]
     done = {"success_action_redirect": f"{origins[0]}/done"}
     return {
         "put": presign("put_object", "put", ContentType="application/pdf"),
@@ -90,3 +90,4 @@ parts = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(repo
 s3.complete_multipart_upload(Bucket=BUCKET, Key="parts", UploadId=report["upload"], MultipartUpload={"Parts": parts})
 for key in ["put", "parts", "forms/naïve 文件.bin", "forms/plain é.bin"]:
     assert s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() == CONTENT, key
+assert s3.head_object(Bucket=BUCKET, Key="forms/naïve 文件.bin")["ContentType"] == "image/png"

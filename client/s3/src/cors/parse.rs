@@ -78,6 +78,12 @@ fn rule(element: &Element) -> S3Result<Rule> {
         )?,
         max_age_seconds: max_age_seconds.map_err(|_| malformed("MaxAgeSeconds cannot be negative"))?,
     };
+    if let Some(origin) = rule.origins.iter().find(|origin| origin.ends_with('/')) {
+        return Err(s3_error!(
+            InvalidRequest,
+            "The AllowedOrigin {origin:?} would never match. Remove the slash at its end."
+        ));
+    }
     match rule.origins.is_empty() || rule.methods.is_empty() {
         true => Err(malformed("every CORSRule needs an AllowedOrigin and an AllowedMethod")),
         false => Ok(rule),

@@ -88,8 +88,8 @@ impl Checker<'_> {
                     }
                     ("starts-with", Some(name), Some(start)) => self.value(name).starts_with(&start),
                     ("content-length-range", ..) => {
-                        let [min, max] = [first, second].map(|bound| text(bound)?.parse::<u64>().ok());
-                        let (min, max) = min.zip(max).ok_or_else(unsupported)?;
+                        let not_lengths = || invalid(&format!("the limits in {condition} must be whole numbers"));
+                        let (min, max) = length(first).zip(length(second)).ok_or_else(not_lengths)?;
                         self.lengths = min.max(*self.lengths.start())..=max.min(*self.lengths.end());
                         true
                     }
@@ -125,6 +125,12 @@ fn text(value: &Value) -> Option<String> {
     }
 }
 
+/// Returns `value` as a number of bytes. Python writes a limit such as `1.5 * 1024 * 1024` with a decimal point.
+fn length(value: &Value) -> Option<u64> {
+    let text = text(value)?;
+    text.strip_suffix(".0").unwrap_or(&text).parse().ok()
+}
+
 fn invalid(why: &str) -> S3Error {
     s3_error!(InvalidPolicyDocument, "The form's policy is not valid: {why}.")
 }
@@ -143,5 +149,11 @@ mod tests {
         let policy = r#"{ "expiration": "2007-12-01T12:00:00.000Z", "conditions": [ ["eq", "\$key", "a"], ] }"#;
         let found = conditions(&BASE64_STANDARD.encode(policy), 0).unwrap();
         assert_eq!(found, [serde_json::json!(["eq", "$key", "a"])]);
+    }
+
+    #[test]
+    fn a_length_is_a_whole_number_in_any_notation() {
+        let lengths = ["7", "7.0", "\"7\"", "7.5", "-7"].map(|json| length(&serde_json::from_str(json).unwrap()));
+        assert_eq!(lengths, [Some(7), Some(7), Some(7), None, None]);
     }
 }

@@ -29,9 +29,16 @@ impl Form {
         }
     }
 
-    /// Puts the name of the file in place of `${filename}`. Fails if the key is missing or empty.
+    /// Puts the name of the file in place of `${filename}`. Fails if the key is missing or empty, or needs a name that the
+    /// file lacks. A browser sends such a form if no file was chosen.
     pub(super) fn finish(&mut self, file_path: &str) -> S3Result {
         let file_name = file_path.rsplit(['/', '\\']).next().unwrap_or_default();
+        if file_name.is_empty() && self.key().contains("${filename}") {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The form's file has no name. Choose a file to upload."
+            ));
+        }
         let uses: usize = self
             .fields
             .values()

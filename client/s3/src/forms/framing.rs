@@ -173,6 +173,8 @@ mod tests {
                     Content-Disposition: form-data; filename=\"C:\\a\\; name=é\"; name=\"file\"\r\nA: b\r\n\r\n";
         let (form, offset) = parse(format!("{body}content").as_bytes(), DELIMITER).unwrap();
         assert_eq!((form.key(), offset), ("up/; name=é", body.len()));
+        let without_file = body.replace("C:\\a\\; name=é", "");
+        assert!(parse(without_file.as_bytes(), DELIMITER).is_err());
         for length in 0..body.len() {
             assert!(parse(&body.as_bytes()[..length], DELIMITER).is_err());
         }
