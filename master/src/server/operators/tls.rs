@@ -98,6 +98,7 @@ impl Master {
         let cluster = self.refresh_settings(self.view().await?).await?;
         let mut servers = self.server_programs().await?;
         servers.retain(|server| server.is_too_old(LEVEL_TLS));
+        servers.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(TlsStatus {
             mode: cluster.tls().mode,
             old_servers: servers.into_iter().map(|server| server.name).collect(),

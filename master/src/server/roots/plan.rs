@@ -22,7 +22,7 @@ const NAMED_MAX: usize = 20;
 #[derive(Debug)]
 pub(super) struct Users {
     oldest: u32,
-    /// The name of each chunkserver, and the number of its root key.
+    /// The name of each chunkserver and the number of its root key, sorted by name.
     servers: Vec<(String, u32)>,
     /// The keys of clients and operators.
     keys: Vec<KeyInfo>,
@@ -41,6 +41,7 @@ impl Users {
                 servers.push((server.name, roots::of_server(rows, id)?));
             }
         }
+        servers.sort();
         let oldest = roots::oldest(rows)?;
         Ok(Self { oldest, servers, keys })
     }
