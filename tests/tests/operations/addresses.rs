@@ -164,6 +164,12 @@ fn one_master_moves_as_the_manual_says_and_writers_do_not_notice() {
         machines,
     );
 
+    // The event is logged after the move, so a change of leader in between would lose it.
+    let is_move = |event: &Value| event["code"] == "MASTER_MOVED" && event["text"].as_str().unwrap().contains(&new);
+    until("the move is an event", DEADLINE, || {
+        cluster.events().into_iter().find(is_move)
+    });
+
     // Neither the writers nor the chunkservers were restarted, so they know the leader's new address from the masters.
     cluster.make_leader("m3");
     cluster.wait_ready();
@@ -171,8 +177,6 @@ fn one_master_moves_as_the_manual_says_and_writers_do_not_notice() {
     let report = load.stop();
     report.assert_unnoticed(&cluster);
     report.assert_kept(&cluster);
-    let is_move = |event: &Value| event["code"] == "MASTER_MOVED" && event["text"].as_str().unwrap().contains(&new);
-    assert!(cluster.events().iter().any(is_move));
 }
 
 #[test]
