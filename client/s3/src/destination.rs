@@ -39,8 +39,6 @@ pub(crate) struct Destination<'a> {
     parent: FsPath,
     /// Whether `parent` existed when the request began.
     has_parent: bool,
-    /// Whether the write has no condition, and found a file to replace when it began.
-    is_overwrite: bool,
 }
 
 impl<'a> Destination<'a> {
@@ -54,17 +52,12 @@ impl<'a> Destination<'a> {
                 None => object.bucket.require().await.map(|_| false),
             }
         };
-        let conditions = async {
-            let precondition = precondition(object, headers).await?;
-            Ok((precondition, precondition.is_none() && has_file(object).await))
-        };
-        let (has_parent, (precondition, is_overwrite)) = tokio::try_join!(has_parent, conditions)?;
+        let (has_parent, precondition) = tokio::try_join!(has_parent, precondition(object, headers))?;
         Ok(Self {
             object,
             precondition,
             parent,
             has_parent,
-            is_overwrite,
         })
     }
 
@@ -83,9 +76,7 @@ impl<'a> Destination<'a> {
             let (bytes, digests, crc) = payload.into_bytes().await?;
             changes.extend(attributes::for_digests(&digests, bytes.len() as u64, crc));
             let change = store::change(self.precondition, changes);
-            let mut file = self
-                .publish(|| Box::pin(self.put_short(&bytes, change.clone())))
-                .await?;
+            let mut file = self.publish(|| Box::pin(self.create(&bytes, change.clone()))).await?;
             file.attributes.extended.extend(tags);
             return Ok((file, digests));
         }
@@ -160,24 +151,6 @@ impl<'a> Destination<'a> {
                 errors::KEY_RULE
             ))
         })
-    }
-
-    /// Stores a short object with one command, unless another request has just created or deleted it.
-    ///
-    /// The audit trail names the access key of a replacement, but a command with a name cannot travel in a batch. Without a
-    /// precondition, the library therefore first tries to create a new file. For an overwrite, that command would be wasted.
-    async fn put_short(&self, bytes: &Bytes, change: ChangeOptions) -> Result<Metadata, Error> {
-        if self.is_overwrite {
-            let replacement = ChangeOptions {
-                precondition: Some(Precondition::Exists),
-                ..change.clone()
-            };
-            match self.create(bytes, replacement).await {
-                Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
-                replaced => return replaced,
-            }
-        }
-        self.create(bytes, change).await
     }
 
     async fn create(&self, bytes: &Bytes, change: ChangeOptions) -> Result<Metadata, Error> {
@@ -269,12 +242,6 @@ impl<'a> Destination<'a> {
         let created = bucket.create_directory(path, store::change(precondition, changes));
         Ok((created.await?, digests))
     }
-}
-
-/// Whether a file is at the path of `object`. This only saves a command, so errors are left to the write itself.
-async fn has_file(object: &Object) -> bool {
-    let found = object.bucket.names().stat(&object.path, AttributeFilter::None).await;
-    found.is_ok_and(|found| found.entry.is_file())
 }
 
 /// Returns what the masters must check when `object` is written with `headers`. Fails if a condition is false already.

@@ -85,8 +85,10 @@ fn read_form(headers: &HeaderMap, body: &[u8], secret: &str, now_ms: i64) -> S3R
     let delimiter = forms::delimiter(headers)?;
     let (form, offset) = forms::parse(body, &delimiter)?;
     let (request, policy) = (form.to_request(BUCKET), forms::check_policy(&form, BUCKET, now_ms));
-    let signed = forms::Claim::of(&form)
-        .and_then(|claim| claim.map_or(Ok(()), |claim| claim.verify(secret).and(policy.map(drop))));
+    let signed = forms::Claim::of(&form).and_then(|claim| match claim {
+        Some(claim) => claim.verify(secret).and_then(|()| policy.map(drop)),
+        None => Ok(()),
+    });
     forms::respond(
         &form,
         BUCKET,

@@ -11,7 +11,7 @@ use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::hello::LEVEL_BATCHES;
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Request, Response, SessionCommand};
+use gabion_protocol::messages::master::{Request, Response, UserCommand};
 use gabion_protocol::{Action, ErrorCode, WireError};
 use tokio::sync::oneshot;
 
@@ -24,7 +24,7 @@ pub(super) type CommandBatches = Batcher<(), WaitingCommand>;
 /// A command that waits to be sent.
 #[derive(Debug)]
 pub(super) struct WaitingCommand {
-    command: SessionCommand,
+    command: UserCommand,
     /// Length of the encoded command, bytes.
     bytes: u64,
     doubts: InDoubt,
@@ -53,13 +53,14 @@ impl Masters {
     /// to be sent by itself, because it cannot travel with others or has got no final answer within `wait`.
     pub(super) async fn answer_in_batch(
         &self,
-        command: &SessionCommand,
+        command: &UserCommand,
         doubts: &InDoubt,
         wait: Duration,
     ) -> Option<Result<Response, WireError>> {
         let bytes = encode(command).len() as u64;
         let takes_batches = self.leader_level().is_some_and(|level| level >= LEVEL_BATCHES);
-        if !takes_batches || command.op.placement_request().is_some() || bytes > WaitingCommand::BATCH_BYTES_MAX {
+        if !takes_batches || command.command.op.placement_request().is_some() || bytes > WaitingCommand::BATCH_BYTES_MAX
+        {
             return None;
         }
         let masters = self.me.upgrade()?;
@@ -103,7 +104,7 @@ impl Masters {
             writers.push((doubts, reply));
         }
         let in_doubt = InDoubt::default();
-        let asked = self.ask_within(Request::Commands(commands), wait, in_doubt.clone());
+        let asked = self.ask_within(batch_request(commands), wait, in_doubt.clone());
         let asked = asked.await;
         if in_doubt.any() {
             writers.iter().for_each(|(doubts, _)| doubts.add());
@@ -128,6 +129,14 @@ impl Masters {
             let _ = reply.send(Some(answer).filter(is_final));
         }
     }
+}
+
+/// Returns the request that carries `commands`. Without users, it is one that masters below feature level 3 know too.
+fn batch_request(commands: Vec<UserCommand>) -> Request {
+    if commands.iter().any(|command| command.user.is_some()) {
+        return Request::CommandsFor(commands);
+    }
+    Request::Commands(commands.into_iter().map(|command| command.command).collect())
 }
 
 /// Whether no other master, and no other time, would bring another answer.

@@ -23,7 +23,7 @@ use gabion_protocol::ids::{Ino, MasterId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     Admin, AppendCommand, Freshness, LEVEL_ACCESS, Op, Query, QueryOptions, Request, Response, SessionCommand,
-    SignedAppend,
+    SignedAppend, UserCommand,
 };
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{ErrorCode, WireError};
@@ -167,13 +167,6 @@ impl Masters {
     /// Runs a command once, in a given session: an upload belongs to the session that opened it. Fails with
     /// [`ErrorCode::Fenced`] if the session has expired and the command has certainly not run.
     pub(crate) async fn command_in(&self, session: &Arc<Session>, op: Op) -> Result<Response, WireError> {
-        if let Some(creating) = self.user_for(&op).and_then(|_| on_behalf::without_replacing(&op)) {
-            // Boxed, so that the future of every other command stays small.
-            match Box::pin(self.command_within(session, creating, self.wait)).await {
-                Err(error) if on_behalf::may_succeed_by_replacing(error.code) => {}
-                answer => return answer,
-            }
-        }
         self.command_within(session, op, self.wait).await
     }
 
@@ -207,23 +200,13 @@ impl Masters {
             answered_below: turn.answered_below(),
             op,
         };
+        let command = UserCommand { user, command };
         let (doubts, until) = (turn.doubts(), Instant::now() + wait);
-        let batched = match user {
-            Some(_) => None,
-            None => self.answer_in_batch(&command, doubts, wait).await,
-        };
-        let answer = match batched {
+        let answer = match self.answer_in_batch(&command, doubts, wait).await {
             Some(answer) => answer,
             None => {
-                let request = match user {
-                    Some(user) => Request::CommandFor {
-                        user,
-                        command: Box::new(command),
-                    },
-                    None => command.into(),
-                };
                 let left = until.saturating_duration_since(Instant::now());
-                self.ask_within(request, left, doubts.clone()).await
+                self.ask_within(command.into(), left, doubts.clone()).await
             }
         };
         match &answer {

@@ -1,6 +1,5 @@
 //! The user that commands name for the audit trail, and the commands that need one.
 
-use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
 use gabion_protocol::messages::master::{EditAction, LinkChange, Op, Precondition};
 use gabion_protocol::text::cut;
@@ -59,31 +58,4 @@ fn may_be_audited(op: &Op) -> bool {
         }
         _ => false,
     }
-}
-
-/// If `op` creates a small file in place of whatever is there, returns the same command for a name that is free.
-///
-/// A command that names a user cannot travel in a batch, and most small files are new. So the command that is returned is
-/// tried first, in a batch, and `op` follows only if [`may_succeed_by_replacing`] says so.
-pub(super) fn without_replacing(op: &Op) -> Option<Op> {
-    let mut creating = op.clone();
-    let options = match &mut creating {
-        Op::CreateFile { options, .. } | Op::PutFile { options, .. } => options,
-        Op::Edit(edit) if edit.options.precondition.is_none() => match &mut edit.action {
-            EditAction::CreateFile { options, .. } => options,
-            _ => return None,
-        },
-        _ => return None,
-    };
-    options.replace = false;
-    Some(creating)
-}
-
-/// Returns whether a file that could not be created because of `code` may still replace another. A replacement needs less
-/// quota, and it follows a symlink, which may lead out of a directory that cannot be written.
-pub(super) fn may_succeed_by_replacing(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::Exists | ErrorCode::QuotaExceeded | ErrorCode::ReadOnly | ErrorCode::WrongRole
-    )
 }

@@ -18,7 +18,9 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::Admin(Admin::Roots(_)) => level < LEVEL_ROOTS,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
-        Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } => level < LEVEL_ACCESS,
+        Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } | Request::CommandsFor(_) => {
+            level < LEVEL_ACCESS
+        }
         Request::Admin(Admin::TlsStatus | Admin::SetTls { .. }) => level < LEVEL_TLS,
         _ => level < LEVEL_ACCESS && matches!(request.query(), Some((Query::Rights | Query::CheckRight { .. }, _))),
     }
@@ -45,6 +47,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Command { .. }
         | Request::CommandFor { .. }
         | Request::Commands(_)
+        | Request::CommandsFor(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Register(_)
@@ -68,7 +71,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::OpenTimedSession
         | Request::Command { .. }
         | Request::CommandFor { .. }
-        | Request::Commands(_)
+        | Request::Commands(_) | Request::CommandsFor(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Access { .. }

@@ -97,6 +97,35 @@ fn a_program_names_the_user_of_each_replacement() {
 }
 
 #[test]
+fn commands_of_different_users_keep_their_names_in_a_batch() {
+    let cluster = start(Cluster::plan().masters(1));
+    let user = |number: usize| (!number.is_multiple_of(4)).then(|| format!("user{number}"));
+    cluster.runtime().block_on(async {
+        let client = &connect(&cluster.access()).await;
+        let paths: Vec<_> = (0..40).map(|number| format!("/f{number}")).collect();
+        for path in &paths {
+            put(client, path, b"", CreateOptions::default()).await.unwrap();
+        }
+        let removals = paths.iter().enumerate().map(|(number, path)| async move {
+            let path = fs_path(path);
+            match user(number) {
+                Some(user) => on_behalf_of(&user, client.delete(&path)).await,
+                None => client.delete(&path).await,
+            }
+        });
+        futures_util::future::try_join_all(removals).await.unwrap();
+    });
+    let record = |number| match user(number) {
+        Some(user) => format!("tester remove /f{number} for {user}"),
+        None => format!("tester remove /f{number}"),
+    };
+    let (mut expected, mut found): (Vec<_>, _) = ((0..40).map(record).collect(), trail(&cluster, ""));
+    expected.sort();
+    found.sort();
+    assert_eq!(found, expected);
+}
+
+#[test]
 fn a_removal_that_is_retried_after_a_failover_has_one_record() {
     let (mut cluster, proxies) = with_proxies(Cluster::plan().short_timeouts(Detect::Leader));
     wait_for_level(&cluster);

@@ -28,9 +28,11 @@ impl Counters {
         };
         self.command_count.fetch_add(commands as u64, Ordering::Relaxed);
         match request {
-            Request::Command { .. } | Request::CommandFor { .. } | Request::Commands(_) | Request::Append(_) => {
-                &self.commands
-            }
+            Request::Command { .. }
+            | Request::CommandFor { .. }
+            | Request::Commands(_)
+            | Request::CommandsFor(_)
+            | Request::Append(_) => &self.commands,
             Request::Query { .. } | Request::QueryWithOptions { .. } => &self.queries,
             Request::Beat(_) => &self.heartbeats,
             _ => &self.others,

@@ -33,7 +33,11 @@ impl Master {
         };
         let is_replaced = Timeline::of_number(theirs) > Timeline::of_number(own);
         let is_refused = match request {
-            Request::Command { .. } | Request::CommandFor { .. } | Request::Commands(_) | Request::Append(_) => true,
+            Request::Command { .. }
+            | Request::CommandFor { .. }
+            | Request::Commands(_)
+            | Request::CommandsFor(_)
+            | Request::Append(_) => true,
             Request::OpenSession | Request::OpenTimedSession | Request::Register(_) => is_replaced,
             _ => is_replaced && request.query().is_some_and(|(query, _)| *query != Query::Status),
         };

@@ -5,7 +5,9 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{RequestId, ServerId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, GRANT_CHUNKS_MAX, REPLY_SLOTS};
-use gabion_protocol::messages::master::{ChunkGrant, Op, PlacementRequest, Response, ServerAccess, SessionCommand};
+use gabion_protocol::messages::master::{
+    ChunkGrant, Op, PlacementRequest, Response, ServerAccess, SessionCommand, UserCommand,
+};
 use gabion_protocol::process::wall_ms;
 
 use super::placement::write_seed;
@@ -80,9 +82,11 @@ impl Master {
     pub(in crate::server) async fn commands(
         &self,
         asker: &Identity,
-        commands: Vec<SessionCommand>,
+        commands: Vec<UserCommand>,
     ) -> Result<Response, WireError> {
-        let allocates = commands.iter().any(|command| command.op.placement_request().is_some());
+        let allocates = commands
+            .iter()
+            .any(|named| named.command.op.placement_request().is_some());
         if commands.len() as u64 > REPLY_SLOTS || allocates {
             let message = format!(
                 "invalid batch of {} commands: a batch may contain at most {REPLY_SLOTS} commands, and none of them \
@@ -91,14 +95,14 @@ impl Master {
             );
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
-        let source = self.command_source(asker, None).await?;
         let (mut logged, mut refused) = (Vec::new(), Vec::new());
-        for SessionCommand {
-            request,
-            answered_below,
-            op,
-        } in commands
-        {
+        for UserCommand { user, command } in commands {
+            let SessionCommand {
+                request,
+                answered_below,
+                op,
+            } = command;
+            let source = self.command_source(asker, user.as_deref()).await?;
             let admitted = self.admit(request, &op).await;
             let command = source.command(ClientRequest {
                 request,

@@ -181,7 +181,10 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
             },
         )),
         Request::CommandFor { user, command } => Box::pin(master.command(identity, Some(user), *command)),
-        Request::Commands(commands) => Box::pin(master.commands(identity, commands)),
+        Request::Commands(commands) => {
+            Box::pin(master.commands(identity, commands.into_iter().map(Into::into).collect()))
+        }
+        Request::CommandsFor(commands) => Box::pin(master.commands(identity, commands)),
         Request::Query { query, freshness } => Box::pin(master.query(identity, query, freshness)),
         Request::QueryWithOptions {
             query,

@@ -59,6 +59,7 @@ fn kind(request: &Request) -> Kind {
         | Request::Command { .. }
         | Request::CommandFor { .. }
         | Request::Commands(_)
+        | Request::CommandsFor(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. } => Kind::Files,
         Request::Access { .. } => Kind::Access,

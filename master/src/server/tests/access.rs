@@ -96,6 +96,8 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Write: Command { request: request(2), answered_below: 1, op: open("/t/a/d/new") },
         Write: Commands(vec![command(3, change())]),
         Write: CommandFor { user: text(), command: Box::new(command(4, change())) },
+        Write: CommandsFor(vec![UserCommand { user: Some(text()), command: command(6, change()) }]),
+        OtherRole: CommandsFor(vec![command(5, Op::Salvage(Vec::new())).into()]),
         OtherRole: Command { request: request(5), answered_below: 1, op: Op::SetBalance { runs: false } },
         OtherRole: Commands(vec![command(5, Op::Salvage(Vec::new()))]),
         OtherRole: CommandFor { user: text(), command: Box::new(command(5, Op::SetQuota { path: path("/t/a/d"), change: QuotaChange::Clear })) },

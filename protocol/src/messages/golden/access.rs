@@ -7,6 +7,7 @@ use crate::keys::{Identity, Role};
 use crate::messages::master::{
     Admin, AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, ConnectionKind, DefaultAccess,
     KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, Op, OwnRights, Query, Request, Response, SessionCommand,
+    UserCommand,
 };
 
 fn ann() -> Identity {
@@ -50,10 +51,17 @@ fn requests() -> Vec<Request> {
         op: Op::Renew { uploads: Vec::new() },
     });
     let user = "u".to_owned();
+    let batch = [Some(user.clone()), None].map(|user| UserCommand {
+        user,
+        command: (*command).clone(),
+    });
     admins
         .into_iter()
         .map(Request::Admin)
-        .chain([Request::CommandFor { user, command }])
+        .chain([
+            Request::CommandFor { user, command },
+            Request::CommandsFor(batch.into()),
+        ])
         .collect()
 }
 

@@ -195,6 +195,8 @@ pub enum Request {
         /// The command.
         command: Box<SessionCommand>,
     },
+    /// Does what [`Self::Commands`] does, and names users for the audit trail. Masters know it from [`LEVEL_ACCESS`] on.
+    CommandsFor(Vec<UserCommand>),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -223,6 +225,33 @@ impl From<SessionCommand> for Request {
     }
 }
 
+/// A command, and the user that the client acts for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserCommand {
+    /// The user, as in [`Request::CommandFor`], if there is one.
+    pub user: Option<String>,
+    /// The command.
+    pub command: SessionCommand,
+}
+
+impl From<SessionCommand> for UserCommand {
+    fn from(command: SessionCommand) -> Self {
+        Self { user: None, command }
+    }
+}
+
+impl From<UserCommand> for Request {
+    fn from(UserCommand { user, command }: UserCommand) -> Self {
+        match user {
+            Some(user) => Self::CommandFor {
+                user,
+                command: Box::new(command),
+            },
+            None => command.into(),
+        }
+    }
+}
+
 impl Request {
     /// Returns the operations of the commands that this request carries. Code that decides by the operation of a
     /// request must call this, so that no variant that carries one is overlooked.
@@ -233,7 +262,12 @@ impl Request {
             Self::Commands(commands) => (None, commands.as_slice()),
             _ => (None, [].as_slice()),
         };
-        one.into_iter().chain(many.iter().map(|command| &command.op))
+        let for_users = match self {
+            Self::CommandsFor(commands) => commands.as_slice(),
+            _ => &[],
+        };
+        let many = many.iter().chain(for_users.iter().map(|named| &named.command));
+        one.into_iter().chain(many.map(|command| &command.op))
     }
 
     /// Returns what a query reads and how fresh its answer must be, for queries with and without options.
@@ -512,7 +546,7 @@ pub enum Response {
         /// Approximate bytes of replicas that are being removed, or will be when no client reads them any more.
         bytes: u64,
     },
-    /// The answers to [`Request::Commands`], in the same order.
+    /// The answers to [`Request::Commands`] or [`Request::CommandsFor`], in the same order.
     Answers(Vec<Result<Self, WireError>>),
     /// A file, directory or symlink: the one asked for, or as an [`Edit`] left it.
     Metadata(Box<Metadata>),
