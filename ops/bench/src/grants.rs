@@ -21,7 +21,7 @@ pub(crate) struct Grants {
     #[arg(long, default_value_t = 11)]
     rounds: usize,
     /// The directory of a cluster created by ops/cluster or gabion-local; its root key issues the confined key
-    #[arg(long, env = "GABION_BENCH_CLUSTER")]
+    #[arg(long, env = "GABION_BENCH_CLUSTER", default_value = ".gabion")]
     cluster: PathBuf,
 }
 
