@@ -9,7 +9,7 @@ use gabion_protocol::config::Override;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::ids::{ClusterId, Timeline};
-use gabion_protocol::keys::FIRST_ROOT;
+use gabion_protocol::keys::{FIRST_ROOT, RootKey, hex};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
@@ -144,19 +144,7 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     }
     let aside = format!("before-restore-{timeline}");
     output::note(plan(config, &source, &aside));
-    if oldest_root < key.number {
-        output::note(format_args!(
-            "Keys from root key {oldest_root} will be accepted. If you have retired it, remove previous_key_file from the \
-             configuration before you restore."
-        ));
-    } else if oldest_root > recorded_root {
-        output::note(format_args!(
-            "Only keys from root key {oldest_root} will be accepted. The restore permanently retires root key \
-             {recorded_root}; if keys from it are still in use, set previous_key_file before you restore."
-        ));
-    } else if oldest_root > FIRST_ROOT {
-        output::note(format_args!("Only keys from root key {oldest_root} will be accepted."));
-    }
+    output::note(plan_for_roots(key, oldest_root, recorded_root));
     let Some(target) = target.filter(|_| arguments.apply) else {
         output::note("Nothing has been changed. Run the same command with --apply to restore.");
         return Ok(());
@@ -312,6 +300,29 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
         lines.push(format!(
             "The current state of this master will be kept in {}.",
             config.dir.join(aside).display()
+        ));
+    }
+    lines.join("\n")
+}
+
+/// Says which root keys the restored cluster will accept: those from number `oldest` up to `key`. The source and the master's
+/// directory know that those before `recorded` are retired.
+fn plan_for_roots(key: &RootKey, oldest: u32, recorded: u32) -> String {
+    let mut lines = vec![format!(
+        "The master will use root key {} (fingerprint {}). If that is not the cluster's current root key, correct key_file \
+         before you restore.",
+        key.number,
+        hex(&key.fingerprint())
+    )];
+    if oldest < key.number {
+        lines.push(format!(
+            "Keys from root key {oldest} will be accepted too. If you have retired it, remove previous_key_file from the \
+             configuration before you restore."
+        ));
+    } else if oldest > recorded {
+        lines.push(format!(
+            "The restore permanently retires every earlier root key. Set previous_key_file only if the rotation to root key \
+             {oldest} was unfinished when the masters were lost."
         ));
     }
     lines.join("\n")

@@ -74,7 +74,8 @@ impl Source {
         Ok(Self {
             origin: Some((manifest.source.cluster, manifest.source.timeline)),
             state_of_ms: Some(manifest.source.made_ms),
-            oldest_root: roots::oldest(&opened.db.view())?,
+            oldest_root: roots::oldest(&opened.db.view())?
+                .max(later_oldest_root(&directory, number, &manifest, memory)),
             members: restart::members(&opened.db)?,
             kind: Kind::Backup {
                 directory,
@@ -161,4 +162,18 @@ impl Source {
             Kind::Empty => target.stage(memory, |_| Ok(())),
         }
     }
+}
+
+/// Returns the oldest root key that the backups after `number` accept, so that restoring an earlier backup undoes no retirement.
+/// Those that cannot be read are skipped, because their damage is the usual reason for choosing an earlier one.
+fn later_oldest_root(directory: &BackupDirectory, number: u64, chosen: &Manifest, memory: &Memory) -> u32 {
+    let read = |later: u64| {
+        let manifest = directory.manifest(later).ok();
+        let manifest = manifest.filter(|manifest| manifest.source.cluster == chosen.source.cluster)?;
+        let opened = OpenBackup::new(directory, &manifest, memory).ok()?;
+        roots::oldest(&opened.db.view()).ok()
+    };
+    let mut later = directory.numbers().unwrap_or_default();
+    later.retain(|later| *later > number);
+    later.into_iter().rev().find_map(read).unwrap_or(FIRST_ROOT)
 }

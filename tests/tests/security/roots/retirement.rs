@@ -198,7 +198,9 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     let back_up = |cluster: &Cluster, to: &Path| {
         operate(cluster, &format!("admin backup create {}", to.display()));
     };
+    let both = cluster.scratch("both");
     back_up(&cluster, &before);
+    back_up(&cluster, &both);
     prepare_retirement(&mut cluster);
     let restore = |cluster: &Cluster, from: &Path| {
         master_tool(cluster, "restore --config m1.toml --apply --from")
@@ -228,6 +230,7 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     resume(&mut cluster, 1);
     try_to_retire(&cluster).ok();
     back_up(&cluster, &after);
+    back_up(&cluster, &both);
     cluster.verify().arg("backup").arg(&after).run().ok();
 
     // The directory remembers the retirement.
@@ -239,8 +242,11 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     lose_directory(&cluster);
     configure(&cluster, "m1", &[OLD]);
     restore(&cluster, &after).fails(DENIED, &[OLD, "retired"]);
+    let earlier = master_tool(&cluster, "restore --config m1.toml --apply --number 1 --from");
+    earlier.arg(&both).run().fails(DENIED, &[OLD, "retired"]);
     configure(&cluster, "m1", &[NEW]);
-    restore(&cluster, &before).ok();
+    let restored = restore(&cluster, &before).ok();
+    assert!(restored.stderr.contains("use root key 2 (fingerprint"), "{restored}");
     configure(&cluster, "m1", &[NEW, OLD]);
     resume(&mut cluster, 2);
     cluster.assert_clean();
