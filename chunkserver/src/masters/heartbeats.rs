@@ -288,10 +288,14 @@ impl Masters {
         }
     }
 
-    /// Records that the master at `address` refuses this server's registration or heartbeats. Each reason is logged once for
-    /// all masters, and again after [`REFUSED_AGAIN`].
+    /// Records that the master at `address` refuses this server's registration or heartbeats.
     fn record_refusal(&self, address: &str, error: &WireError) {
         *self.0.refusal.lock() = Some(error.message.clone());
+        self.log_refusal(address, error);
+    }
+
+    /// Logs each reason for a refusal once for all masters, and again after [`REFUSED_AGAIN`].
+    fn log_refusal(&self, address: &str, error: &WireError) {
         let mut refusals = self.0.refusals.lock();
         refusals.retain(|_, logged| logged.elapsed() < REFUSED_AGAIN);
         if refusals.contains_key(&error.message) {
@@ -385,7 +389,12 @@ async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, ord
             }
             Err(error) => {
                 masters.0.connections.lock().remove(&address);
-                tracing::debug!(%address, %error, "cannot connect to master");
+                // The server stays ready, because during a rotation only this master may lack its root key.
+                if matches!(error.code, ErrorCode::WrongKey | ErrorCode::WrongCluster) {
+                    masters.log_refusal(&address, &error);
+                } else {
+                    tracing::debug!(%address, %error, "cannot connect to master");
+                }
             }
         }
         sleep(RETRY_DELAY).await;

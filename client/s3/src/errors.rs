@@ -15,6 +15,13 @@ pub(crate) const KEY_RULE: &str = "Objects are stored as files, so the keys 'a' 
 /// has one.
 pub(crate) fn from_cluster(error: Error) -> S3Error {
     let mut message = printable(&error.to_string()).into_owned();
+    if error.code() == ErrorCode::WrongKey {
+        // The line is always the same, so that the log summarises its repetitions.
+        tracing::warn!(
+            help = "if the key has been revoked or its root key retired, install a new key and restart the gateway",
+            "the cluster refuses this gateway's key"
+        );
+    }
     let code = match error.code() {
         ErrorCode::NotFound => S3ErrorCode::NoSuchKey,
         ErrorCode::InvalidArgument | ErrorCode::InvalidPath | ErrorCode::LimitExceeded => S3ErrorCode::InvalidArgument,

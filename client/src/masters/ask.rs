@@ -400,6 +400,8 @@ impl<'a> PendingRequest<'a> {
                     .asked
                     .filter(|asked| tried.error.is_none() || asked.elapsed() >= SILENT);
                 let answer = match (&tried.error, silent_since) {
+                    // The refusal of the key has ended the request before this master could answer.
+                    (_, Some(asked)) if error.code == ErrorCode::WrongKey && asked.elapsed() < SILENT => return error,
                     (_, Some(asked)) => format!("no response within {} ms", asked.elapsed().as_millis()),
                     (Some(refusal), None) => match (&refusal.leader, refusal.tried.first()) {
                         (Some(leader), _) => format!("is a follower and reports that {leader} is the leader"),

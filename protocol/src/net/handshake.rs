@@ -154,7 +154,8 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         )
         .why(match link.is_encrypted() {
             true => {
-                "the key file was not issued for this cluster and id, or a proxy on the way decrypts the connection"
+                "the key file was not issued for this cluster and id, the server has a different root key, or a proxy on the \
+                 way decrypts the connection"
             }
             false => {
                 "the key file belongs to another cluster or another id, or was not issued with this cluster's root key"

@@ -147,11 +147,16 @@ fn a_denial_of_the_gateways_own_key_is_a_403_that_explains_itself() {
         (write("/another"), "/s3"),
     ] {
         let message = request.fails(403, "AccessDenied").one("Message");
-        eprintln!("{message}");
         for part in ["key web", path, "write"] {
             assert!(message.contains(part), "{message}");
         }
     }
     assert!(s3.request("GET", "/closed/k").ok().body == large);
     write("/open/k").body("new").ok();
+
+    let is_logged = || s3.process.log().contains("refuses this gateway's key");
+    assert!(!is_logged());
+    operate(&cluster, "admin key revoke web --role client --apply");
+    write("/open/k").body("newer").fails(403, "AccessDenied");
+    until("the refusal is logged", DEADLINE, || is_logged().then_some(()));
 }
