@@ -43,6 +43,12 @@ fn a_form_stores_its_file_with_its_fields() {
     let answer = redirected("https://example.net/done?a=1");
     let target = "https://example.net/done?a=1&bucket=data&key=up%2F%C3%A9+photo.jpg&etag=%229dd4e461268c8034f5c8564e155c67a6%22";
     assert_eq!((answer.status, answer.header("location")), (303, target));
+    let encoded = redirected("https://example.net/é x");
+    assert!(
+        encoded
+            .header("location")
+            .starts_with("https://example.net/%C3%A9%20x?bucket=")
+    );
     assert_eq!(redirected("javascript:alert(1)").status, 204);
     // A field cannot choose another operation.
     put(&s3, "/data/secret", "secret");

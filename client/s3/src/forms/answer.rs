@@ -2,11 +2,15 @@
 
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::{StatusCode, Uri};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use s3s::HttpResponse;
 
 use super::fields::Form;
 use crate::headers::header;
 use crate::xml_tree::{document, element, escape};
+
+/// The ASCII characters that a browser would encode in a URL.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// Turns the successful `response` of PutObject into the one that `form` asks for. The form was sent to `bucket_url`.
 pub(crate) fn respond(form: &Form, bucket: &str, bucket_url: &str, response: &mut HttpResponse) {
@@ -47,12 +51,13 @@ fn redirection(form: &Form, bucket: &str, etag: &str) -> Option<String> {
     let asked = form
         .field("success_action_redirect")
         .or_else(|| form.field("redirect"))?;
+    let asked = utf8_percent_encode(asked, ENCODED).to_string();
     let (url, fragment) = asked.split_at(asked.find('#').unwrap_or(asked.len()));
     let parsed = url.parse::<Uri>().ok()?;
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs([("bucket", bucket), ("key", form.key()), ("etag", etag)])
         .finish();
     let separator = if parsed.query().is_some() { '&' } else { '?' };
-    let is_valid = matches!(parsed.scheme_str(), Some("http" | "https")) && !fragment.contains(char::is_control);
+    let is_valid = matches!(parsed.scheme_str(), Some("http" | "https"));
     is_valid.then(|| format!("{url}{separator}{query}{fragment}"))
 }

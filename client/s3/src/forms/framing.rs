@@ -46,7 +46,8 @@ pub(crate) fn parse(start: &[u8], delimiter: &[u8]) -> S3Result<(Form, usize)> {
         let disposition = disposition.unwrap_or_default();
         let name = parameter(disposition, "name").ok_or_else(|| malformed("a field has no name"))?;
         if name.eq_ignore_ascii_case("file") {
-            form.finish(parameter(disposition, "filename").unwrap_or_default())?;
+            let file_path = parameter(disposition, "filename").unwrap_or_default();
+            form.finish(&file_path.replace("\\\"", "\""))?;
             return Ok((form, allowed.len() - content.len()));
         }
         let (value, after) = split(content, delimiter).ok_or_else(ended)?;
@@ -65,13 +66,19 @@ fn split<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> 
 }
 
 /// Returns the parameter `wanted` of a header such as `form-data; name="a"`. Browsers write a quote in a value as `%22`,
-/// and a backslash as it is, so there are no escapes to undo.
+/// and a backslash as it is. Some libraries escape a quote with a backslash instead, and the result keeps that escape.
 fn parameter<'a>(header: &'a str, wanted: &str) -> Option<&'a str> {
     let mut rest = header;
     loop {
         let (name, after) = rest.split_once(';')?.1.split_once('=')?;
         let (value, after) = match after.trim_ascii_start().strip_prefix('"') {
-            Some(quoted) => quoted.split_once('"')?,
+            Some(quoted) => {
+                let is_end = |at: &usize| {
+                    !quoted[..*at].ends_with('\\') || matches!(quoted.as_bytes().get(at + 1), None | Some(b';'))
+                };
+                let end = quoted.match_indices('"').map(|(at, _)| at).find(is_end)?;
+                (&quoted[..end], &quoted[end + 1..])
+            }
             None => {
                 let (value, after) = after.split_at(after.find(';').unwrap_or(after.len()));
                 (value.trim_ascii(), after)
@@ -173,6 +180,8 @@ mod tests {
                     Content-Disposition: form-data; filename=\"C:\\a\\; name=é\"; name=\"file\"\r\nA: b\r\n\r\n";
         let (form, offset) = parse(format!("{body}content").as_bytes(), DELIMITER).unwrap();
         assert_eq!((form.key(), offset), ("up/; name=é", body.len()));
+        let quoted = body.replace("C:\\a\\; name=é", "27\\\" a.png");
+        assert_eq!(parse(quoted.as_bytes(), DELIMITER).unwrap().0.key(), "up/27\" a.png");
         let without_file = body.replace("C:\\a\\; name=é", "");
         assert!(parse(without_file.as_bytes(), DELIMITER).is_err());
         for length in 0..body.len() {

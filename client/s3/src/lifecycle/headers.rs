@@ -36,7 +36,15 @@ impl Lifecycle {
     }
 }
 
-/// Returns the id of a rule, which can be any text, in a form that a header can hold.
+/// Returns the id of a rule, which can be any text, in a form that a header can hold. As in S3, spaces are kept.
 fn encode(id: &str) -> String {
-    form_urlencoded::byte_serialize(id.as_bytes()).collect()
+    String::from_iter(form_urlencoded::byte_serialize(id.as_bytes())).replace('+', " ")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_id_keeps_its_spaces_and_cannot_end_its_quotes() {
+        assert_eq!(super::encode("a b+\"é\n"), "a b%2B%22%C3%A9%0A");
+    }
 }
