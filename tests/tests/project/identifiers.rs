@@ -10,6 +10,8 @@ const FOLDERS: [&str; 6] = ["master", "chunkserver", "client", "protocol", "ops"
 
 /// Names from other software, which the documentation may quote although the code does not use them.
 const FOREIGN: &[&str] = &[
+    // An argument of Terraform's AWS provider.
+    "transition_default_minimum_object_size",
     // Tests of pjdfstest.
     "changes_timestamps",
     "follow_symlink",
