@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use gabion_protocol::backup::BackupDirectory;
 use gabion_protocol::hello::{Hello, Target};
 use gabion_protocol::ids::{ChunkId, Generation, Incarnation, Ino, RequestId, SessionId, StateTime, UploadGeneration};
 use gabion_protocol::keys::{Identity, Role, RootKey, unwrap_connection_key};
@@ -198,9 +199,7 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     let back_up = |cluster: &Cluster, to: &Path| {
         operate(cluster, &format!("admin backup create {}", to.display()));
     };
-    let both = cluster.scratch("both");
     back_up(&cluster, &before);
-    back_up(&cluster, &both);
     prepare_retirement(&mut cluster);
     let restore = |cluster: &Cluster, from: &Path| {
         master_tool(cluster, "restore --config m1.toml --apply --from")
@@ -230,7 +229,6 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     resume(&mut cluster, 1);
     try_to_retire(&cluster).ok();
     back_up(&cluster, &after);
-    back_up(&cluster, &both);
     cluster.verify().arg("backup").arg(&after).run().ok();
 
     // The directory remembers the retirement.
@@ -242,12 +240,34 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     lose_directory(&cluster);
     configure(&cluster, "m1", &[OLD]);
     restore(&cluster, &after).fails(DENIED, &[OLD, "retired"]);
-    let earlier = master_tool(&cluster, "restore --config m1.toml --apply --number 1 --from");
-    earlier.arg(&both).run().fails(DENIED, &[OLD, "retired"]);
     configure(&cluster, "m1", &[NEW]);
     let restored = restore(&cluster, &before).ok();
     assert!(restored.stderr.contains("use root key 2 (fingerprint"), "{restored}");
     configure(&cluster, "m1", &[NEW, OLD]);
     resume(&mut cluster, 2);
     cluster.assert_clean();
+}
+
+#[test]
+fn an_earlier_backup_heeds_the_retirement_in_a_later_one() {
+    let mut cluster = start(Cluster::plan().masters(1));
+    let backups = cluster.scratch("backups");
+    let back_up = format!("admin backup create {}", backups.display());
+    operate(&cluster, &back_up);
+    prepare_retirement(&mut cluster);
+    try_to_retire(&cluster).ok();
+    operate(&cluster, &back_up);
+    cluster.kill("m1");
+    std::fs::remove_dir_all(&cluster.node("m1").dir).unwrap();
+
+    let restore = |key| {
+        configure(&cluster, "m1", &[key]);
+        let tool = master_tool(&cluster, "restore --config m1.toml --number 1 --from");
+        tool.arg(&backups).run()
+    };
+    restore(OLD).fails(DENIED, &[OLD, "retired"]);
+    restore(NEW).ok();
+    // A damaged later backup must not block the earlier one.
+    std::fs::write(BackupDirectory::at(&backups).manifest_path(2), "damaged").unwrap();
+    restore(NEW).ok();
 }
