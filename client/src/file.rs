@@ -123,6 +123,17 @@ impl File {
         Self(Arc::new(Shared { target, upload }))
     }
 
+    /// Returns a handle of the same file that writes through `client`. It does not share a write lease.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn through(&self, client: &Client) -> Self {
+        Self::new(Target {
+            inner: Arc::clone(&client.inner),
+            lease: None,
+            ..self.0.target.clone()
+        })
+    }
+
     /// Returns the path by which the file was opened.
     #[must_use]
     pub fn path(&self) -> &FsPath {

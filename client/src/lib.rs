@@ -104,6 +104,7 @@ mod deprecated;
 mod edit;
 mod error;
 mod file;
+mod holder;
 mod inner;
 mod kept_open;
 mod key_listing;
@@ -142,6 +143,7 @@ pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::data::ReplicaCheck;
+pub use gabion_protocol::messages::master::HolderInfo;
 pub use gabion_protocol::messages::master::{
     Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
     ChunkReport, ChunkState, Defaults, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, Load, MasterInfo,
@@ -166,9 +168,11 @@ pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::tls::TlsMode;
 pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{
-    Action, ChunkId, ClusterId, ErrorCode, FsPath, Generation, IdParseError, Ino, MasterId, ReplicaNumber, ServerId,
-    StateTime, Timeline, UploadGeneration, VolumeId, WireError,
+    Action, ChunkId, ClusterId, ErrorCode, FsPath, Generation, HolderId, IdParseError, Ino, MasterId, ReplicaNumber,
+    ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
 };
+#[doc(hidden)]
+pub use holder::Holder;
 pub use kept_open::KeptOpen;
 pub use local::local_crc;
 pub use masters::on_behalf_of;

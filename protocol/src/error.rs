@@ -90,6 +90,8 @@ pub enum ErrorCode {
     PreconditionFailed,
     /// A newer release has sent a code that this program does not know. The error's message and action still apply.
     Unknown,
+    /// The holder of file locks that the request acts for has ended, so the request was not carried out.
+    HolderEnded,
 }
 
 impl ErrorCode {
@@ -154,6 +156,7 @@ impl ErrorCode {
             Self::QuotaExceeded => ("QUOTA_EXCEEDED", 9, GiveUp),
             Self::PreconditionFailed => ("PRECONDITION_FAILED", 4, GiveUp),
             Self::Unknown => ("UNKNOWN", 1, GiveUp),
+            Self::HolderEnded => ("HOLDER_ENDED", 4, GiveUp),
         }
     }
 }

@@ -55,6 +55,10 @@ number!(
     /// and orders name it. Never reused.
     ReplicaNumber(u64)
 );
+number!(
+    /// The id of a mount that takes file locks: the revision at which it registered. Never reused.
+    HolderId(u64)
+);
 
 /// Names a replica of a chunk.
 pub type ReplicaId = (ChunkId, ReplicaNumber);

@@ -12,6 +12,7 @@
 //! | [`frame`] | the one frame on every connection, as a codec |
 //! | [`hello`], [`keys`], [`token`] | how peers prove their identity, and what each may do |
 //! | [`access`] | the directories that a client key is granted |
+//! | [`locks`] | locked ranges of files |
 //! | [`messages`] | the messages to masters and to chunkservers |
 //! | [`net`] | connections that carry many streams |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
@@ -41,6 +42,7 @@ pub mod ids;
 pub mod inventory;
 pub mod keys;
 pub mod limits;
+pub mod locks;
 pub mod messages;
 pub mod net;
 pub mod path;

@@ -184,3 +184,20 @@ pub const AUDIT_BYTES_MAX: u64 = 16 << 20;
 pub const AUDIT_KEEP_MS: u64 = 90 * 24 * 60 * 60 * 1000;
 /// Bytes of the user's name that a mount or a gateway adds to an audit record **[format]**.
 pub const AUDIT_USER_BYTES_MAX: usize = 128;
+/// Holders of locks in a cluster **[format]**: the leader keeps a request waiting for each of them.
+pub const HOLDERS_MAX: usize = 10_000;
+/// Holders in one page of a listing: with the longest descriptions they fit a message.
+pub const HOLDERS_PAGE: usize = 500;
+/// Bytes of a holder's description **[format]**: enough for a host name and a process id.
+pub const HOLDER_DESCRIPTION_BYTES_MAX: usize = 128;
+/// Grants of one holder **[format]**: a single log entry deletes all of them when the holder ends.
+pub const HOLDER_GRANTS_MAX: usize = 10_000;
+/// Separate ranges in one grant **[format]**: every change of the grant logs all of them.
+pub const LOCK_RANGES_MAX: usize = 1000;
+/// Milliseconds for which the leader keeps a holder's request waiting for a recall or a lock.
+pub const LOCK_POLL_MS: u64 = 1000;
+/// Milliseconds for which a holder relies on its grants, counted from sending the last `Listen` that was answered.
+pub const HOLDER_TRUST_MS: u64 = 5000;
+/// Milliseconds of silence after which a holder is evicted if another one needs its locks. It is twice [`HOLDER_TRUST_MS`], so
+/// the holder has stopped relying on them even if its clock is slow.
+pub const HOLDER_SILENCE_MS: u64 = 2 * HOLDER_TRUST_MS;

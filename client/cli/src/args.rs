@@ -16,6 +16,7 @@ mod copy;
 mod disk;
 mod find;
 pub(crate) mod health;
+pub(crate) mod holder;
 pub(crate) mod inventory;
 mod links;
 pub(crate) mod monitoring;

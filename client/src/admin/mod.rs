@@ -4,6 +4,7 @@ mod access;
 mod disks;
 mod fleet;
 mod health;
+mod holders;
 mod inventory;
 mod masters;
 mod recovery;

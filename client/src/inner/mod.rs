@@ -20,6 +20,7 @@ mod record_batches;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use gabion_protocol::ids::HolderId;
 use gabion_protocol::limits::UPLOAD_LEASE_MS;
 use gabion_protocol::net::Dialer;
 
@@ -59,10 +60,25 @@ pub(crate) struct Inner {
 impl Inner {
     /// Creates the state of a client that identifies itself as `dialer` does. Nothing is sent yet.
     pub(crate) fn new(config: Config, dialer: Dialer) -> Self {
+        let masters = Masters::new(&config.masters, dialer, config.wait);
+        let memory = Memory::new(config.memory_bytes_max);
+        Self::with(config, masters, memory)
+    }
+
+    /// Creates the state of another client whose sessions join `holder`. It shares the memory limit with this one.
+    pub(crate) fn fenced_by(&self, holder: HolderId) -> Self {
+        Self::with(
+            self.config.clone(),
+            self.masters.fenced_by(holder),
+            Arc::clone(&self.memory),
+        )
+    }
+
+    fn with(config: Config, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
         Self {
-            masters: Masters::new(&config.masters, dialer.clone(), config.wait),
-            servers: Servers::new(dialer),
-            memory: Memory::new(config.memory_bytes_max),
+            servers: Servers::new(masters.dialer().clone()),
+            masters,
+            memory,
             bandwidth: Bandwidth::new(config.bandwidth),
             leases: Arc::default(),
             open_readers: OpenReaders::default(),

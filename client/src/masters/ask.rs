@@ -12,7 +12,7 @@ use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::endpoint::Endpoint;
 use super::in_doubt::InDoubt;
-use super::request::{may_be_repeated, needs_leader};
+use super::request::{intended_delay, may_be_repeated, needs_leader};
 use super::{Masters, SILENT, can_retry_elsewhere};
 use crate::policy::route::{Route, repeat_after};
 
@@ -182,7 +182,11 @@ impl<'a> PendingRequest<'a> {
     fn pause(&self) -> Duration {
         let pause = match self.not_before {
             Some(moment) => moment.saturating_duration_since(Instant::now()),
-            None => self.route.pause(fastrand::u64(..)),
+            None => {
+                let last_asked = self.tried.iter().filter_map(|tried| tried.asked).max();
+                let delay = last_asked.map(|asked| intended_delay(&self.request).saturating_sub(asked.elapsed()));
+                self.route.pause(fastrand::u64(..)) + delay.unwrap_or_default()
+            }
         };
         pause.min(self.left())
     }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::Stream;
 use futures_util::stream::FuturesUnordered;
-use gabion_protocol::ids::{Ino, MasterId};
+use gabion_protocol::ids::{HolderId, Ino, MasterId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     Admin, AppendCommand, Freshness, LEVEL_ACCESS, Op, Query, QueryOptions, Request, Response, SessionCommand,
@@ -50,6 +50,8 @@ pub(crate) struct Masters {
     dialer: Dialer,
     wait: Duration,
     fleet: Mutex<MasterList>,
+    /// The holder of file locks that every session joins before its first command.
+    holder: Option<HolderId>,
     sessions: Sessions,
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
@@ -61,7 +63,7 @@ pub(crate) struct Masters {
     me: Weak<Self>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct MasterList {
     endpoints: Vec<Arc<Endpoint>>,
     leader: Option<usize>,
@@ -102,9 +104,29 @@ impl Masters {
         for address in addresses {
             fleet.position(address);
         }
+        Self::with(fleet, dialer, wait, None)
+    }
+
+    /// Returns the same masters with new sessions, which join `holder`. The connections are shared.
+    pub(crate) fn fenced_by(&self, holder: HolderId) -> Arc<Self> {
+        let fleet = self.fleet.lock().clone();
+        Self::with(fleet, self.dialer.clone(), self.wait, Some(holder))
+    }
+
+    /// Returns the same masters with new connections and sessions, and with the timeout `wait`.
+    pub(crate) fn with_own_connections(&self, wait: Duration) -> Arc<Self> {
+        let mut fleet = self.fleet.lock().clone();
+        for endpoint in &mut fleet.endpoints {
+            *endpoint = Arc::new(Endpoint::new(endpoint.address()));
+        }
+        Self::with(fleet, self.dialer.clone(), wait, None)
+    }
+
+    fn with(fleet: MasterList, dialer: Dialer, wait: Duration, holder: Option<HolderId>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             dialer,
             wait,
+            holder,
             fleet: Mutex::new(fleet),
             sessions: Sessions::default(),
             records: Sessions::default(),
@@ -112,6 +134,11 @@ impl Masters {
             batches: Arc::default(),
             me: Weak::clone(me),
         })
+    }
+
+    /// Returns how this client introduces itself.
+    pub(crate) fn dialer(&self) -> &Dialer {
+        &self.dialer
     }
 
     /// Returns the identity that this client's key proves.

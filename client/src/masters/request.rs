@@ -1,11 +1,15 @@
 //! Kinds of requests: which masters can answer them, whether they may be sent twice, and whether others see their
 //! effect.
 
+use std::time::Duration;
+
 use gabion_protocol::hello::{
     LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS, LEVEL_TLS,
 };
+use gabion_protocol::limits::LOCK_POLL_MS;
 use gabion_protocol::messages::master::{
-    Admin, Change, FileChange, Freshness, LEVEL_ACCESS, LEVEL_ROOTS, Op, Query, Request, TreeCopy,
+    Admin, Change, FileChange, Freshness, LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LockProbe, LockRequest, Op, Query,
+    Request, TreeCopy,
 };
 
 /// Returns whether `request` is newer than a master that supports `level`. Requests of the second release are not listed:
@@ -16,6 +20,7 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::Admin(Admin::LookUpChunks { .. } | Admin::LookUpInode { .. }) => level < LEVEL_SALVAGE,
         Request::Admin(Admin::Backup(_) | Admin::Restore(_)) => level < LEVEL_RECOVERY,
         Request::Admin(Admin::Roots(_)) => level < LEVEL_ROOTS,
+        Request::Locks(_) | Request::Admin(Admin::Holders(_)) => level < LEVEL_LOCKS,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
         Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } | Request::CommandsFor(_) => {
@@ -59,6 +64,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Program(_)
         | Request::Addresses(_)
         | Request::Append(_)
+        | Request::Locks(_)
         | Request::Admin(_) => true,
     }
 }
@@ -75,6 +81,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Access { .. }
+        | Request::Locks(_)
         // Numbered by the sender, or a read.
         | Request::Admin(
             Admin::StartScrub { .. }
@@ -113,6 +120,16 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
     }
 }
 
+/// Returns how long the leader may keep `request` waiting on purpose. Until then, its silence is no reason to ask others.
+pub(super) fn intended_delay(request: &Request) -> Duration {
+    match request {
+        Request::Locks(LockRequest::Listen { waits: true, .. } | LockRequest::Probe(LockProbe { waits: true, .. })) => {
+            Duration::from_millis(LOCK_POLL_MS)
+        }
+        _ => Duration::ZERO,
+    }
+}
+
 /// Whether others see the effect of a command. The effect of the others ends by itself unless their client continues,
 /// so that they can be repeated.
 pub(super) fn is_seen(op: &Op) -> bool {
@@ -129,6 +146,7 @@ pub(super) fn is_seen(op: &Op) -> bool {
         | Op::AbortUpload { .. }
         | Op::Renew { .. }
         | Op::ReportDamage { .. }
+        | Op::Holder(_)
         | Op::CopyTree(TreeCopy::Begin { .. })
         | Op::ChangeFile(FileChange {
             what: Change::TakeLease { .. } | Change::EndLease,

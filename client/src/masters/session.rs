@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::ids::{RequestId, SessionId};
 use gabion_protocol::limits::{REPLY_SLOTS, SESSION_MS};
-use gabion_protocol::messages::master::{Defaults, Request, Response};
+use gabion_protocol::messages::master::{Defaults, HOLDER_SEQUENCE_FIRST, HolderCommand, Op, Request, Response};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -205,9 +205,16 @@ impl Masters {
             defaults,
             lifetime: Duration::from_millis(lifetime_ms),
             renewed: Mutex::new(Some(asked)),
-            window: Mutex::new(Window::new(REPLY_SLOTS)),
+            window: Mutex::new(Window::new(
+                REPLY_SLOTS,
+                self.holder.map_or(1, |_| HOLDER_SEQUENCE_FIRST),
+            )),
             room: Notify::new(),
         });
+        if let Some(holder) = self.holder {
+            // Boxed, so that the future of every command stays small.
+            Box::pin(self.command_within(&session, Op::Holder(HolderCommand::Join(holder)), self.wait)).await?;
+        }
         *sessions.current.lock() = Some(Arc::clone(&session));
         Ok(session)
     }

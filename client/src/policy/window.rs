@@ -16,11 +16,12 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    pub(crate) fn new(slots: u64) -> Self {
+    /// Creates the window of a session whose first command has the number `first`.
+    pub(crate) fn new(slots: u64, first: u64) -> Self {
         Self {
             slots,
-            next: 1,
-            below: 1,
+            next: first,
+            below: first,
             answered: BTreeSet::new(),
         }
     }
@@ -56,7 +57,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_window_never_exceeds_its_slots(steps in prop::collection::vec(any::<(bool, prop::sample::Index)>(), 0..200)) {
-            let mut window = Window::new(8);
+            let mut window = Window::new(8, 1);
             let mut flying: Vec<u64> = Vec::new();
             for (take, which) in steps {
                 if take {

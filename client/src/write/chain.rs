@@ -242,5 +242,5 @@ impl<'a> Chain<'a> {
 
 /// Whether such an error speaks against a chunkserver, and not against the grant.
 fn is_the_servers(code: ErrorCode) -> bool {
-    !matches!(code, ErrorCode::BadToken | ErrorCode::Fenced)
+    !matches!(code, ErrorCode::BadToken | ErrorCode::Fenced | ErrorCode::HolderEnded)
 }

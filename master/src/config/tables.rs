@@ -3,6 +3,7 @@
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::health::Thresholds;
 use gabion_protocol::limits;
+use gabion_protocol::locks::LockScope;
 use gabion_protocol::tls::TlsMode;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,8 @@ pub struct ClusterSettings {
     pub level: Option<u32>,
     /// Which connections are encrypted.
     pub tls: TlsMode,
+    /// Where the file locks of mounts apply.
+    pub locks: LockScope,
 }
 
 impl Default for ClusterSettings {
@@ -33,6 +36,7 @@ impl Default for ClusterSettings {
             trash: Span::from_millis(limits::TRASH_MS),
             level: None,
             tls: TlsMode::Prefer,
+            locks: LockScope::Cluster,
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::raft::MasterNode;
 use crate::raft::restart::{Locked, Staged, Survivor};
 use crate::roots::{RootsError, store_oldest, stored_oldest};
 use crate::state::events::HealthChange;
+use crate::state::locks::LockCommand;
 use crate::state::recovery::RecoveryStep;
 use crate::state::{Bootstrap, Command, read};
 use crate::store::memory::{Memory, MemoryLimits};
@@ -363,7 +364,9 @@ fn begin_timeline(
             change: HealthChange::Nothing,
         },
     ];
-    for command in commands {
+    let is_empty = read::cluster(staged.rows())?.is_none();
+    let locks = is_empty.then_some(Command::Locks(LockCommand::Begin(config.cluster.locks)));
+    for command in commands.into_iter().chain(locks) {
         staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
     }
     Ok(())

@@ -14,6 +14,7 @@
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
+//! | `locks` | grants and recalls file locks, and evicts their holders |
 //! | `shared` | the state of a running master, which all of the above use |
 //! | `access` | signs tokens for chunks and tickets for connections |
 //! | `memory` | what a master keeps in memory for these tasks, one file for each topic |
@@ -27,6 +28,7 @@ mod access;
 mod background;
 mod chunkservers;
 mod keys;
+mod locks;
 mod memory;
 mod operators;
 mod recovery;

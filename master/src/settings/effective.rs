@@ -2,12 +2,13 @@
 
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::ids::Timeline;
+use gabion_protocol::locks::LockScope;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 
-use super::table::TLS_KEY;
+use super::table::{LOCKS_KEY, TLS_KEY};
 use super::values::with_values;
 use crate::config::Config;
-use crate::state::key::{FileDefaults, OperatorSettings};
+use crate::state::key::{self, FileDefaults, InitialLockScopeKey, OperatorSettings};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{Settings, read, settings};
 
@@ -18,6 +19,8 @@ pub(crate) struct ClusterState {
     pub(super) periods: Settings,
     /// The defaults for files that the cluster was created with.
     pub(super) created: FileDefaults,
+    /// The scope of file locks that the cluster was created with; `None` if it began below feature level 3.
+    pub(super) created_locks: Option<LockScope>,
     /// What operators have set since.
     pub(crate) set: OperatorSettings,
     pub(super) level: u32,
@@ -36,11 +39,26 @@ impl ClusterState {
         Ok(Some(Self {
             periods: cluster.settings,
             created: set.initial.unwrap_or(settings::file_defaults(rows)?),
+            created_locks: key::get(rows, &InitialLockScopeKey)?.map(|initial| initial.0),
             set,
             timeline: cluster.timeline,
             level: read::level(rows)?,
             is_used: !read::is_unused(rows)?,
         }))
+    }
+
+    /// Returns where file locks apply; `None` in an upgraded cluster whose operator has not chosen yet.
+    pub(crate) fn chosen_locks(&self) -> Option<LockScope> {
+        match self.set.values.get(LOCKS_KEY) {
+            Some(scope) if *scope == LockScope::Local.to_string() => Some(LockScope::Local),
+            Some(_) => Some(LockScope::Cluster),
+            None => self.created_locks,
+        }
+    }
+
+    /// Returns where file locks apply.
+    pub(crate) fn locks(&self) -> LockScope {
+        self.chosen_locks().unwrap_or(LockScope::Local)
     }
 
     /// Returns the TLS mode. A mode that only a newer program knows counts as the strictest.
@@ -62,6 +80,7 @@ pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
     config.cluster.trash = Span::from_millis(cluster.created.trash_ms);
     config.cluster.level = Some(cluster.level);
     config.cluster.tls = cluster.tls().mode;
+    config.cluster.locks = cluster.locks();
     config.timing.session = Span::from_millis(cluster.periods.session_ms);
     config.timing.token = Span::from_millis(cluster.periods.token_ms);
     config.timing.upload_lease = Span::from_millis(cluster.periods.upload_lease_ms);

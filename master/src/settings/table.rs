@@ -34,6 +34,8 @@ const fn setting(key: &'static str, kind: Kind) -> Setting {
 
 /// The key of the TLS mode.
 pub(crate) const TLS_KEY: &str = "cluster.tls";
+/// The key that says where file locks apply.
+pub(super) const LOCKS_KEY: &str = "cluster.locks";
 
 /// Every setting in the tables of a master's configuration.
 #[rustfmt::skip]
@@ -50,6 +52,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("cluster.level", Fixed("The feature level cannot be lowered. To raise it, run `gabion admin upgrade \
         finish`")),
     setting(TLS_KEY, Fixed("The TLS mode has commands of its own. To change it, see `gabion admin tls --help`")),
+    setting(LOCKS_KEY, Stored("A change applies to new mounts only, so remount those that are running")),
     setting("timing.suspect", Online),
     setting("timing.lost", Online),
     setting("timing.token", Fixed("Deleted data is kept until all access tokens for it have expired. The masters can \

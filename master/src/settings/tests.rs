@@ -41,6 +41,7 @@ fn survey(m1: Pairs<'_>, m2: Pairs<'_>, set: Pairs<'_>) -> Survey {
             chunk_bytes: 64 << 20,
             trash_ms: 86_400_000,
         },
+        created_locks: Some(gabion_protocol::locks::LockScope::Cluster),
         set: OperatorSettings {
             values: owned(set),
             ..OperatorSettings::default()

@@ -12,6 +12,7 @@
 //! | `namespace` | directories, names, symlinks, quotas, snapshots, the trash |
 //! | [`access`] | what each key may do, and the audit trail |
 //! | `files` | uploads, changes of files, compaction |
+//! | [`locks`] | file locks across machines, and their holders |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
 //! | [`recovery`] | backups, restores and salvage |
@@ -39,6 +40,7 @@ mod commands;
 mod files;
 mod history;
 pub mod key;
+pub mod locks;
 mod lookup;
 mod namespace;
 pub mod read;
@@ -134,6 +136,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
             registration,
         } => run(batch, world, |tx| servers::register(tx, name, *root, registration)),
         Command::RetireRoots { oldest, event } => run(batch, world, |tx| roots::retire(tx, *oldest, event)),
+        Command::Locks(command) => run(batch, world, |tx| locks::run(tx, command)),
         Command::ReplicasDropped { server, done } => run(batch, world, |tx| servers::dropped(tx, *server, done)),
         Command::DamageFound { server, found } => run(batch, world, |tx| servers::damage_found(tx, *server, found)),
         Command::DamageCleared { server, intact } => {
@@ -250,6 +253,7 @@ fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
 /// Runs a client's command, with the checks that apply to all of them.
 fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
     tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
+    locks::holders::check_fence(tx, request)?;
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;
     let outcome = carry_out(tx, request)?;
@@ -374,6 +378,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::Edit(edit) => edits::run(tx, session, edit, request.wall_ms),
         ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
         ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
+        ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
     }
 }
 

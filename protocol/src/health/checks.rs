@@ -204,6 +204,12 @@ checks! {
          replaced chunkserver has not been removed yet.",
         "This is a reminder that an operator has started a task and has not finished it.",
         "Finish the task, or undo it.";
+    LOCKS_LOCAL: Note, exit 0, grace 0,
+        "The cluster was upgraded from a release without locks across machines, and `cluster.locks` has not been set.",
+        "File locks apply only within each mount. Two machines can hold the same lock, and can corrupt a database that \
+         they share.",
+        "Upgrade all mounts, run `gabion admin config set cluster.locks cluster --apply`, and remount them. To keep \
+         local locks and clear this note, set `cluster.locks` to `local`.";
 }
 
 impl Check {
@@ -260,7 +266,8 @@ impl Overview {
     /// rolling restart may be stopped. Muted findings, and notes about what operators have begun, do not count.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        let is_meant = |finding: &Finding| [UPGRADE_OPEN.code, SWITCHED_OFF.code].contains(&finding.code.as_str());
+        let meant = [UPGRADE_OPEN.code, SWITCHED_OFF.code, LOCKS_LOCAL.code];
+        let is_meant = |finding: &Finding| meant.contains(&finding.code.as_str());
         let is_harmless = |finding: &Finding| finding.is_muted() || is_meant(finding);
         self.chunks.counted_at_ms.is_some() && self.worst().is_none() && self.findings.iter().all(is_harmless)
     }

@@ -6,11 +6,13 @@
 //! | `rules` | [`findings`], the function |
 //! | `recovery` | the checks about backups and restores |
 //! | `access` | whether grants are effective |
+//! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
 mod access;
 pub mod checks;
+mod locks;
 mod observations;
 mod recovery;
 mod report;
@@ -18,6 +20,7 @@ mod rules;
 
 pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
+pub use locks::lock_scope_finding;
 pub use observations::{Observations, Subjects};
 pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};

@@ -22,6 +22,7 @@ mod health;
 mod holes;
 mod key_listing;
 mod links;
+mod locks;
 mod masters;
 mod merges;
 mod options;
@@ -164,6 +165,7 @@ fn golden_messages() {
     all.extend(access::access());
     all.extend(tls::tls());
     all.extend(roots::roots());
+    all.extend(locks::locks());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

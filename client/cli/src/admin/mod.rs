@@ -9,6 +9,7 @@ mod config;
 mod disk;
 mod events;
 pub(crate) mod health;
+mod holder;
 mod inventory;
 mod key;
 mod lookup;
@@ -81,6 +82,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Key(command) => Box::pin(key::run(context, command)),
         Admin::Audit(args) => Box::pin(audit::run(context, args)),
         Admin::Tls(command) => Box::pin(tls::run(context, command)),
+        Admin::Holder(command) => Box::pin(holder::run(context, command)),
         Admin::Monitoring(args) => Box::pin(monitoring::run(context, args)),
         Admin::Root(command) => Box::pin(root::run(context, command)),
         Admin::Salvage(args) => Box::pin(salvage::run(context, args)),

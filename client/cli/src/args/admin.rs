@@ -76,6 +76,9 @@ Examples:
     /// Follow the replacement of the root key, and retire the old one
     #[command(subcommand)]
     Root(super::root::Root),
+    /// List and evict the mounts that hold file locks
+    #[command(subcommand)]
+    Holder(super::holder::Holder),
 }
 
 impl Admin {

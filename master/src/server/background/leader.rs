@@ -16,8 +16,8 @@ use gabion_protocol::process::{monotonic, wall_ms};
 
 use super::{addresses, balance, compaction, levels, reclaim, repair};
 use crate::server::chunkservers::peer_heartbeats;
-use crate::server::keys;
 use crate::server::shared::Master;
+use crate::server::{keys, locks};
 use crate::state::reply::Outcome;
 use crate::state::{Bootstrap, Command, LEVEL_FIRST, read};
 use crate::timer::every;
@@ -52,6 +52,7 @@ pub(in crate::server) async fn follow(master: Arc<Master>) {
             () = levels::lead(&master) => {}
             () = keys::uses::lead(&master) => {}
             () = addresses::lead(&master) => {}
+            () = locks::eviction::lead(&master, now.term) => {}
             ended = deposed => if ended.is_err() {
                 return;
             },
@@ -110,6 +111,7 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     if read::trash_terms(&view)?.is_none() {
         master.rise_before_first_use().await?;
         master.set_first_tls_mode().await?;
+        master.set_first_lock_scope().await?;
         // This comes last: sessions open after it.
         let keep_ms = master.config.cluster.trash.millis();
         run(Command::BeginTrash { keep_ms }).await?;

@@ -13,6 +13,8 @@ pub(crate) struct Counters {
     pub(crate) commands: Durations,
     queries: Durations,
     heartbeats: Durations,
+    /// These are kept apart, because most of them wait on purpose.
+    locks: Durations,
     others: Durations,
     pub(crate) failures: Failures,
     /// Number of terms in which this master learned of a leader.
@@ -35,16 +37,18 @@ impl Counters {
             | Request::Append(_) => &self.commands,
             Request::Query { .. } | Request::QueryWithOptions { .. } => &self.queries,
             Request::Beat(_) => &self.heartbeats,
+            Request::Locks(_) => &self.locks,
             _ => &self.others,
         }
     }
 
     /// Returns the histograms with their values of the label `operation`.
-    pub(crate) fn operations(&self) -> [(&'static str, &Durations); 4] {
+    pub(crate) fn operations(&self) -> [(&'static str, &Durations); 5] {
         [
             ("command", &self.commands),
             ("query", &self.queries),
             ("heartbeat", &self.heartbeats),
+            ("lock", &self.locks),
             ("other", &self.others),
         ]
     }

@@ -10,6 +10,7 @@ pub(crate) mod disks;
 pub(crate) mod exports;
 pub(crate) mod health;
 pub(crate) mod highest_ids;
+pub(crate) mod holders;
 pub(crate) mod inventories;
 pub(crate) mod keys;
 pub(crate) mod levels;
@@ -43,6 +44,7 @@ pub(crate) struct Memory {
     pub(crate) disks: disks::Disks,
     pub(crate) health: health::HealthMemory,
     pub(crate) highest_ids: highest_ids::HighestIds,
+    pub(crate) holders: Mutex<holders::Holders>,
     /// The last replica that each chunkserver was ordered to remove, if it has more drop orders than one answer holds. The next
     /// answer goes on behind it: the replicas of a disk that is out of service stay ordered for as long as it is, and must not
     /// hold up all others.

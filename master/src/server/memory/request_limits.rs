@@ -1,21 +1,25 @@
 //! Limits for the requests that are under way at one time. Requests of chunkservers have a limit of their own, so that no number
-//! of clients can make a living chunkserver look lost.
+//! of clients can make a living chunkserver look lost. So do requests about file locks, which spend most of their time waiting.
 
 use std::sync::Arc;
 
 use gabion_protocol::keys::Role;
+use gabion_protocol::limits::HOLDERS_MAX;
 use tokio::sync::Semaphore;
 
 /// Most requests of all clients under way at one time: this bounds their memory to some hundred MiB at worst.
 const CLIENT_REQUESTS_MAX: usize = 4096;
 /// Most requests of all chunkservers under way at one time.
 const SERVER_REQUESTS_MAX: usize = 4096;
+/// Most requests about file locks under way at one time. Each holder always has one.
+const LOCK_REQUESTS_MAX: usize = 4 * HOLDERS_MAX;
 
-/// How many more requests may be under way, for clients and for chunkservers.
+/// How many more requests may be under way, for clients, for chunkservers and for file locks.
 #[derive(Debug)]
 pub(crate) struct RequestLimits {
     clients: Arc<Semaphore>,
     servers: Arc<Semaphore>,
+    pub(crate) locks: Arc<Semaphore>,
 }
 
 impl Default for RequestLimits {
@@ -23,6 +27,7 @@ impl Default for RequestLimits {
         Self {
             clients: Arc::new(Semaphore::new(CLIENT_REQUESTS_MAX)),
             servers: Arc::new(Semaphore::new(SERVER_REQUESTS_MAX)),
+            locks: Arc::new(Semaphore::new(LOCK_REQUESTS_MAX)),
         }
     }
 }

@@ -39,6 +39,7 @@ impl Master {
             Admin::Keys(request) => self.key_request(operator, request).await,
             Admin::Audit(query) => self.audit_page(query).await,
             Admin::Roots(request) => self.root_request(operator, request).await,
+            Admin::Holders(request) => self.holder_request(operator, request).await,
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,

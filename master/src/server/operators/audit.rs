@@ -176,6 +176,7 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::Mute { .. }
         | Admin::Keys(_)
         | Admin::Roots(_)
+        | Admin::Holders(_)
         | Admin::Audit(_)
         | Admin::Settings { .. }
         | Admin::ChangeSetting { .. }

@@ -152,6 +152,7 @@ impl Master {
             &stored,
             self.recovery_facts().await?,
             self.access_facts().await?,
+            self.lock_scope_finding().await?,
         );
         Ok((overview, stored.log))
     }
@@ -239,6 +240,7 @@ impl Master {
         stored: &Stored,
         recovery: RecoveryFacts,
         access: health::AccessFacts,
+        locks: Option<health::Finding>,
     ) {
         // A server that is about to get its number back must not be proposed for removal.
         let mut retired = stored.retired();
@@ -262,7 +264,7 @@ impl Master {
         let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
-        for finding in recovery.findings().into_iter().chain(access.finding()) {
+        for finding in recovery.findings().into_iter().chain(access.finding()).chain(locks) {
             let age_ms = Span(age(&finding.code)).millis();
             findings.push(health::Finding { age_ms, ..finding });
         }

@@ -37,7 +37,8 @@ impl Master {
             | Request::CommandFor { .. }
             | Request::Commands(_)
             | Request::CommandsFor(_)
-            | Request::Append(_) => true,
+            | Request::Append(_)
+            | Request::Locks(_) => true,
             Request::OpenSession | Request::OpenTimedSession | Request::Register(_) => is_replaced,
             _ => is_replaced && request.query().is_some_and(|(query, _)| *query != Query::Status),
         };

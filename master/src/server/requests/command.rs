@@ -244,6 +244,7 @@ impl Master {
         Ok(same_answer!(outcome,
             Entry(entry),
             Metadata(metadata),
+            Holder(holder),
             Removed { files, directories, bytes },
             Trashed { ino, files, directories, bytes, keep_ms },
             Snapshot(info),

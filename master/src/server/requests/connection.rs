@@ -11,9 +11,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
+use gabion_protocol::health::checks::LOCKS_LOCAL;
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::{Request, Response, SessionCommand};
+use gabion_protocol::messages::master::{LEVEL_LOCKS, Request, Response, SessionCommand};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -84,12 +85,14 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     }
 }
 
+fn busy(master: &Master) -> WireError {
+    let message = format!("master {} has too many requests in progress", master.id);
+    WireError::new(ErrorCode::Busy, message)
+}
+
 /// Refuses the request in `frame` with `Busy`. This waits while the peer does not read its answers.
 async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
-    let busy = WireError::new(
-        ErrorCode::Busy,
-        format!("master {} has too many requests in progress", master.id),
-    );
+    let busy = busy(master);
     master.memory.counters.failures.record(busy.code);
     let answer: Answer<Response> = Err(busy);
     if let Err(error) = connection
@@ -105,11 +108,11 @@ async fn carry_out(
     master: Arc<Master>,
     connection: Connection,
     frame: Frame,
-    _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
+    mut permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
 ) {
     let peer = &connection.peer().introduction;
     let handled = async {
-        let answer = Box::pin(handle(&master, peer, &frame)).await;
+        let answer = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
         if let Err(error) = &answer {
             master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request failed");
@@ -129,8 +132,14 @@ async fn carry_out(
     }
 }
 
-/// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`].
-async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<Response> {
+/// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`]. `permit` counts
+/// the request among those of all connections.
+async fn handle(
+    master: &Arc<Master>,
+    peer: &PeerInfo,
+    frame: &Frame,
+    permit: &mut OwnedSemaphorePermit,
+) -> Answer<Response> {
     let request: Request = decode(&frame.message).map_err(|error| {
         WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
             .help("the client may be newer than this master; upgrade the masters first")
@@ -139,6 +148,10 @@ async fn handle(master: &Arc<Master>, peer: &PeerInfo, frame: &Frame) -> Answer<
     master.check_root(&peer.identity).await?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
+    if matches!(request, Request::Locks(_)) {
+        let limit = Arc::clone(&master.memory.requests.locks);
+        *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
+    }
     let timeout = || {
         WireError::new(
             ErrorCode::Timeout,
@@ -201,6 +214,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Request::Program(report) => Box::pin(master.program_report(peer, report)),
         Request::Addresses(report) => Box::pin(master.address_report(peer, *report)),
         Request::Append(records) => Box::pin(master.append(identity, *records)),
+        Request::Locks(request) => Box::pin(master.lock_request(identity, request)),
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.
             if admin.is_read_only() {
@@ -211,7 +225,13 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
             Box::pin(master.admin(identity, admin))
         }
     };
-    let response = answering.await?;
+    let mut response = answering.await?;
+    if let Response::Overview(overview) = &mut response
+        && peer.level < LEVEL_LOCKS
+    {
+        // An older `gabion admin health --wait` would wait for this note to clear.
+        overview.findings.retain(|finding| finding.code != LOCKS_LOCAL.code);
+    }
     if let Some(audit) = audit {
         Box::pin(master.finish_audit(identity, audit)).await;
     }

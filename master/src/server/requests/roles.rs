@@ -61,7 +61,8 @@ fn kind(request: &Request) -> Kind {
         | Request::Commands(_)
         | Request::CommandsFor(_)
         | Request::Query { .. }
-        | Request::QueryWithOptions { .. } => Kind::Files,
+        | Request::QueryWithOptions { .. }
+        | Request::Locks(_) => Kind::Files,
         Request::Access { .. } => Kind::Access,
         Request::Register(_)
         | Request::Beat(_)

@@ -89,6 +89,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
     let mut all = samples! { Request:
         Nothing: OpenSession,
         Nothing: OpenTimedSession,
+        Nothing: Locks(LockRequest::Scope),
         AnyGrant: Access { server },
         Read: Query { query: query(), freshness },
         Read: QueryWithOptions { query: query(), freshness, options: QueryOptions { base: None } },
@@ -146,6 +147,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: TlsStatus,
         OtherRole: SetTls { mode: gabion_protocol::tls::TlsMode::Off, force: false, apply: false },
         OtherRole: Roots(RootRequest::Status),
+        OtherRole: Holders(HolderRequest::List { file: None, after: None }),
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all

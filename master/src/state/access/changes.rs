@@ -12,6 +12,7 @@ use super::keys;
 use crate::state::cluster::events::{self, HealthChange};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey};
+use crate::state::locks::holders;
 use crate::state::rows::Rows;
 use crate::state::tx::{ApplyError, Tx, at_most};
 
@@ -44,6 +45,9 @@ pub(in crate::state) fn apply(
     }
     if let KeyChange::Default(default) = change {
         policy.default = *default;
+    }
+    if let KeyChange::Revoke(key) = change {
+        holders::end_all(tx, |holder| holder.key == *key)?;
     }
     if !has_changed && policy == old_policy {
         return Ok(Outcome::Done);

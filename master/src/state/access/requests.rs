@@ -3,7 +3,7 @@
 
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{Change, EditAction, LinkChange, MetadataRead, Query, TreeCopy};
+use gabion_protocol::messages::master::{Change, EditAction, HolderCommand, LinkChange, MetadataRead, Query, TreeCopy};
 use gabion_protocol::path::FsPath;
 
 use super::inodes;
@@ -46,6 +46,9 @@ fn command_rule(command: &ClientCommand) -> Rule {
         },
         Is::OpenChunkPool { .. } | Is::GrantChunks { .. } => Rule::Somewhere(Right::Write),
         Is::SealChunks { .. } | Is::SealSparse { .. } | Is::Renew { .. } | Is::AbortUpload { .. } => Rule::Anybody,
+        // Each lock is checked when it is granted. See `locks::grants`.
+        Is::Holder(HolderCommand::Open { .. }) => Rule::Somewhere(Right::Read),
+        Is::Holder(HolderCommand::Join(_) | HolderCommand::Close(_)) => Rule::Anybody,
         // A report deletes nothing: the chunkserver reads its replica again.
         Is::ReportDamage { .. } => Rule::Somewhere(Right::Read),
         // The leader accepts these only from operators. A confined key would not pass here either.

@@ -21,6 +21,7 @@ mod attributes;
 mod content;
 mod identities;
 mod inventory;
+mod locks;
 mod quotas;
 mod snapshots;
 mod trash;
@@ -88,6 +89,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_sessions(&mut report);
     state.check_keys(&mut report);
     state.check_audit(&mut report);
+    state.check_locks(&mut report);
     state.check_servers(&mut report);
     state.check_clock(&mut report);
     state.check_events(&mut report);

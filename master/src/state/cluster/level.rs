@@ -13,7 +13,7 @@
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
-use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_ROOTS};
+use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS};
 
 use super::{deadlines, events, settings};
 use crate::state::commands::client_command::rules;
@@ -41,6 +41,7 @@ impl Command {
             Self::ClientAs { request, .. } => rules(&request.op).level.max(LEVEL_ACCESS),
             Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
             Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => LEVEL_ROOTS,
+            Self::Locks(_) => LEVEL_LOCKS,
             Self::Tick { .. }
             | Self::RegisterServer { .. }
             | Self::ReplicasDropped { .. }

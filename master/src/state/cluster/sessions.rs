@@ -15,7 +15,8 @@ use super::deadlines;
 use crate::state::commands::command::ClientRequest;
 use crate::state::commands::reply::{Refusal, Reply};
 use crate::state::key::{
-    self, Answered, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionKey, SessionOwner, SessionOwnerKey,
+    self, Answered, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionHolderKey, SessionKey, SessionOwner,
+    SessionOwnerKey,
 };
 use crate::state::rows::{Batch, RowsError};
 use crate::state::tx::{ApplyContext, Tx};
@@ -151,6 +152,7 @@ pub(in crate::state) fn expire(tx: &mut Tx<'_>, swept: &mut StateTime, limit: us
         }
         tx.delete(&SessionKey(row.session));
         tx.remove(&SessionOwnerKey(row.session))?;
+        tx.remove(&SessionHolderKey(row.session))?;
         let slots = key::scan_prefix::<ReplyKey>(tx.rows(), &ReplyKey::prefix(row.session), REPLY_SLOTS as usize)?;
         for (slot, _) in slots {
             tx.delete(&slot);

@@ -7,7 +7,7 @@ use gabion_protocol::ids::RequestId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, EditAction, FileChange,
-    LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy,
+    HolderCommand, LEVEL_LOCKS, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -195,6 +195,14 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
         }
         .writes(&edit.path).needs_level(2),
+
+        // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
+        Is::Holder(command) => match command {
+            HolderCommand::Open { .. } => on("register a holder of file locks", &""),
+            HolderCommand::Join(holder) => on("open a session for holder ", holder),
+            HolderCommand::Close(holder) => on("end holder ", holder),
+        }
+        .needs_level(LEVEL_LOCKS),
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space.
         Is::ReportDamage { chunk, .. } => on("report damage to chunk ", chunk),

@@ -18,6 +18,7 @@ use crate::state::cluster::events::HealthChange;
 use crate::state::cluster::settings::SettingUpdate;
 use crate::state::files::compaction::CompactionStep;
 use crate::state::key::Settings;
+use crate::state::locks::LockCommand;
 use crate::state::recovery::RecoveryStep;
 use crate::state::replication::balance::ReplicaMove;
 use crate::state::replication::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
@@ -212,6 +213,8 @@ pub enum Command {
         /// The event that reports the change. It is stored together with it, unless nothing changes.
         event: Event,
     },
+    /// A command about file locks. Answer: `Done`.
+    Locks(LockCommand),
 }
 
 /// The command that initialises a cluster.
@@ -284,6 +287,7 @@ impl Command {
             }
             Self::RecordEvent { .. } => "cannot record an event".to_owned(),
             Self::Recovery(step) => step.cannot().to_owned(),
+            Self::Locks(command) => command.cannot(),
             Self::MarkHash => "cannot request a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

@@ -5,7 +5,7 @@
 //! master.
 
 use gabion_protocol::error::WireError;
-use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, StateTime, UploadGeneration};
+use gabion_protocol::ids::{ChunkId, Generation, HolderId, Ino, ReplicaNumber, ServerId, StateTime, UploadGeneration};
 use gabion_protocol::messages::master::{Entry, FileVersion, Metadata, SnapshotInfo, TreeProgress};
 use serde::{Deserialize, Serialize};
 
@@ -161,6 +161,8 @@ pub enum Outcome {
     TreeCopied(TreeProgress),
     /// What is at the place of an edit afterwards.
     Metadata(Box<Metadata>),
+    /// The holder of file locks that was registered.
+    Holder(HolderId),
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 
-use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, SessionId, StateTime};
+use gabion_protocol::ids::{ChunkId, HolderId, Ino, ReplicaNumber, ServerId, SessionId, StateTime};
 use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::locks::{LockClass, LockTarget};
 use gabion_protocol::path::FsPath;
 
 use super::Revision;
@@ -55,7 +56,7 @@ macro_rules! wrapped_numbers {
     };
 }
 
-wrapped_numbers!(Ino, ServerId, ReplicaNumber, StateTime, Revision);
+wrapped_numbers!(Ino, ServerId, ReplicaNumber, StateTime, Revision, HolderId);
 
 impl Field for ChunkId {
     fn write(&self, key: &mut RowKey) {
@@ -77,6 +78,20 @@ impl Field for SessionId {
             opened: Field::read(rest)?,
             random: Field::read(rest)?,
         })
+    }
+}
+
+/// The file, then the number of the class.
+impl Field for LockTarget {
+    fn write(&self, key: &mut RowKey) {
+        self.file.write(key);
+        (self.class as u8).write(key);
+    }
+
+    fn read(rest: &mut &[u8]) -> Option<Self> {
+        let (file, number) = (Ino::read(rest)?, u8::read(rest)?);
+        let class = LockClass::ALL.into_iter().find(|class| *class as u8 == number)?;
+        Some(Self { file, class })
     }
 }
 

@@ -4,8 +4,9 @@
 
 use std::cmp::Reverse;
 
-use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, SessionId, StateTime};
+use gabion_protocol::ids::{ChunkId, HolderId, Ino, ReplicaNumber, ServerId, SessionId, StateTime};
 use gabion_protocol::keys::Identity;
+use gabion_protocol::locks::LockTarget;
 use gabion_protocol::path::FsPath;
 
 use super::*;
@@ -152,6 +153,7 @@ table! {
         AccessPolicyKey = 25 => AccessPolicy,
         AuditCounterKey = 26 => AuditCounter,
         OldestRootKey = 27 => OldestRoot,
+        InitialLockScopeKey = 28 => InitialLockScope,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
         OperatorSettingsKey = 60 => OperatorSettings,
@@ -431,6 +433,28 @@ table! {
 
     /// The root keys that chunkservers use. A chunkserver whose key is from the cluster's first root key has no row.
     ServerRoot = 52: ServerRootKey(ServerId) => ServerRoot,
+
+    /// The mounts that take file locks.
+    LockHolder = 53: LockHolderKey(HolderId) => LockHolder,
+
+    /// The ranges that holders may lock. The grants on one target are stored together, and never conflict.
+    LockGrant = 54: LockGrantKey {
+        /// The file and the class of lock.
+        target: LockTarget,
+        /// The holder.
+        holder: HolderId,
+    } => LockGrant,
+
+    /// Index of the grants by holder.
+    HolderGrant = 55: HolderGrantKey {
+        /// The holder.
+        holder: HolderId,
+        /// The file and the class of lock.
+        target: LockTarget,
+    } => KeyOnly,
+
+    /// The holders that sessions have joined.
+    SessionHolder = 56: SessionHolderKey(SessionId) => SessionHolder,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

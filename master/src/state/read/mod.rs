@@ -3,6 +3,7 @@
 
 mod handles;
 pub mod key_listing;
+pub mod locks;
 pub mod metadata;
 pub mod rights;
 

@@ -24,6 +24,7 @@ use super::key::{
     ChunkKey, Cluster, ClusterKey, Counters, CountersKey, ForgottenIdsKey, LastBackup, LastBackupKey, Restore,
     RestoreKey,
 };
+use super::locks::holders;
 use super::replication::{chunks, repair};
 use super::rows::RowsError;
 use super::tx::{ApplyError, Tx};
@@ -126,6 +127,8 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
         removed_servers,
     };
     tx.put(&RestoreKey, &restore);
+    // The restored locks may have changed hands since, and the restore may have undone what was written under them.
+    holders::end_all(tx, |_| true)?;
     Ok(forget_replications(tx)?)
 }
 

@@ -23,6 +23,7 @@ mod edits;
 mod events;
 mod holes;
 mod inventory;
+mod locks;
 mod merges;
 mod quotas;
 mod recovery;
@@ -969,6 +970,7 @@ fn bytes_are_frozen() {
         settings::all,
         access::all,
         roots::all,
+        locks::all,
     ] {
         part(&mut golden);
     }
@@ -990,6 +992,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.extend(edits::refusals());
     all.push(Refusal::NotSalvageable { chunk: CHUNK });
     all.extend(access::refusals());
+    all.extend([Refusal::HolderEnded, Refusal::Locked]);
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(
@@ -1006,7 +1009,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
 
 proptest! {
     #[test]
-    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=51) {
+    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=56) {
         let mut framed = vec![1];
         framed.extend(&bytes);
         for bytes in [&bytes, &framed] {

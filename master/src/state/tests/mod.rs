@@ -30,6 +30,7 @@ mod level;
 mod lifecycle;
 mod limits;
 mod links;
+mod locks;
 mod merges;
 pub(crate) mod model;
 mod quotas;

@@ -157,6 +157,8 @@ pub enum Admin {
     },
     /// A request about root keys. Answer: `Response::Roots`.
     Roots(super::RootRequest),
+    /// A request about the holders of file locks. Answer: `Response::Holders`.
+    Holders(super::HolderRequest),
 }
 
 impl Admin {
@@ -167,6 +169,7 @@ impl Admin {
             Self::Backup(request) => *request != BackupRequest::Record,
             Self::Restore(request) => *request != RestoreRequest::Finish,
             Self::Roots(request) => !matches!(request, super::RootRequest::Retire { apply: true, .. }),
+            Self::Holders(request) => !matches!(request, super::HolderRequest::Evict { apply: true, .. }),
             Self::Keys(request) => !matches!(request, super::KeyRequest::Change { apply: true, .. }),
             Self::Audit(_)
             | Self::ScrubStatus

@@ -340,6 +340,9 @@ pub enum ClientCommand<S: Stage> {
     /// Creates files from chunks that the masters have lost, with all steps or none. For operators only. Needs
     /// [`crate::hello::LEVEL_SALVAGE`]. Answer: `Response::Done`.
     Salvage(Vec<super::SalvageStep>),
+    /// Registers, joins or ends a holder of file locks. Needs [`super::LEVEL_LOCKS`]. Answer: see each
+    /// [`super::HolderCommand`].
+    Holder(super::HolderCommand),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -395,7 +398,7 @@ impl Op {
                 RemoveSnapshot { path, name }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
-                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage)
+                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },
             Self::OpenSized { path, options, room, .. } => ClientCommand::OpenSized { path, options, placements, room },

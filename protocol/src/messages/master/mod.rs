@@ -23,6 +23,7 @@ mod inventory;
 mod key_listing;
 mod keys;
 mod links;
+mod locks;
 mod metadata;
 mod namespace;
 mod options;
@@ -44,7 +45,8 @@ mod upgrade;
 use serde::{Deserialize, Serialize};
 
 use crate::error::WireError;
-use crate::ids::{Epoch, Ino, MasterId, RequestId, ServerId, StateTime, UploadGeneration};
+use crate::ids::{Epoch, HolderId, Ino, MasterId, RequestId, ServerId, StateTime, UploadGeneration};
+use crate::locks::{LockRange, LockScope};
 use crate::path::FsPath;
 
 pub use addresses::AddressReport;
@@ -76,6 +78,10 @@ pub use keys::{
     ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS, OwnRights,
 };
 pub use links::LinkChange;
+pub use locks::{
+    GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LEVEL_LOCKS, LockProbe, LockRequest,
+    Recall,
+};
 pub use metadata::{AttributeFilter, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Replica, Seal, UploadOptions,
@@ -197,6 +203,8 @@ pub enum Request {
     },
     /// Does what [`Self::Commands`] does, and names users for the audit trail. Masters know it from [`LEVEL_ACCESS`] on.
     CommandsFor(Vec<UserCommand>),
+    /// A mount's request about file locks. Masters know it from [`LEVEL_LOCKS`] on.
+    Locks(LockRequest),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -610,4 +618,16 @@ pub enum Response {
     Tls(TlsStatus),
     /// The state of a rotation of the root key.
     Roots(RootStatus),
+    /// The holder that was registered.
+    Holder(HolderId),
+    /// Where the locks of new mounts should apply.
+    LockScope(LockScope),
+    /// The holder still exists, and other holders need these of its grants.
+    Recalls(Vec<Recall>),
+    /// Whether a grant was changed. If not, another holder has one of the ranges or is next in line for it.
+    LockGranted(bool),
+    /// Another holder's lock that is in the way; `None` if the range can be requested.
+    LockConflict(Option<LockRange>),
+    /// Holders of file locks.
+    Holders(Vec<HolderInfo>),
 }

@@ -12,6 +12,7 @@ impl Refusal {
             Self::NotReady | Self::SenderUnknown => ErrorCode::Busy,
             Self::Denied { .. } | Self::NoGrant { .. } | Self::ForeignSession => ErrorCode::WrongRole,
             Self::KeyRevoked { .. } => ErrorCode::WrongKey,
+            Self::HolderEnded => ErrorCode::HolderEnded,
             Self::Malformed => ErrorCode::Protocol,
             Self::Level { .. } => ErrorCode::WrongVersion,
             Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,
@@ -78,6 +79,7 @@ impl Refusal {
             | Self::NotSalvageable { .. }
             | Self::BalanceStopped
             | Self::ExtentsChanged { .. }
+            | Self::Locked
             | Self::Leased { .. } => ErrorCode::Conflict,
             Self::ServerForeign { .. }
             | Self::ServerStale { .. }

@@ -583,6 +583,12 @@ pub enum Refusal {
     /// The key is a master's, or the one that sends the command.
     #[error("a key cannot revoke itself, and the key of a master cannot be revoked")]
     NotRevocable,
+    /// The holder of file locks has ended, or belongs to another key.
+    #[error("this mount's registration as a holder of file locks has ended")]
+    HolderEnded,
+    /// Another holder has been granted a conflicting range.
+    #[error("another mount has locked the file")]
+    Locked,
 }
 
 fn quota_limit(limit: &u64, is_bytes: &bool) -> String {

@@ -1,8 +1,8 @@
 //! A sample of every command with the right that it needs. The table test and the model aim them at different targets.
 
 use gabion_protocol::messages::master::{
-    AdminStateChange, Change, ChangedRange, CopyFiles, FileChange, FileVersion, RangeChanges, SealedChunk, SharedChunk,
-    SourceRange, SpliceAt, TreeCopy,
+    AdminStateChange, Change, ChangedRange, CopyFiles, FileChange, FileVersion, HolderCommand, RangeChanges,
+    SealedChunk, SharedChunk, SourceRange, SpliceAt, TreeCopy,
 };
 
 use super::*;
@@ -92,6 +92,8 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Nothing: Renew { uploads: vec![(upload, generation)] },
         Nothing: AbortUpload { upload, generation },
         AnyGrant: ReportDamage { chunk: seal().chunk, server: ServerId(1), replica: ReplicaNumber(1), what: text() },
+        // Locks themselves are no client's commands. They have their table in `state::tests::locks`.
+        AnyGrant: Holder(HolderCommand::Open { description: text() }),
         // The leader refuses these before they are logged. Here they must fail for every confined key anyway.
         Everything: SetQuota { path: directory(), change: byte_quota(1 << 40) },
         Everything: SetCondition { server: ServerId(4), change: AdminStateChange::Serve, force: () },

@@ -1,0 +1,174 @@
+//! File locks across machines, as the mount needs them. `docs/design/locks.md` explains the protocol.
+//!
+//! This is not part of the library's stable interface.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use gabion_protocol::ids::HolderId;
+use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDER_SILENCE_MS, HOLDER_TRUST_MS};
+use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
+use gabion_protocol::messages::master::{
+    GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Request, Response,
+};
+use gabion_protocol::text::cut;
+use gabion_protocol::{ErrorCode, WireError};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::clock::Timestamp;
+use crate::error::{Context as _, unpack};
+use crate::masters::Masters;
+use crate::{Client, Error};
+
+const TRUST: Duration = Duration::from_millis(HOLDER_TRUST_MS);
+/// The time that a request may take in addition to [`crate::Config::wait`], because it may have to outlast a dead holder.
+const EXTRA_WAIT: Duration = Duration::from_millis(HOLDER_SILENCE_MS + HOLDER_TRUST_MS);
+/// The most requests of each kind in flight. Together they leave room for `Listen` within a master's limit for one connection.
+const REQUESTS_MAX: usize = 64;
+
+/// A registration with the masters under which a mount is granted ranges of files.
+///
+/// Its owner must call [`Self::listen`] continuously. Every call fails with [`ErrorCode::HolderEnded`] once the masters have
+/// evicted the holder, and otherwise with any error of reaching the masters.
+#[derive(Debug)]
+pub struct Holder {
+    id: HolderId,
+    /// Has its own connections, so that a busy mount is not mistaken for a dead one.
+    masters: Arc<Masters>,
+    last_version: AtomicU64,
+    /// When the last request was sent whose answer has confirmed the holder.
+    confirmed: Mutex<Timestamp>,
+    /// Separate limits keep the requests that wait for other holders from delaying those that others wait for.
+    changing: Semaphore,
+    probing: Semaphore,
+    waiting: Semaphore,
+}
+
+impl Client {
+    /// Returns where the locks of a new mount should apply.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
+    pub async fn lock_scope(&self) -> Result<LockScope, Error> {
+        match self.inner.masters.ask(Request::Locks(LockRequest::Scope)).await {
+            // Masters that do not know the request keep no locks.
+            Err(error) if error.code == ErrorCode::Protocol => Ok(LockScope::Local),
+            answer => unpack!(answer, Response::LockScope(scope) => scope).context(|| "cannot read `cluster.locks`"),
+        }
+    }
+
+    /// Registers this process as a holder of file locks.
+    ///
+    /// # Errors
+    /// [`ErrorCode::LimitExceeded`] if the cluster has too many holders, and any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
+    pub async fn open_holder(&self) -> Result<Holder, Error> {
+        let system = rustix::system::uname();
+        let description = format!(
+            "{}, process {}",
+            system.nodename().to_string_lossy(),
+            std::process::id()
+        );
+        let description = cut(&description, HOLDER_DESCRIPTION_BYTES_MAX).to_owned();
+        let (masters, sent) = (&self.inner.masters, Timestamp::now());
+        let answer = masters.command(Op::Holder(HolderCommand::Open { description })).await;
+        Ok(Holder {
+            id: unpack!(answer, Response::Holder(id) => id)?,
+            masters: masters.with_own_connections(self.inner.config.wait.saturating_add(EXTRA_WAIT)),
+            last_version: AtomicU64::new(0),
+            confirmed: Mutex::new(sent),
+            changing: Semaphore::new(REQUESTS_MAX),
+            probing: Semaphore::new(REQUESTS_MAX),
+            waiting: Semaphore::new(REQUESTS_MAX),
+        })
+    }
+
+    /// Returns a client that can change nothing once `holder` has ended. A command that then fails with
+    /// [`ErrorCode::HolderEnded`] has not run, and never will. The two clients share their memory limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fenced_by(&self, holder: &Holder) -> Self {
+        let inner = Arc::new(self.inner.fenced_by(holder.id));
+        inner.keep_leases();
+        Self { inner }
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "the type's documentation covers all calls")]
+impl Holder {
+    /// Returns the id by which operators know the holder.
+    #[must_use]
+    pub fn id(&self) -> HolderId {
+        self.id
+    }
+
+    /// Returns whether the masters have confirmed the holder so recently that they cannot have evicted it for its silence.
+    #[must_use]
+    pub fn is_trusted(&self) -> bool {
+        self.confirmed.lock().elapsed() < TRUST
+    }
+
+    /// Has the masters confirm the holder, and returns the grants that they recall. It waits for a recall for up to a second.
+    pub async fn listen(&self) -> Result<Vec<Recall>, Error> {
+        let (holder, sent) = (self.id, Timestamp::now());
+        let waits = self.confirmed.lock().elapsed() < TRUST / 2;
+        let answer = self
+            .masters
+            .ask(Request::Locks(LockRequest::Listen { holder, waits }))
+            .await;
+        let recalls = unpack!(answer, Response::Recalls(recalls) => recalls)?;
+        *self.confirmed.lock() = sent;
+        Ok(recalls)
+    }
+
+    /// Replaces the grant on `target` with `ranges`, and returns its new version. Returns `None` if another holder is in the
+    /// way. After that result or an error, the change may still take effect until a later one succeeds.
+    pub async fn change(&self, target: LockTarget, ranges: LockRanges) -> Result<Option<u64>, Error> {
+        let version = self.last_version.fetch_add(1, Ordering::Relaxed) + 1;
+        let change = GrantChange {
+            holder: self.id,
+            target,
+            version,
+            ranges,
+        };
+        let answer = self.ask(&self.changing, LockRequest::Change(change)).await;
+        Ok(unpack!(answer, Response::LockGranted(is_granted) => is_granted.then_some(version))?)
+    }
+
+    /// Returns another holder's lock that conflicts with `range`, or `None` if the range can be requested. With `waits`, the
+    /// holder waits in line for up to a second, and keeps its place if it calls again.
+    pub async fn probe(&self, target: LockTarget, range: LockRange, waits: bool) -> Result<Option<LockRange>, Error> {
+        let probe = LockProbe {
+            holder: self.id,
+            target,
+            range,
+            waits,
+        };
+        let limit = if waits { &self.waiting } else { &self.probing };
+        let answer = self.ask(limit, LockRequest::Probe(probe)).await;
+        Ok(unpack!(answer, Response::LockConflict(conflict) => conflict)?)
+    }
+
+    /// Reports that the grant which `recall` names contains only ranges that are really locked.
+    pub async fn recalled(&self, recall: Recall) -> Result<(), Error> {
+        let request = LockRequest::Recalled {
+            holder: self.id,
+            recall,
+        };
+        Ok(self.ask(&self.changing, request).await.map(drop)?)
+    }
+
+    /// Ends the holder, and releases all its locks.
+    pub async fn close(&self) -> Result<(), Error> {
+        let closing = Op::Holder(HolderCommand::Close(self.id));
+        Ok(self.masters.command(closing).await.map(drop)?)
+    }
+
+    async fn ask(&self, limit: &Semaphore, request: LockRequest) -> Result<Response, WireError> {
+        let _permit = limit.acquire().await;
+        self.masters.ask(Request::Locks(request)).await
+    }
+}

@@ -1,0 +1,106 @@
+//! Ends holders that have fallen silent.
+//!
+//! A silent holder keeps its locks until another holder needs one of them, so an outage without contention is only a pause.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::HolderId;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::process::monotonic;
+use gabion_protocol::text::{count, printable};
+
+use crate::server::memory::holders::Holders;
+use crate::server::operators::events::note_event;
+use crate::server::shared::{Master, read_many, read_view};
+use crate::state::Command;
+use crate::state::key::{self, LockHolderKey};
+use crate::state::locks::{LockCommand, holders};
+use crate::timer::every;
+
+/// The interval at which the clock of the holders' memory advances. A gap of more than twice this is a pause of this process.
+const PERIOD: Duration = Duration::from_millis(250);
+/// The interval at which all holders are checked.
+const SWEEP_PERIOD: Duration = Duration::from_secs(10);
+/// The silence after which a holder is evicted although nobody needs its locks.
+const SILENCE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// The same for a holder without grants, which loses nothing.
+const IDLE_SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Measures the silence of holders, and evicts those that are long gone. Runs for ever.
+pub(in crate::server) async fn lead(master: &Master, term: u64) {
+    let measuring = async {
+        let (mut timer, mut last) = (every(PERIOD), monotonic());
+        loop {
+            timer.tick().await;
+            let now = monotonic();
+            let passed = now.saturating_sub(std::mem::replace(&mut last, now));
+            // Without a majority this master answers no holder, so their silence says nothing.
+            if master.epoch().is_some()
+                && let Some(memory) = master.memory.holders.lock().of_term(term)
+            {
+                memory.advance(passed.min(2 * PERIOD));
+            }
+        }
+    };
+    let sweeping = async {
+        let mut timer = every(SWEEP_PERIOD);
+        loop {
+            timer.tick().await;
+            if let Err(error) = master.sweep_holders(term).await {
+                tracing::debug!(%error, "cannot check the holders of file locks");
+            }
+        }
+    };
+    tokio::select! {
+        () = measuring => {}
+        () = sweeping => {}
+    }
+}
+
+impl Master {
+    /// Calls `work` with the memory of `term`. Fails with a redirect if a later term has begun.
+    pub(super) fn with_holders<T>(&self, term: u64, work: impl FnOnce(&mut Holders) -> T) -> Result<T, WireError> {
+        let done = self.memory.holders.lock().of_term(term).map(work);
+        done.ok_or_else(|| self.not_leader())
+    }
+
+    async fn sweep_holders(&self, term: u64) -> Result<(), WireError> {
+        let all = read_many(self.view().await?, |view| Ok(holders::page(view, None, usize::MAX)?)).await?;
+        let ids: BTreeSet<_> = all.iter().map(|(id, _)| *id).collect();
+        self.with_holders(term, |memory| memory.forget(|id| !ids.contains(&id)))?;
+        for (id, holder) in all {
+            let limit = if holder.grants == 0 {
+                IDLE_SILENCE_MAX
+            } else {
+                SILENCE_MAX
+            };
+            if self.with_holders(term, |memory| memory.condemn(id, limit))? {
+                self.evict(term, id, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the holder `id`, either for `operator` or because it is silent. The command is bound to `term`, because a later
+    /// leader may have heard from the holder.
+    pub(super) async fn evict(&self, term: u64, id: HolderId, operator: Option<&Identity>) -> Result<(), WireError> {
+        let holder = read_view(self.view().await?, move |view| Ok(key::get(view, &LockHolderKey(id))?)).await?;
+        if let Some(holder) = holder {
+            let text = format!(
+                "evicted {}holder {id} with {}: {} on {}",
+                if operator.is_some() { "" } else { "the unresponsive " },
+                count(holder.grants, "lock"),
+                holder.key,
+                printable(&holder.description)
+            );
+            let event =
+                (operator.is_some() || holder.grants > 0).then(|| note_event("HOLDER_EVICTED", &text, operator));
+            self.propose_in_term(term, &Command::Locks(LockCommand::Evict { holder: id, event }))
+                .await?;
+            tracing::info!("{text}");
+        }
+        self.with_holders(term, |memory| memory.forget(|other| other == id))
+    }
+}

@@ -1,0 +1,13 @@
+//! The leader's part of file locks across machines. `docs/design/locks.md` explains the protocol.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `requests` | answers the holders: grants, recalls and waiting |
+//! | `eviction` | ends holders that have fallen silent |
+//! | `admin` | lists and evicts holders for operators |
+//! | `scope` | the setting `cluster.locks` |
+
+mod admin;
+pub(super) mod eviction;
+mod requests;
+mod scope;

@@ -1,0 +1,39 @@
+//! The setting `cluster.locks`, which tells new mounts where their locks should apply.
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::health::{self, Finding};
+use gabion_protocol::locks::LockScope;
+use gabion_protocol::messages::master::LEVEL_LOCKS;
+
+use crate::server::shared::Master;
+use crate::settings::ClusterState;
+use crate::state::locks::LockCommand;
+use crate::state::{Command, read};
+
+impl Master {
+    /// Gives a new cluster the configured scope, if its feature level allows that.
+    ///
+    /// # Errors
+    /// A redirect to the leader.
+    pub(in crate::server) async fn set_first_lock_scope(&self) -> Result<(), WireError> {
+        if self.cluster_level().await? >= LEVEL_LOCKS {
+            let command = Command::Locks(LockCommand::Begin(self.config.cluster.locks));
+            self.propose(&command).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the scope for a new mount.
+    pub(super) async fn lock_scope(&self) -> Result<LockScope, WireError> {
+        Ok(self.refresh_settings(self.view().await?).await?.locks())
+    }
+
+    /// Returns the finding for an upgraded cluster whose operator has not chosen a scope yet.
+    pub(in crate::server) async fn lock_scope_finding(&self) -> Result<Option<Finding>, WireError> {
+        self.read_stale(|view| {
+            let (level, cluster) = (read::level(view)?, ClusterState::read(view)?);
+            Ok(cluster.and_then(|cluster| health::lock_scope_finding(level, cluster.chosen_locks())))
+        })
+        .await
+    }
+}
