@@ -51,6 +51,9 @@ pub(crate) struct Arguments {
     /// Delete files permanently instead of moving them to the trash
     #[arg(long)]
     pub(crate) now: bool,
+    /// Apply file locks only within this mount, not across machines
+    #[arg(long)]
+    pub(crate) local_locks: bool,
     /// Show all files as owned by this user ID
     #[arg(long, value_name = "N")]
     pub(crate) uid: Option<u32>,

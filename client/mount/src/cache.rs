@@ -29,6 +29,8 @@ pub(crate) struct Guess {
 #[derive(Debug)]
 pub(crate) struct Cache {
     lifetime: Duration,
+    /// Answers to questions that were sent before this moment do not count.
+    valid_from: Mutex<Instant>,
     names: Mutex<LruCache<(Node, Box<str>), Guess>>,
     /// The parent and the name under which the kernel last learnt of a directory.
     kernel_names: Mutex<LruCache<Node, (Node, Box<str>)>>,
@@ -63,6 +65,7 @@ impl Cache {
     pub(crate) fn new(lifetime: Duration) -> Self {
         Self {
             lifetime,
+            valid_from: Mutex::new(Instant::now()),
             names: Mutex::new(table(FILES)),
             kernel_names: Mutex::new(table(FILES)),
             births: Mutex::new(table(FILES)),
@@ -77,7 +80,16 @@ impl Cache {
 
     /// Returns how much longer an answer counts. Its time runs from the question, because it may have been long on its way.
     pub(crate) fn left(&self, asked: Instant) -> Duration {
+        if asked < *self.valid_from.lock() {
+            return Duration::ZERO;
+        }
         self.lifetime.saturating_sub(asked.elapsed())
+    }
+
+    /// Makes every answer expire that has been asked for so far.
+    pub(crate) fn expire_all(&self) {
+        let mut valid_from = self.valid_from.lock();
+        *valid_from = Instant::now();
     }
 
     /// As [`Self::left`], but zero if this mount may have changed `node` since the question.

@@ -8,20 +8,22 @@ use gabion_client::{
     At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata,
 };
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
+use gabion_protocol::locks::LockScope;
 use tokio::sync::Semaphore;
 
 use crate::args::Arguments;
 use crate::attributes::{Owners, stat_filter};
 use crate::cache::Cache;
 use crate::kernel::Kernel;
+use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place};
 use crate::space::Space;
 
 #[derive(Debug)]
 pub(crate) struct Context {
-    /// The client for names and reads.
+    /// The client for queries and reads. Changes get their clients from `locks`.
     pub(crate) client: Client,
-    /// The client for writes. A command that waits for chunkservers holds up the later ones of its session, and `rm`
+    /// The client that opens files for writing. A command that waits for chunkservers holds up the later ones of its session, and `rm`
     /// must work when disks are full.
     pub(crate) writer: Client,
     /// The mounted directory, as it was named.
@@ -34,6 +36,7 @@ pub(crate) struct Context {
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
     pub(crate) kernel: Kernel,
+    pub(crate) locks: Arc<Locks>,
     pub(crate) space: Space,
     /// Bytes that are free for buffered writes. It is closed when the mount ends.
     pub(crate) write_memory: Arc<Semaphore>,
@@ -75,8 +78,14 @@ impl Context {
         }
         // Masters of the first release do not know this query, on which every request rests.
         client.at(root.base).stat(&root.path, AttributeFilter::None).await?;
+        let scope = match arguments.local_locks {
+            true => LockScope::Local,
+            false => client.lock_scope().await?,
+        };
+        let writer = Client::connect(config).await?;
         Ok(Self {
-            writer: Client::connect(config).await?,
+            locks: Arc::new(Locks::new(scope, client.clone(), writer.clone(), wait)),
+            writer,
             directory: directory.clone(),
             is_read_only,
             uses_trash: !arguments.now && client.trash_page(None, 1).await?.keep_ms > 0,
@@ -110,7 +119,7 @@ impl Context {
         (self.write_memory_max - self.write_memory.available_permits()) as u64
     }
 
-    /// Returns the calls whose paths begin where that of `place` does.
+    /// Returns the queries whose paths begin where that of `place` does.
     pub(crate) fn at(&self, place: &Place) -> At {
         self.client.at(place.base)
     }
@@ -126,11 +135,30 @@ impl Context {
     }
 
     /// Sets attributes of what is at `place`, and returns it. Fails as [`At::update`] does.
-    pub(crate) async fn update(&self, place: &Place, attributes: AttributeUpdate) -> Result<Metadata, Error> {
+    pub(crate) async fn update(
+        &self,
+        author: Author,
+        place: &Place,
+        attributes: AttributeUpdate,
+    ) -> Result<Metadata, Error> {
         let options = ChangeOptions {
             attributes,
             ..ChangeOptions::default()
         };
-        self.at(place).update(&place.path, options).await
+        let update = |at: At, options| async move { at.update(&place.path, options).await };
+        self.change(author, place, options, update).await
+    }
+
+    /// Changes a name or its attributes for `author`. `change` gets the calls whose paths begin where that of `place` does, and
+    /// `options`. It is repeated as [`Locks::change`] describes.
+    pub(crate) async fn change<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        author: Author,
+        place: &Place,
+        options: ChangeOptions,
+        change: impl Fn(At, ChangeOptions) -> F,
+    ) -> Result<T, Error> {
+        let attempt = |clients: Clients| change(clients.names.at(place.base), options.clone());
+        self.locks.change(&[author], attempt).await
     }
 }

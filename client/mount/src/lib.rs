@@ -10,6 +10,7 @@
 //! | [`caller`] | whether a lookup may be answered from the cache |
 //! | [`filesystem`] | what each request does |
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
+//! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; times that do not move when it is flushed |
 //!
@@ -30,6 +31,7 @@ mod file;
 mod filesystem;
 mod helper;
 mod kernel;
+mod locks;
 mod mount_table;
 mod nodes;
 mod serve;

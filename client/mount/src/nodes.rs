@@ -15,6 +15,13 @@ use crate::errors::{Errno, Result};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Node(pub(crate) u64);
 
+impl Node {
+    /// Returns the inode number of a live file. For a file in a snapshot, it is a number that no inode has.
+    pub(crate) fn ino(self) -> Ino {
+        Ino(self.0)
+    }
+}
+
 /// The mounted directory.
 pub(crate) const ROOT: Node = Node(1);
 /// The numbers above this one are in snapshots.

@@ -9,17 +9,18 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use fuser::asynchronous::{
     AsyncAdapter, AsyncFilesystem, AttrResponse, DirEntPlusList, DirEntPlusListBuilder, EntryResponse, IoctlResponse,
-    OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
+    LockResponse, OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
 };
 use fuser::{
     Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, InitFlags,
-    IoctlFlags, KernelConfig, LockOwner, Mode, MountOption, OpenFlags, Owner, RenameFlags, Session, SessionACL,
-    TimeOrNow, Whence, WriteFlags, XattrFlags,
+    IoctlFlags, KernelConfig, LockOwner, LockType, Mode, MountOption, OpenFlags, Owner, RenameFlags, Session,
+    SessionACL, TimeOrNow, Whence, WriteFlags, XattrFlags,
 };
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_client::{EntryKind, on_behalf_of};
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
+use gabion_protocol::locks::{LOCK_END, LockClass, LockRange, LockScope, LockTarget};
 use gabion_protocol::mounts::SOURCE_PREFIX;
 use nix::fcntl::OFlag;
 
@@ -28,6 +29,7 @@ use crate::attributes::{Stat, from_millis, to_millis};
 use crate::caller::Callers;
 use crate::file::{Edit, Handle};
 use crate::filesystem::{EditOptions, Filesystem, Found, NewAttributes, NewEntry, XattrMode};
+use crate::locks::{LockCall, Locker};
 use crate::nodes::Node;
 use crate::{errors, waiting};
 
@@ -108,6 +110,31 @@ fn open_flags(flags: OpenFlags) -> OFlag {
     OFlag::from_bits_retain(flags.0)
 }
 
+/// Returns the user on whose behalf `request` is sent.
+fn user(request: &Request) -> u32 {
+    request.uid().unwrap_or_default()
+}
+
+fn lock_response(range: LockRange, pid: u32) -> LockResponse {
+    let kind = if range.is_exclusive {
+        LockType::Write
+    } else {
+        LockType::Read
+    };
+    LockResponse::new(range.start, range.end, kind, pid)
+}
+
+/// A request to lock, unlock or test a range.
+#[derive(Debug, Clone, Copy)]
+struct LockArguments {
+    class: LockClass,
+    handle: FileHandle,
+    owner: u64,
+    pid: u32,
+    range: (u64, u64),
+    kind: LockType,
+}
+
 /// Does `work` unless the program is killed. That is limit enough for what waits for nothing but flushes: those end by
 /// themselves, and may rightly take long on a slow network.
 async fn killable<T>(request: &Request, work: BoxFuture<'_, errors::Result<T>>) -> Result<T> {
@@ -139,6 +166,43 @@ impl Requests {
 
     fn handle(&self, handle: FileHandle) -> Result<Arc<Handle>> {
         self.fs.handles.get(handle.0).map_err(errno)
+    }
+
+    /// Returns the handle and the call that a request about locks stands for.
+    fn lock_call(&self, request: &Request, arguments: LockArguments) -> Result<(Arc<Handle>, LockCall)> {
+        let (handle, (start, end)) = (self.handle(arguments.handle)?, arguments.range);
+        let call = LockCall {
+            target: LockTarget {
+                file: handle.file.node.ino(),
+                class: arguments.class,
+            },
+            is_local: handle.file.is_in_snapshot(),
+            locker: Locker {
+                owner: arguments.owner,
+                handle: arguments.handle.0,
+                pid: arguments.pid,
+                users: [user(request), handle.user],
+            },
+            range: LockRange {
+                start,
+                end,
+                is_exclusive: arguments.kind == LockType::Write,
+            },
+        };
+        Ok((handle, call))
+    }
+
+    async fn set_lock(&self, request: &Request, arguments: LockArguments, waits: bool) -> Result<()> {
+        let (handle, call) = self.lock_call(request, arguments)?;
+        if arguments.kind == LockType::Unlock {
+            return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
+        }
+        let locking = self.fs.lock(&handle.file, &call, waits).boxed();
+        match waits {
+            // Programs end such a wait with a signal, for example from a timer.
+            true => request.interruptible(locking).await?.map_err(errno),
+            false => killable(request, locking).await,
+        }
     }
 
     fn attributes(&self, stat: &Stat) -> FileAttr {
@@ -185,7 +249,9 @@ impl Requests {
         // Pages that were stale have been dropped.
         let mut flags = FopenFlags::FOPEN_KEEP_CACHE;
         flags.set(FopenFlags::FOPEN_DIRECT_IO, handle.is_direct);
-        flags.set(FopenFlags::FOPEN_NOFLUSH, !handle.may_write);
+        // Closing any descriptor ends the `fcntl` locks of its process.
+        let needs_flush = handle.may_write || self.fs.context.locks.scope == LockScope::Cluster;
+        flags.set(FopenFlags::FOPEN_NOFLUSH, !needs_flush);
         OpenResponse::new(FileHandle(self.fs.handles.add(handle)), flags)
     }
 
@@ -197,18 +263,24 @@ impl Requests {
         new: NewEntry<'_>,
         by: Owner,
     ) -> Result<Found> {
-        let making = self.fs.make(Node(parent.0), text(name)?, new, (by.uid, by.gid));
+        let making = self
+            .fs
+            .make(Node(parent.0), text(name)?, new, (by.uid, by.gid), user(request));
         self.serve(request, making).await
     }
 }
 
 impl AsyncFilesystem for Requests {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
-        // Not the write-back cache, with which the kernel believes its own length of a file, and not locks, which the
-        // kernel then keeps for this machine. Listings always bring attributes, which come with the names anyway.
+        // Not the write-back cache, with which the kernel believes its own length of a file. Listings always bring
+        // attributes, which come with the names anyway.
         // Without automatic invalidation the kernel would read without checking the length, and show zeros behind the end
         // of a file that another client has shortened.
-        let needed = InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_ATOMIC_O_TRUNC | InitFlags::FUSE_AUTO_INVAL_DATA;
+        let mut needed =
+            InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_ATOMIC_O_TRUNC | InitFlags::FUSE_AUTO_INVAL_DATA;
+        // Without these, the kernel keeps the locks for this machine.
+        let has_locks = self.fs.context.locks.scope == LockScope::Cluster;
+        needed.set(InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS, has_locks);
         let welcome = InitFlags::FUSE_PARALLEL_DIROPS
             | InitFlags::FUSE_CACHE_SYMLINKS
             | InitFlags::FUSE_HANDLE_KILLPRIV_V2
@@ -270,7 +342,10 @@ impl AsyncFilesystem for Requests {
         };
         let handle = handle.map(|handle| handle.0);
         let stat = self
-            .serve(request, self.fs.set_attributes(Node(node.0), new, handle))
+            .serve(
+                request,
+                self.fs.set_attributes(Node(node.0), new, handle, user(request)),
+            )
             .await?;
         Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
     }
@@ -346,18 +421,24 @@ impl AsyncFilesystem for Requests {
             Err(error) if error == Errno::EEXIST && !flags.contains(OFlag::O_EXCL) => return Err(Errno::ESTALE),
             made => made?,
         };
-        let handle = self.fs.open_new(&made.stat, flags).map_err(errno)?;
+        let handle = self.fs.open_new(&made.stat, flags, user(request)).map_err(errno)?;
         Ok((self.entry(&made), self.opened(handle)))
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve_for_user(request, self.fs.remove(Node(parent.0), text(name)?, false))
-            .await
+        self.serve_for_user(
+            request,
+            self.fs.remove(Node(parent.0), text(name)?, false, user(request)),
+        )
+        .await
     }
 
     async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve_for_user(request, self.fs.remove(Node(parent.0), text(name)?, true))
-            .await
+        self.serve_for_user(
+            request,
+            self.fs.remove(Node(parent.0), text(name)?, true, user(request)),
+        )
+        .await
     }
 
     async fn rename(
@@ -374,7 +455,7 @@ impl AsyncFilesystem for Requests {
             return Err(Errno::EINVAL);
         }
         let (from, to) = ((Node(parent.0), text(name)?), (Node(new_parent.0), text(new_name)?));
-        self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty()))
+        self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty(), user(request)))
             .await
     }
 
@@ -385,12 +466,14 @@ impl AsyncFilesystem for Requests {
         flags: OpenFlags,
         drops_privileges: bool,
     ) -> Result<OpenResponse> {
-        let opening = self.fs.open(Node(node.0), open_flags(flags), drops_privileges);
+        let opening = self
+            .fs
+            .open(Node(node.0), open_flags(flags), user(request), drops_privileges);
         Ok(self.opened(self.serve(request, opening).await?))
     }
 
     async fn release(&self, _: INodeNo, handle: FileHandle, _: OpenFlags, _: Option<LockOwner>, _: bool) -> Result<()> {
-        self.fs.handles.remove(handle.0);
+        self.fs.release(handle.0).await;
         Ok(())
     }
 
@@ -404,10 +487,13 @@ impl AsyncFilesystem for Requests {
         _: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<ReadResponse> {
-        let handle = self.handle(handle)?;
-        self.serve(request, self.fs.read(&handle, offset..offset + u64::from(size)))
-            .await
-            .map(ReadResponse::new)
+        let (number, handle) = (handle.0, self.handle(handle)?);
+        let reading = async {
+            let bytes = self.fs.read(&handle, offset..offset + u64::from(size)).await?;
+            let checked = self.fs.context.locks.check_read(handle.file.node.ino(), number).await;
+            checked.map(|()| bytes)
+        };
+        self.serve(request, reading).await.map(ReadResponse::new)
     }
 
     async fn write(
@@ -439,12 +525,85 @@ impl AsyncFilesystem for Requests {
         Ok(written)
     }
 
-    async fn flush(&self, _: &Request, _: INodeNo, handle: FileHandle, _: LockOwner) -> Result<()> {
-        self.handle(handle)?.close().await.map_err(errno)
+    async fn flush(&self, _: &Request, _: INodeNo, handle: FileHandle, owner: LockOwner) -> Result<()> {
+        self.fs.close(handle.0, owner.0).await.map_err(errno)
+    }
+
+    async fn getlk(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        start: u64,
+        end: u64,
+        kind: LockType,
+    ) -> Result<Option<LockResponse>> {
+        let arguments = LockArguments {
+            class: LockClass::Fcntl,
+            handle,
+            owner: owner.0,
+            pid: 0,
+            range: (start, end),
+            kind,
+        };
+        let ((_, call), locks) = (self.lock_call(request, arguments)?, &self.fs.context.locks);
+        let found = match kind {
+            // This is how `F_OFD_GETLK` asks for the caller's own locks.
+            LockType::Unlock => locks.own_lock(&call).map(|range| (range, 0)),
+            LockType::Read | LockType::Write => killable(request, locks.test(&call).boxed()).await?,
+        };
+        Ok(found.map(|(range, pid)| lock_response(range, pid)))
+    }
+
+    async fn setlk(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        start: u64,
+        end: u64,
+        kind: LockType,
+        pid: u32,
+        non_blocking: bool,
+    ) -> Result<()> {
+        let arguments = LockArguments {
+            class: LockClass::Fcntl,
+            handle,
+            owner: owner.0,
+            pid,
+            range: (start, end),
+            kind,
+        };
+        self.set_lock(request, arguments, !non_blocking).await
+    }
+
+    async fn flock(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        _: LockOwner,
+        kind: LockType,
+        pid: u32,
+        non_blocking: bool,
+    ) -> Result<()> {
+        // The lock belongs to the handle, whose number is never reused.
+        let arguments = LockArguments {
+            class: LockClass::Flock,
+            handle,
+            owner: handle.0,
+            pid,
+            range: (0, LOCK_END),
+            kind,
+        };
+        self.set_lock(request, arguments, !non_blocking).await
     }
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
-        killable(request, self.handle(handle)?.sync().boxed()).await
+        killable(request, self.handle(handle)?.sync().boxed()).await?;
+        self.fs.context.locks.check_handle(handle.0).map_err(errno)
     }
 
     async fn fallocate(
@@ -546,12 +705,15 @@ impl AsyncFilesystem for Requests {
             _ if flags.contains(XattrFlags::XATTR_REPLACE) => XattrMode::Replace,
             _ => XattrMode::Any,
         };
-        self.serve(request, self.fs.set_xattr(Node(node.0), text(name)?, value, mode))
-            .await
+        self.serve(
+            request,
+            self.fs.set_xattr(Node(node.0), text(name)?, value, mode, user(request)),
+        )
+        .await
     }
 
     async fn removexattr(&self, request: &Request, node: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve(request, self.fs.remove_xattr(Node(node.0), text(name)?))
+        self.serve(request, self.fs.remove_xattr(Node(node.0), text(name)?, user(request)))
             .await
     }
 }

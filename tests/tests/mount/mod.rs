@@ -16,6 +16,7 @@ mod calls;
 mod differential;
 mod exercisers;
 mod faults;
+mod locks;
 mod mounting;
 mod paths;
 mod programs;

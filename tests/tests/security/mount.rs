@@ -109,3 +109,34 @@ fn an_open_file_fails_once_it_leaves_the_grant_or_the_key_is_revoked() {
     let stored = operate(&cluster, "cat /teams/b/moved /teams/a/denied /teams/a/revoked");
     assert_eq!(stored.text(), "oldoldold");
 }
+
+#[test]
+fn locks_need_the_rights_on_their_file_and_end_when_the_key_is_revoked() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    let mounts = [mount(&cluster, &ann, &[]), Mount::start(&cluster, &[])];
+    let [mut confined, mut full] = mounts.each_ref().map(Mount::program);
+    for program in [&mut confined, &mut full] {
+        program.run("from fcntl import *; notes = open('shared/notes', O_RDONLY)");
+        program.run("own = open('teams/a/lock', O_CREAT | O_RDWR)");
+    }
+    confined.fails("flock(notes, LOCK_EX)", "EACCES");
+    confined.run("flock(notes, LOCK_SH); flock(own, LOCK_EX)");
+    full.fails("flock(notes, LOCK_EX | LOCK_NB)", "EAGAIN");
+    full.fails("flock(own, LOCK_EX | LOCK_NB)", "EAGAIN");
+
+    operate(&cluster, "admin key revoke ann --role client --apply");
+    let holders = operate(&cluster, "admin holder list -o json").json();
+    assert!(
+        holders["holders"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|holder| holder["key"] != "ann"),
+        "{holders}"
+    );
+    full.run("flock(notes, LOCK_EX | LOCK_NB); flock(own, LOCK_EX | LOCK_NB)");
+}

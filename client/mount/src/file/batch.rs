@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Metadata, Precondition};
+use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Metadata, Precondition, RangeWrite};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::write_buffer::WriteBuffer;
+use crate::locks::{Author, Clients, Locks};
 
 /// How long writes wait for more.
 const WRITE_DELAY: Duration = Duration::from_secs(5);
@@ -63,6 +64,8 @@ pub(super) struct Batch {
     pub(super) attributes: AttributeUpdate,
     /// Whether a program was told that one of its edits has succeeded.
     pub(super) is_acknowledged: bool,
+    /// The authors of the edits. If one of them loses a lock, the batch is discarded.
+    authors: Vec<Author>,
     /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
     bytes: u64,
     began: Instant,
@@ -83,6 +86,7 @@ impl Batch {
             ranges: WriteBuffer::default(),
             attributes: AttributeUpdate::default(),
             is_acknowledged: false,
+            authors: Vec::new(),
             bytes: 0,
             began: Instant::now(),
             memory: None,
@@ -98,8 +102,11 @@ impl Batch {
         self.is_append() == matches!(edit, Edit::Append(_)) && self.bytes + edit.data_bytes() as u64 <= bytes_max
     }
 
-    /// Adds an edit that was made at `now_ms`, with the memory that was set aside for it.
-    pub(super) fn add(&mut self, edit: Edit, now_ms: i64, memory: OwnedSemaphorePermit) {
+    /// Adds an edit that `author` made at `now_ms`, with the memory that was set aside for it.
+    pub(super) fn add(&mut self, edit: Edit, author: Author, now_ms: i64, memory: OwnedSemaphorePermit) {
+        if !self.authors.contains(&author) {
+            self.authors.push(author);
+        }
         self.bytes += edit.data_bytes() as u64;
         // With the masters' time, the file would seem to change once more when it is flushed.
         self.attributes.modified_ms = Some(now_ms);
@@ -120,31 +127,62 @@ impl Batch {
         self.began.elapsed() >= if self.is_append() { APPEND_DELAY } else { WRITE_DELAY }
     }
 
-    /// Makes the changes in `file`, but not before `turn` has succeeded. Ranges travel to the chunkservers meanwhile.
+    /// Makes the changes in the handle that `file` returns, but not before `turn` has succeeded. Ranges travel to the
+    /// chunkservers meanwhile.
     pub(super) async fn store(
         self,
-        file: &File,
+        locks: &Locks,
+        file: impl Fn(&Clients) -> File,
         turn: impl Future<Output = Result<(), Error>> + Send,
     ) -> Result<Stored, Error> {
-        if self.is_append() {
-            turn.await?;
-            let offset = file.append(self.appended).await?;
-            return Ok(Stored::Appended(offset..offset + self.bytes));
-        }
         let (cut, turn) = (self.ranges.cut_at(), turn.shared());
         let (ranges, length) = self.ranges.into_ranges();
-        let options = ChangeOptions {
+        let changes = Changes {
+            appended: self.appended.into(),
+            cut,
+            ranges,
+            length,
             attributes: self.attributes,
+        };
+        let attempt = |clients: Clients| changes.store(file(&clients), turn.clone());
+        locks.change(&self.authors, attempt).await
+    }
+}
+
+/// A batch in the form in which it is sent. An attempt that has failed halfway can be repeated.
+#[derive(Debug)]
+struct Changes {
+    appended: Bytes,
+    /// The least length to which the file was truncated.
+    cut: Option<u64>,
+    ranges: Vec<RangeWrite>,
+    length: Option<u64>,
+    attributes: AttributeUpdate,
+}
+
+impl Changes {
+    async fn store(
+        &self,
+        file: File,
+        turn: impl Future<Output = Result<(), Error>> + Clone + Send,
+    ) -> Result<Stored, Error> {
+        if !self.appended.is_empty() {
+            turn.await?;
+            let offset = file.append(self.appended.clone()).await?;
+            return Ok(Stored::Appended(offset..offset + self.appended.len() as u64));
+        }
+        let options = ChangeOptions {
+            attributes: self.attributes.clone(),
             ..ChangeOptions::default()
         };
-        if let Some(cut) = cut {
+        if let Some(cut) = self.cut {
             // A precondition makes the write atomic, or refuses it as too large.
             let atomic = ChangeOptions {
                 precondition: Some(Precondition::Exists),
                 ..options.clone()
             };
             match file
-                .write_ranges_after(ranges.clone(), length, atomic, turn.clone())
+                .write_ranges_after(self.ranges.clone(), self.length, atomic, turn.clone())
                 .await
             {
                 Err(error) if error.code() == ErrorCode::LimitExceeded => {}
@@ -154,7 +192,7 @@ impl Batch {
             turn.clone().await?;
             file.truncate(cut).await?;
         }
-        file.write_ranges_after(ranges, length, options, turn)
+        file.write_ranges_after(self.ranges.clone(), self.length, options, turn)
             .await
             .map(Stored::Ranges)
     }

@@ -20,6 +20,7 @@ use super::batch::Edit;
 use super::open::OpenFile;
 use super::read_ahead::ReadAhead;
 use crate::errors::{Errno, Result, by_inode};
+use crate::locks::Author;
 
 /// How often a read begins again because another client has changed the file under it.
 const READ_ATTEMPTS: usize = 8;
@@ -27,6 +28,8 @@ const READ_ATTEMPTS: usize = 8;
 #[derive(Debug)]
 pub(crate) struct Handle {
     pub(crate) file: Arc<OpenFile>,
+    /// The user who opened it. Its writes count as that user's, because those from a memory map name nobody.
+    pub(crate) user: u32,
     may_read: bool,
     pub(crate) may_write: bool,
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
@@ -55,7 +58,7 @@ struct State {
 }
 
 impl Handle {
-    pub(crate) fn new(file: Arc<OpenFile>, flags: OFlag) -> Self {
+    pub(crate) fn new(file: Arc<OpenFile>, flags: OFlag, user: u32) -> Self {
         let access = flags & OFlag::O_ACCMODE;
         let (may_read, may_write) = (access != OFlag::O_WRONLY, access != OFlag::O_RDONLY);
         file.handles.change(|counts| {
@@ -69,6 +72,7 @@ impl Handle {
         let (losses, is_direct) = (file.losses(), may_write && flags.contains(OFlag::O_APPEND));
         Self {
             file,
+            user,
             may_read,
             may_write,
             is_direct,
@@ -155,7 +159,13 @@ impl Handle {
     }
 
     /// Buffers an edit, or stores it if `is_durable`. Fails if earlier ones were given up.
-    pub(crate) async fn edit(&self, edit: Edit, memory: OwnedSemaphorePermit, is_durable: bool) -> Result<()> {
+    pub(crate) async fn edit(
+        &self,
+        edit: Edit,
+        author: Author,
+        memory: OwnedSemaphorePermit,
+        is_durable: bool,
+    ) -> Result<()> {
         let is_append = matches!(edit, Edit::Append(_));
         {
             let mut state = self.state.lock();
@@ -167,7 +177,7 @@ impl Handle {
             let _ = self.file.flush().await;
         }
         let ignored = self.ignored_losses(|state| state.reported)?;
-        if let Err(errno) = self.file.edit(edit, memory, ignored, is_durable).await {
+        if let Err(errno) = self.file.edit(edit, author, memory, ignored, is_durable).await {
             let state = &mut *self.state.lock();
             match self.continues(state) {
                 true => state.reported = self.file.losses(),

@@ -42,8 +42,8 @@ impl EditOptions {
 
 impl Filesystem {
     /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
-    pub(crate) async fn open(&self, node: Node, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
-        let handle = self.handle(node, flags).await?;
+    pub(crate) async fn open(&self, node: Node, flags: OFlag, user: u32, drops_privileges: bool) -> Result<Handle> {
+        let handle = self.handle(node, flags, user).await?;
         if handle.file.is_length_uncertain() {
             // A failure is reported to the writers.
             let _ = handle.file.flush().await;
@@ -63,7 +63,7 @@ impl Filesystem {
 
     /// Returns a handle of `node`, after one round trip. Fails with `EACCES` if it is for writing and the key may not write,
     /// because a buffered write would be denied only at `close`.
-    pub(super) async fn handle(&self, node: Node, flags: OFlag) -> Result<Handle> {
+    pub(super) async fn handle(&self, node: Node, flags: OFlag, user: u32) -> Result<Handle> {
         let mut place = self.context.nodes.place(node)?;
         let will_write = flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC);
         if will_write {
@@ -97,16 +97,16 @@ impl Filesystem {
         }
         let file = self.files.open(&self.context, node, &found, asked)?;
         file.learn(&found, asked, reader);
-        Ok(Handle::new(file, flags))
+        Ok(Handle::new(file, flags, user))
     }
 
     /// Opens a file that this mount has just made, without a query.
-    pub(crate) fn open_new(&self, made: &Stat, flags: OFlag) -> Result<Handle> {
+    pub(crate) fn open_new(&self, made: &Stat, flags: OFlag, user: u32) -> Result<Handle> {
         self.context.cache.keep_pages(made.node, made.metadata.generation);
         let file = self
             .files
             .open(&self.context, made.node, &made.metadata, Instant::now())?;
-        Ok(Handle::new(file, flags))
+        Ok(Handle::new(file, flags, user))
     }
 
     /// Returns the bytes of `range`, or fewer at the end of the file.
@@ -136,15 +136,19 @@ impl Filesystem {
 
     /// Buffers an edit as soon as there is memory for it. An edit that the masters may refuse is stored immediately.
     pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, options: EditOptions) -> Result<()> {
+        let author = self.context.locks.admit(handle.user).await?;
         if options.drops_privileges
             && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode)
         {
             handle
                 .file
-                .update(AttributeUpdate {
-                    mode: Some(mode),
-                    ..AttributeUpdate::default()
-                })
+                .update(
+                    author,
+                    AttributeUpdate {
+                        mode: Some(mode),
+                        ..AttributeUpdate::default()
+                    },
+                )
                 .await?;
             self.context.kernel.drop_attributes(handle.file.node);
         }
@@ -156,7 +160,7 @@ impl Filesystem {
                 Err(_) => self.files.all().iter().for_each(|file| file.write_back(true)),
             }
         };
-        handle.edit(edit, memory, is_durable).await
+        handle.edit(edit, author, memory, is_durable).await
     }
 
     /// Returns whether an edit will probably be accepted. If not, its error must not wait for `close`, which many programs ignore.

@@ -10,6 +10,7 @@ use super::tables::Filesystem;
 use crate::attributes::{Stat, stat_filter, without_privileges};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::Edit;
+use crate::locks::Author;
 use crate::nodes::Node;
 
 /// The extended attributes that programs can use. Others would grant rights, and every client may set any.
@@ -107,12 +108,19 @@ impl Filesystem {
 
     /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other
     /// machines write, whose bytes a late truncation would remove.
-    pub(crate) async fn set_attributes(&self, node: Node, new: NewAttributes, handle: Option<u64>) -> Result<Stat> {
+    pub(crate) async fn set_attributes(
+        &self,
+        node: Node,
+        new: NewAttributes,
+        handle: Option<u64>,
+        user: u32,
+    ) -> Result<Stat> {
+        let author = self.context.locks.admit(user).await?;
         let mut truncating = None;
         if let Some(length) = new.length {
             let handle = truncating.insert(match handle {
                 Some(number) => self.handles.get(number)?,
-                None => self.handle(node, OFlag::O_WRONLY).await?.into(),
+                None => self.handle(node, OFlag::O_WRONLY, user).await?.into(),
             });
             self.edit(handle, Edit::Truncate(length), EditOptions::default())
                 .await?;
@@ -135,18 +143,22 @@ impl Filesystem {
         self.context.nodes.place(node)?.writable()?;
         if let Some(file) = self.files.get(node) {
             // The answer may have revealed stale pages, which cannot be dropped now: the next read shall ask again.
-            return file.update(update).await.map(|()| Stat {
+            return file.update(author, update).await.map(|()| Stat {
                 lifetime: Duration::ZERO,
                 ..file.stat()
             });
         }
         // The answer to a command does not count the holes, so the kernel must not keep it.
-        Ok(Stat::new(node, self.update(node, update).await?, Duration::ZERO))
+        Ok(Stat::new(
+            node,
+            self.update(author, node, update).await?,
+            Duration::ZERO,
+        ))
     }
 
-    async fn update(&self, node: Node, attributes: AttributeUpdate) -> Result<Metadata> {
+    async fn update(&self, author: Author, node: Node, attributes: AttributeUpdate) -> Result<Metadata> {
         let place = self.context.nodes.place(node)?.writable()?;
-        let answer = self.context.update(&place, attributes).await;
+        let answer = self.context.update(author, &place, attributes).await;
         self.changed(node);
         answer.map_err(by_inode)
     }
@@ -169,7 +181,14 @@ impl Filesystem {
             .filter(|name| name.starts_with(XATTR_PREFIX)))
     }
 
-    pub(crate) async fn set_xattr(&self, node: Node, name: &str, value: &[u8], mode: XattrMode) -> Result<()> {
+    pub(crate) async fn set_xattr(
+        &self,
+        node: Node,
+        name: &str,
+        value: &[u8],
+        mode: XattrMode,
+        user: u32,
+    ) -> Result<()> {
         let change = AttributeChange::Set {
             name: supported(name)?,
             value: value.to_vec(),
@@ -181,24 +200,25 @@ impl Filesystem {
                 (_, Err(errno)) => return Err(errno),
             }
         }
-        match self.change_xattr(node, change).await {
+        match self.change_xattr(node, change, user).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),
             set => set,
         }
     }
 
-    pub(crate) async fn remove_xattr(&self, node: Node, name: &str) -> Result<()> {
+    pub(crate) async fn remove_xattr(&self, node: Node, name: &str, user: u32) -> Result<()> {
         // The masters' refusal would not tell a missing attribute from a missing file.
         self.xattr(node, name).await?;
-        self.change_xattr(node, AttributeChange::Remove { name: name.to_owned() })
+        self.change_xattr(node, AttributeChange::Remove { name: name.to_owned() }, user)
             .await
     }
 
     /// Never goes with buffered edits, which a refusal would take along.
-    async fn change_xattr(&self, node: Node, change: AttributeChange) -> Result<()> {
+    async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
+        let author = self.context.locks.admit(user).await?;
         let mut update = AttributeUpdate::default();
         update.changes.push(change);
-        self.update(node, update).await.map(drop)
+        self.update(author, node, update).await.map(drop)
     }
 
     /// Returns the room for bytes and for files: that of the cluster with its usual number of replicas, or that of a

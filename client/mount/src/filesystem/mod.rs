@@ -7,12 +7,14 @@
 //! | [`names`] | looking up, making, removing and renaming |
 //! | [`listing`] | reading directories |
 //! | [`content`] | opening, reading and changing files |
+//! | [`locks`] | locking, unlocking and closing files |
 //!
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
 //! write can be written through its first handle.
 
 mod content;
 mod listing;
+mod locks;
 mod metadata;
 mod names;
 mod tables;

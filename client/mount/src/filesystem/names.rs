@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
+use gabion_client::{At, ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
 
 use super::tables::Filesystem;
 use crate::attributes::{SETGID, Stat, stat_filter};
 use crate::errors::{Errno, Result, by_name};
+use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
 /// How often a removal begins again because other clients have put something else under the name.
@@ -123,7 +124,9 @@ impl Filesystem {
         name: &str,
         new: NewEntry<'_>,
         owner: (u32, u32),
+        user: u32,
     ) -> Result<Found> {
+        let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
         let above = self.stat(directory).await?.metadata;
         let mut options = ChangeOptions::default();
@@ -131,22 +134,21 @@ impl Filesystem {
             .attributes
             .changes
             .push(self.context.owners.for_new(owner, &above));
-        let (at, path, sent) = (self.context.at(&place), &place.path, Instant::now());
-        let made = match new {
-            NewEntry::File { mode } => {
-                at.create_empty(path, CreateOptions::default().mode(mode), options)
-                    .await
+        let (path, setgid, sent) = (&place.path, above.entry.mode & SETGID, Instant::now());
+        let make = |at: At, options| async move {
+            match new {
+                NewEntry::File { mode } => {
+                    at.create_empty(path, CreateOptions::default().mode(mode), options)
+                        .await
+                }
+                NewEntry::Directory { mode } => {
+                    at.create_dir(path, DirOptions::default().mode(mode | setgid), options)
+                        .await
+                }
+                NewEntry::Symlink { target } => at.symlink(path, target, options).await,
             }
-            NewEntry::Directory { mode } => {
-                at.create_dir(
-                    path,
-                    DirOptions::default().mode(mode | above.entry.mode & SETGID),
-                    options,
-                )
-                .await
-            }
-            NewEntry::Symlink { target } => at.symlink(path, target, options).await,
         };
+        let made = self.context.change(author, &place, options, make).await;
         let found = self.found(directory, &place, made.map_err(by_name)?, sent).await;
         self.context
             .cache
@@ -155,7 +157,8 @@ impl Filesystem {
     }
 
     /// Removes a file or symlink, or with `is_directory` an empty directory.
-    pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool) -> Result<()> {
+    pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool, user: u32) -> Result<()> {
+        let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
         let mut guess = self.context.cache.take_name(directory, name);
         for _ in 0..ATTEMPTS {
@@ -167,7 +170,7 @@ impl Filesystem {
                     _ => return Err(Errno::EISDIR),
                 },
             };
-            let removed = self.remove_inode(&place, ino, is_directory).await;
+            let removed = self.remove_inode(author, &place, ino, is_directory).await;
             self.changed(directory);
             if removed != Err(Errno::ESTALE) {
                 return removed;
@@ -177,7 +180,7 @@ impl Filesystem {
     }
 
     /// Removes `ino` from `place`. Fails with `ESTALE` if it is not there.
-    async fn remove_inode(&self, place: &Place, ino: Ino, is_directory: bool) -> Result<()> {
+    async fn remove_inode(&self, author: Author, place: &Place, ino: Ino, is_directory: bool) -> Result<()> {
         let node = self.context.nodes.live(ino);
         let _not_opened = self.removal(node).write().await;
         let file = self.files.get(node);
@@ -191,22 +194,30 @@ impl Filesystem {
             keep_open: is_for_good && file.is_some(),
             ..ChangeOptions::default()
         };
-        let at = self.context.at(place);
         if is_for_good {
-            at.delete(&place.path, options).await.map_err(by_name)?;
+            let delete = |at: At, options| async move { at.delete(&place.path, options).await };
+            self.context
+                .change(author, place, options, delete)
+                .await
+                .map_err(by_name)?;
             file.inspect(|file| file.keep());
         } else {
             if let Some(file) = file {
                 file.flush().await?;
             }
-            at.move_to_trash(&place.path, options).await.map_err(by_name)?;
+            let discard = |at: At, options| async move { at.move_to_trash(&place.path, options).await };
+            self.context
+                .change(author, place, options, discard)
+                .await
+                .map_err(by_name)?;
         }
         self.changed(node);
         Ok(())
     }
 
     /// Gives an entry another directory and name.
-    pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool) -> Result<()> {
+    pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool, user: u32) -> Result<()> {
+        let author = self.context.locks.admit(user).await?;
         let (source, target) = (
             self.child(from.0, from.1)?.writable()?,
             self.child(to.0, to.1)?.writable()?,
@@ -222,12 +233,20 @@ impl Filesystem {
         }
         let moved = match replaces {
             true => {
-                self.move_over(&source, &target, cache.take_name(to.0, to.1).map(|guess| guess.ino))
-                    .await
+                self.move_over(
+                    author,
+                    &source,
+                    &target,
+                    cache.take_name(to.0, to.1).map(|guess| guess.ino),
+                )
+                .await
             }
             false => {
-                let at = self.context.at(&source);
-                at.move_to(&source.path, target.base, &target.path, ChangeOptions::default())
+                let (source, target) = (&source, &target);
+                let rename =
+                    |at: At, options| async move { at.move_to(&source.path, target.base, &target.path, options).await };
+                self.context
+                    .change(author, source, ChangeOptions::default(), rename)
                     .await
                     .map_err(by_name)
             }
@@ -245,7 +264,13 @@ impl Filesystem {
     }
 
     /// Moves `source` over `target`, which is probably `replaced`. If that is open, it is kept.
-    async fn move_over(&self, source: &Place, target: &Place, mut replaced: Option<Ino>) -> Result<Metadata> {
+    async fn move_over(
+        &self,
+        author: Author,
+        source: &Place,
+        target: &Place,
+        mut replaced: Option<Ino>,
+    ) -> Result<Metadata> {
         for _ in 0..ATTEMPTS {
             let node = replaced.map(|ino| self.context.nodes.live(ino));
             let _not_opened = match node {
@@ -258,11 +283,9 @@ impl Filesystem {
                 keep_open: file.is_some(),
                 ..ChangeOptions::default()
             };
-            let moved = self
-                .context
-                .at(source)
-                .move_over(&source.path, target.base, &target.path, options)
-                .await;
+            let replace =
+                |at: At, options| async move { at.move_over(&source.path, target.base, &target.path, options).await };
+            let moved = self.context.change(author, source, options, replace).await;
             match moved.map_err(by_name) {
                 Ok(moved) => {
                     file.inspect(|file| file.keep());

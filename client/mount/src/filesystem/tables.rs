@@ -98,21 +98,23 @@ impl Filesystem {
         }
     }
 
-    /// Sweeps all handles, again and again.
+    /// Sweeps all handles and locks, again and again.
     pub(crate) async fn sweep(self: Arc<Self>) {
         loop {
             tokio::time::sleep(SWEEP).await;
             let handles: Vec<_> = self.handles.items.lock().values().cloned().collect();
             handles.iter().for_each(|handle| handle.sweep());
+            self.context.locks.sweep();
         }
     }
 
-    /// Refuses further writes, and stores those that are buffered. Fails if any of them is lost.
+    /// Refuses further writes, stores those that are buffered, and releases all locks. Fails if any write is lost.
     pub(crate) async fn finish(&self) -> Result<()> {
         self.context.write_memory.close();
         let files = self.files.all();
         let stored = join_all(files.iter().map(OpenFile::flush)).await;
         join_all(files.iter().map(|file| file.settle())).await;
+        self.context.locks.finish().await;
         stored.into_iter().collect()
     }
 }

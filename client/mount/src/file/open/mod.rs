@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::{BoxFuture, Shared};
-use gabion_client::{AttributeUpdate, File, FileReader, KeptOpen, Metadata};
+use gabion_client::{AttributeUpdate, File, FileReader, HolderId, KeptOpen, Metadata};
 use parking_lot::Mutex;
 
 use super::batch::Batch;
@@ -27,6 +27,7 @@ use crate::attributes::{Stat, to_millis};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::kernel;
+use crate::locks::Author;
 use crate::nodes::{Node, Place};
 use crate::space::Allowance;
 
@@ -42,6 +43,8 @@ pub(crate) struct OpenFile {
     place: Place,
     /// `None` in a snapshot.
     writer: Option<File>,
+    /// The same for the time in which the mount is this holder of file locks.
+    fenced_writer: Mutex<Option<(HolderId, File)>>,
     state: Mutex<State>,
     pub(crate) handles: HandleCounts,
     /// What is known of the space that its quotas leave.
@@ -115,6 +118,7 @@ impl OpenFiles {
         }
         let file = Arc::new(OpenFile {
             writer: writer.transpose().map_err(by_inode)?,
+            fenced_writer: Mutex::default(),
             context: Arc::clone(context),
             table: Arc::clone(self),
             node,
@@ -253,6 +257,25 @@ impl OpenFile {
         let _ = dropped.await;
     }
 
+    /// Makes the kernel drop the attributes, and the pages unless they are known to be current. While this mount is changing
+    /// the file, the view cannot tell yet whether another client has changed it too. This waits as [`Self::drop_stale_pages`]
+    /// does.
+    pub(crate) async fn drop_doubtful_pages(self: &Arc<Self>) {
+        {
+            let state = &mut *self.state.lock();
+            if state.view.asked.is_none() || state.batch.is_some() || !state.flights.is_empty() {
+                state.view.mark_stale(0);
+                state.reader = None;
+            }
+        }
+        self.drop_stale_pages().await;
+        self.context.kernel.drop_attributes(self.node);
+    }
+
+    pub(crate) fn is_in_snapshot(&self) -> bool {
+        self.place.is_in_snapshot()
+    }
+
     /// Waits until the kernel has dropped the pages that it was told to drop.
     pub(crate) async fn settle(&self) {
         drop(self.dropping.lock().await);
@@ -286,7 +309,7 @@ impl OpenFile {
 
     /// Sets attributes after the edits that were made so far, in the same step if possible. A time alone waits for
     /// their flush.
-    pub(crate) async fn update(self: &Arc<Self>, update: AttributeUpdate) -> Result<()> {
+    pub(crate) async fn update(self: &Arc<Self>, author: Author, update: AttributeUpdate) -> Result<()> {
         let (flushed, left) = {
             let state = &mut *self.state.lock();
             let left = match state.batch.as_mut().filter(|batch| !batch.is_append()) {
@@ -308,7 +331,7 @@ impl OpenFile {
             return Ok(());
         };
         let sent = Instant::now();
-        let answer = self.context.update(&self.place, attributes).await;
+        let answer = self.context.update(author, &self.place, attributes).await;
         self.context.cache.changed(self.node);
         let state = &mut *self.state.lock();
         state.view.answered(answer.map_err(by_inode)?, sent);

@@ -5,13 +5,14 @@ use std::time::{Instant, SystemTime};
 
 use futures_util::future::try_join;
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use gabion_client::{AttributeFilter, Error, Metadata};
+use gabion_client::{AttributeFilter, Error, File, Metadata};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Done, Flight, OpenFile, State, outcome};
 use crate::attributes::to_millis;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::{Batch, Edit, Stored};
+use crate::locks::{Author, Clients};
 use crate::space::Demand;
 use crate::times::{SeenTimes, Times};
 
@@ -64,6 +65,7 @@ impl OpenFile {
     pub(in crate::file) async fn edit(
         self: &Arc<Self>,
         edit: Edit,
+        author: Author,
         memory: OwnedSemaphorePermit,
         losses: u64,
         is_durable: bool,
@@ -85,7 +87,7 @@ impl OpenFile {
                     state.view.edit(&edit, now_ms);
                     self.context.cache.set_seen_times(self.node, None);
                     let batch = state.batch.get_or_insert_with(Batch::new);
-                    batch.add(edit, now_ms, memory);
+                    batch.add(edit, author, now_ms, memory);
                     batch.is_acknowledged |= !is_durable;
                     break if is_durable { self.send(state) } else { None };
                 }
@@ -127,12 +129,26 @@ impl OpenFile {
         Some(done)
     }
 
-    async fn store(self: Arc<Self>, batch: Batch, previous: Option<Done>) -> Result<()> {
+    /// Returns a handle that writes the file through `clients`.
+    fn writer_for(&self, clients: &Clients) -> File {
         let writer = self.writer.as_ref().expect("only live files take edits");
+        let Some(holder) = clients.holder else {
+            return writer.clone();
+        };
+        let mut fenced = self.fenced_writer.lock();
+        fenced.take_if(|(other, _)| *other != holder);
+        fenced
+            .get_or_insert_with(|| (holder, writer.through(&clients.writer)))
+            .1
+            .clone()
+    }
+
+    async fn store(self: Arc<Self>, batch: Batch, previous: Option<Done>) -> Result<()> {
         let turn = outcome(previous.clone()).map_err(|_| Error::interrupted("write"));
         let sent = Instant::now();
         // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
-        let ((), stored) = try_join(outcome(previous), Box::pin(batch.store(writer, turn)).map(Ok)).await?;
+        let storing = Box::pin(batch.store(&self.context.locks, |clients| self.writer_for(clients), turn));
+        let ((), stored) = try_join(outcome(previous), storing.map(Ok)).await?;
         let stored = stored.map_err(by_inode);
         let result = match &stored {
             Ok(stored) => self.result_for_times(stored).await,

@@ -1,0 +1,90 @@
+//! Locking files, and what that means for their content: buffered writes are stored before a lock is given up, and the file is
+//! refreshed when a lock comes from another machine. NFS does the same.
+
+use std::sync::Arc;
+
+use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
+
+use super::tables::Filesystem;
+use crate::errors::Result;
+use crate::file::OpenFile;
+use crate::locks::LockCall;
+
+impl Filesystem {
+    /// Locks a range of `file`. If someone else is in the way, it `waits` or fails with `EAGAIN`.
+    pub(crate) async fn lock(&self, file: &Arc<OpenFile>, call: &LockCall, waits: bool) -> Result<()> {
+        let locks = &self.context.locks;
+        match (
+            locks.strongest(call.target, call.locker.owner, call.range),
+            call.range.is_exclusive,
+        ) {
+            (Some(true), false) => file.flush().await?,
+            // As on Linux, `flock` gives up a shared lock before it tries to get an exclusive one.
+            (Some(false), true) if call.target.class == LockClass::Flock => self.unlock(file, call).await?,
+            _ => {}
+        }
+        locks.lock(call, waits, || self.refresh(file)).await
+    }
+
+    /// Makes sure that programs see everything that other machines have stored up to now.
+    async fn refresh(&self, file: &Arc<OpenFile>) -> Result<()> {
+        // A failure is reported to the writers.
+        let _ = file.flush().await;
+        // The lock may guard other files too.
+        self.context.cache.expire_all();
+        file.expire();
+        self.stat(file.node).await?;
+        file.drop_doubtful_pages().await;
+        Ok(())
+    }
+
+    /// Unlocks a range of `file`, even if its buffered writes cannot be stored.
+    pub(crate) async fn unlock(&self, file: &Arc<OpenFile>, call: &LockCall) -> Result<()> {
+        let stored = self
+            .store_if_locked(file, call.target, call.locker.owner, call.range)
+            .await;
+        self.context.locks.unlock(call).and(stored)
+    }
+
+    async fn store_if_locked(
+        &self,
+        file: &Arc<OpenFile>,
+        target: LockTarget,
+        owner: u64,
+        range: LockRange,
+    ) -> Result<()> {
+        match self.context.locks.strongest(target, owner, range) {
+            Some(_) => file.flush().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Does what is due when the process `owner` closes a descriptor of the handle `number`.
+    pub(crate) async fn close(&self, number: u64, owner: u64) -> Result<()> {
+        let handle = self.handles.get(number)?;
+        let closed = handle.close().await;
+        let target = LockTarget {
+            file: handle.file.node.ino(),
+            class: LockClass::Fcntl,
+        };
+        // The process may have written through another handle.
+        let stored = self
+            .store_if_locked(&handle.file, target, owner, LockRange::whole(true))
+            .await;
+        let unlocked = self.context.locks.close(target.file, number, owner);
+        closed.and(stored).and(unlocked)
+    }
+
+    /// Forgets the handle `number`, and ends the locks that were taken through it.
+    pub(crate) async fn release(&self, number: u64) {
+        let Some(file) = self.handles.remove(number).map(|handle| Arc::clone(&handle.file)) else {
+            return;
+        };
+        let (locks, ino) = (&self.context.locks, file.node.ino());
+        if locks.has_locks(ino, number) {
+            // A failure is reported to the writers.
+            let _ = file.flush().await;
+        }
+        locks.release(ino, number);
+    }
+}

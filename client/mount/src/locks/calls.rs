@@ -1,0 +1,234 @@
+//! What each lock call of a program does. Every future here may be dropped, and then has not taken its lock.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use gabion_client::Ino;
+use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
+
+use super::grants::Growth;
+use super::state::{LockCall, Locks, Registration, Signals, State};
+use crate::errors::{Errno, Result};
+
+/// The outcome of an attempt to lock a range without asking the masters.
+#[derive(Debug)]
+enum Attempt {
+    Locked,
+    /// A process of this machine is in the way.
+    Blocked,
+    /// The grant does not cover the range.
+    NotGranted,
+    /// The grant covers the range, but the masters may have taken it away.
+    Unconfirmed(Arc<Registration>),
+}
+
+/// Marks a call as waiting for a process of this machine, until it is dropped.
+struct Waiting<'a>(&'a Locks, u64);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().waiting.remove(&self.1);
+    }
+}
+
+impl Locks {
+    fn signals(&self, call: &LockCall) -> Arc<Signals> {
+        let mut state = self.state.lock();
+        let locks = state.target(call.target);
+        locks.is_local = call.is_local;
+        Arc::clone(&locks.signals)
+    }
+
+    /// Locks a range. If someone else is in the way, it `waits` or fails with `EAGAIN`. Whenever another machine may have
+    /// changed the file, `refresh` is called before the range is used.
+    pub(crate) async fn lock<F: Future<Output = Result<()>>>(
+        self: &Arc<Self>,
+        call: &LockCall,
+        waits: bool,
+        refresh: impl Fn() -> F,
+    ) -> Result<()> {
+        let signals = self.signals(call);
+        if !waits {
+            self.await_releases(&signals, call.target, Some(call.locker.owner), call.range)
+                .await;
+        }
+        loop {
+            let released = signals.released.notified();
+            let attempt = self.try_lock(&mut self.state.lock(), call, false)?;
+            match attempt {
+                Attempt::Locked => return Ok(()),
+                Attempt::Blocked if !waits => return Err(Errno::EAGAIN),
+                Attempt::Blocked => {
+                    let _waiting = self.begin_waiting(call)?;
+                    released.await;
+                }
+                Attempt::Unconfirmed(registration) => self.await_confirmation(&registration).await?,
+                Attempt::NotGranted => {
+                    if Box::pin(self.request(&signals, call, waits, &refresh)).await? {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Locks the range if the table and the grant allow that. `is_new_grant` says that it was just granted for this call.
+    fn try_lock(self: &Arc<Self>, state: &mut State, call: &LockCall, is_new_grant: bool) -> Result<Attempt> {
+        let LockCall {
+            target, locker, range, ..
+        } = *call;
+        state.check_handle(locker.handle)?;
+        let registration = state.registration.clone();
+        let locks = state.target(target);
+        if locks.table.blockers(locker.owner, range).next().is_some() {
+            return Ok(Attempt::Blocked);
+        }
+        match registration {
+            _ if call.is_local => {}
+            Some(registration) if locks.granted.covers(&range) && (is_new_grant || !locks.must_shrink) => {
+                if !registration.holder.is_trusted() {
+                    return Ok(Attempt::Unconfirmed(registration));
+                }
+            }
+            Some(_) | None => return Ok(Attempt::NotGranted),
+        }
+        let is_downgrade = !range.is_exclusive && locks.table.strongest(locker.owner, range) == Some(true);
+        locks.table.lock(locker, range);
+        if is_downgrade {
+            self.pass_on(target, locks);
+        }
+        Ok(Attempt::Locked)
+    }
+
+    /// Records that `call` waits. Fails with `EDEADLK` if it would wait for ever.
+    fn begin_waiting(&self, call: &LockCall) -> Result<Option<Waiting<'_>>> {
+        let mut state = self.state.lock();
+        if state.would_deadlock(call) {
+            return Err(Errno::EDEADLK);
+        }
+        Ok((call.target.class == LockClass::Fcntl).then(|| {
+            state.last_waiting += 1;
+            let number = state.last_waiting;
+            state.waiting.insert(number, *call);
+            Waiting(self, number)
+        }))
+    }
+
+    /// Asks the masters for the range once. Returns whether it is locked; if not, the caller must try again.
+    async fn request<F: Future<Output = Result<()>>>(
+        self: &Arc<Self>,
+        signals: &Signals,
+        call: &LockCall,
+        waits: bool,
+        refresh: &impl Fn() -> F,
+    ) -> Result<bool> {
+        let registration = self.register().await?;
+        let turn = signals.turn.lock().await;
+        match self.grow(&registration, call.target, call.range, &turn).await? {
+            Growth::Granted(ranges, version) => {
+                refresh().await?;
+                // The lock is taken within the turn, or a recall could take the range away before it is ever used.
+                let mut state = self.state.lock();
+                if let Some(locks) = state.target_of(&registration, call.target) {
+                    (locks.granted, locks.version, locks.last_used) = (ranges, Some(version), Instant::now());
+                }
+                Ok(matches!(self.try_lock(&mut state, call, true)?, Attempt::Locked))
+            }
+            Growth::Refused => {
+                // The other mount may be waiting for this one's grant as well.
+                drop(turn);
+                let answer = registration.holder.probe(call.target, call.range, waits).await;
+                match self.answer(&registration, answer)?.flatten() {
+                    Some(_) if !waits => Err(Errno::EAGAIN),
+                    Some(_) | None => Ok(false),
+                }
+            }
+            Growth::Outdated => Ok(false),
+        }
+    }
+
+    /// Returns a lock that would block `call`, and the id of its process. That is 0 for a lock of another machine.
+    pub(crate) async fn test(self: &Arc<Self>, call: &LockCall) -> Result<Option<(LockRange, u32)>> {
+        let signals = self.signals(call);
+        self.await_releases(&signals, call.target, Some(call.locker.owner), call.range)
+            .await;
+        loop {
+            {
+                let mut state = self.state.lock();
+                state.check_handle(call.locker.handle)?;
+                let is_trusted = state
+                    .registration
+                    .as_ref()
+                    .is_some_and(|current| current.holder.is_trusted());
+                let locks = state.target(call.target);
+                let conflict = locks.table.conflict(call.locker.owner, call.range);
+                if conflict.is_some() || call.is_local || (is_trusted && locks.granted.covers(&call.range)) {
+                    return Ok(conflict);
+                }
+            }
+            let registration = self.register().await?;
+            let answer = registration.holder.probe(call.target, call.range, false).await;
+            if let Some(conflict) = self.answer(&registration, answer)? {
+                return Ok(conflict.map(|range| (range, 0)));
+            }
+        }
+    }
+
+    /// Returns the first lock that the caller itself has within the range of `call`.
+    pub(crate) fn own_lock(&self, call: &LockCall) -> Option<LockRange> {
+        let own = self.state.lock().targets.get(&call.target)?.table.of(call.locker.owner);
+        own.overlapping(call.range.start, call.range.end).first().copied()
+    }
+
+    /// Returns whether `owner` has an exclusive lock within `range`, or `None` if it has no lock there at all.
+    pub(crate) fn strongest(&self, target: LockTarget, owner: u64, range: LockRange) -> Option<bool> {
+        self.state.lock().targets.get(&target)?.table.strongest(owner, range)
+    }
+
+    /// Returns whether any lock on `file` was taken through `handle`.
+    pub(crate) fn has_locks(&self, file: Ino, handle: u64) -> bool {
+        self.state.lock().has_locks(file, handle)
+    }
+
+    /// Unlocks the range of `call`. Fails with `EIO` if its handle has lost a lock.
+    pub(crate) fn unlock(self: &Arc<Self>, call: &LockCall) -> Result<()> {
+        let mut state = self.state.lock();
+        if let Some(locks) = state.targets.get_mut(&call.target)
+            && locks.table.unlock(call.locker.owner, call.range.start, call.range.end)
+        {
+            self.pass_on(call.target, locks);
+        }
+        state.check_handle(call.locker.handle)
+    }
+
+    /// Records that the process `owner` has closed a descriptor of `handle`, which ends its `fcntl` locks on `file`. Fails with
+    /// `EIO` if the handle has lost a lock.
+    pub(crate) fn close(self: &Arc<Self>, file: Ino, handle: u64, owner: u64) -> Result<()> {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        for (class, owner) in [(LockClass::Flock, None), (LockClass::Fcntl, Some(owner))] {
+            let target = LockTarget { file, class };
+            if let Some(locks) = state.targets.get_mut(&target)
+                && locks.table.close(handle, owner, now)
+            {
+                self.pass_on(target, locks);
+            }
+        }
+        state.losses.close(handle, now);
+        state.check_handle(handle)
+    }
+
+    /// Ends the locks on `file` that were taken through `handle`, which the kernel has released.
+    pub(crate) fn release(self: &Arc<Self>, file: Ino, handle: u64) {
+        let mut state = self.state.lock();
+        for target in LockClass::ALL.map(|class| LockTarget { file, class }) {
+            if let Some(locks) = state.targets.get_mut(&target)
+                && locks.table.release(handle)
+            {
+                self.pass_on(target, locks);
+            }
+        }
+        if state.losses.release(handle) {
+            self.forgiven.notify_waiters();
+        }
+    }
+}
