@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::access::{grant, identity};
 use super::*;
 use crate::plan::events::note;
-use crate::state::key::{HolderGrantKey, Key as _, LockGrantKey, LockHolderKey, Value as _};
+use crate::state::key::{HolderGrantKey, LockGrantKey, LockHolderKey, Value as _};
 use crate::state::locks::{LockCommand, grants, holders};
 use crate::state::recovery::RecoveryStep;
 

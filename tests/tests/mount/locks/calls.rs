@@ -99,7 +99,7 @@ fn a_file_in_a_snapshot_does_not_share_the_locks_of_the_live_file() {
     needs!();
     let cluster = Cluster::plan().masters(1).start();
     Mount::start(&cluster, &[]).run(
-        "mkdir d; touch d/f; gabion snapshot create /d s; exec 3< d/f 4< d/.snapshot/s/f; flock -n 3; flock -n 4
+        "mkdir d; touch d/f; gabion snapshot create /d@s; exec 3< d/f 4< d/.snapshot/s/f; flock -n 3; flock -n 4
          fails '' flock -n d/.snapshot/s/f true",
     );
 }
