@@ -5,15 +5,14 @@
 //! trusted if a majority has confirmed it since, as far as clocks reveal the pause (see [`super::timings`]).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::batcher::Batcher;
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::process::monotonic;
 use gabion_status::metrics::Durations;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
@@ -32,6 +31,7 @@ use super::machine::Inner;
 use super::metrics::Metrics;
 use super::proposal::Proposal;
 use super::service::Raft;
+use super::succession::Succession;
 use super::suspend::SuspendDetector;
 use super::timings::Timings;
 use super::types::{KnownLeader, ProposeError, TypeConfig};
@@ -84,8 +84,8 @@ pub(crate) struct Node {
     pub(crate) handing_over: AtomicU64,
     pub(crate) boot: u64,
     pub(crate) space: Arc<Space>,
-    /// When a leader last sent something to this master, in monotonic milliseconds.
-    pub(crate) last_leader_contact: Arc<AtomicU64>,
+    /// Weak, because it holds the log, which must close when Raft stops.
+    pub(crate) succession: Weak<Succession>,
     /// Held during a change of members: only one runs at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// What [`RaftHandle::shutdown`] takes down; `None` afterwards.
@@ -337,8 +337,19 @@ impl RaftHandle {
     /// If not, the leader that it knows may be dead.
     #[must_use]
     pub fn has_recent_leader(&self) -> bool {
-        let heard = Duration::from_millis(self.0.last_leader_contact.load(Ordering::Relaxed));
-        monotonic().saturating_sub(heard) < self.0.timings.heartbeat() * HEARTBEATS_MISSED_MAX
+        let silence = self.0.succession.upgrade().map(|succession| succession.silence());
+        silence.is_some_and(|silence| silence < self.0.timings.heartbeat() * HEARTBEATS_MISSED_MAX)
+    }
+
+    /// If the leader's process has just ended, waits briefly for a successor that can serve requests. Returns whether there is one.
+    pub async fn await_successor(&self) -> bool {
+        let Some((term, left)) = self.0.succession.upgrade().and_then(|succession| succession.expected()) else {
+            return false;
+        };
+        let mut leadership = self.leader_watch();
+        let serves = |now: &Leadership| now.established || now.leader.is_some_and(|leader| leader != self.id());
+        let elected = timeout(left, leadership.wait_for(|now| now.term > term && serves(now))).await;
+        elected.is_ok_and(|elected| elected.is_ok())
     }
 
     /// Returns the outcome of the last connection attempt to each other master, by master id.

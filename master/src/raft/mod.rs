@@ -17,6 +17,7 @@
 //! | [`directory`], `peers`, `acked_states`, `stale_directory` | whose directory it is, and whether the peers know it |
 //! | `restart`, `installation`, `replaced`, `exports` | a new group from restored rows; its separation from the former one; copies for backups |
 //! | [`timings`], `suspend`, `slow_syncs` | heartbeats, leases and elections; suspended machines; slow disks |
+//! | `succession` | replaces a leader whose process has ended, before the timeouts would |
 //! | [`node`] | the start, which puts all of the above together |
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
 //! | `roots` | tells the other masters which root keys this one holds, and which are retired |
@@ -66,6 +67,7 @@ mod snapshot_sender;
 pub mod snapshots;
 mod stale_directory;
 mod state_hashes;
+mod succession;
 mod suspend;
 pub mod timings;
 pub mod types;

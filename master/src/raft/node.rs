@@ -41,6 +41,7 @@ use super::service::{Raft, Service};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::snapshots::Snapshots;
 use super::stale_directory;
+use super::succession::Succession;
 use super::suspend::SuspendDetector;
 use super::timings::Timings;
 use super::types::MasterNode;
@@ -347,12 +348,13 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     };
     options.listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(options.listener)?;
-    let heard = Arc::new(AtomicU64::new(0));
+    let succession = Arc::new(Succession::new(raft.clone(), log.clone()));
+    tokio::spawn(Arc::clone(&succession).run(Arc::clone(&links)));
     let service = Service {
         links: Arc::clone(&links),
         space: Arc::clone(directory.space()),
         fleet: options.fleet,
-        last_leader_contact: Arc::clone(&heard),
+        succession: Arc::clone(&succession),
         raft: raft.clone(),
         log: log.clone(),
         machine: Arc::clone(&inner),
@@ -407,7 +409,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         changing: tokio::sync::Mutex::default(),
         boot: directory.boot(),
         space: Arc::clone(directory.space()),
-        last_leader_contact: heard,
+        succession: Arc::downgrade(&succession),
         parts: Mutex::new(None),
     };
     Ok((node, Parts { log, writer, directory }))

@@ -5,6 +5,8 @@
 
 #[path = "node_tests/put_off_rows.rs"]
 mod put_off_rows;
+#[path = "node_tests/succession.rs"]
+mod succession;
 #[path = "node_tests/unsynced_entries.rs"]
 mod unsynced_entries;
 

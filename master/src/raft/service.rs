@@ -1,11 +1,9 @@
 //! Serves the requests of other masters: one task for each connection, appends in order, all other requests concurrently.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::hello::Hello;
@@ -25,6 +23,7 @@ use super::peers::master_id;
 use super::pipeline::WINDOW;
 use super::replaced::check_vote;
 use super::snapshot_receiver::SnapshotReceiver;
+use super::succession::Succession;
 use super::types::{Snapshot, TypeConfig, Vote};
 use super::wire::{Append, AppendAnswer, Request, Response, TransferAnswer};
 use crate::blocking::blocking;
@@ -45,8 +44,7 @@ pub(crate) struct Service {
     pub(crate) receiver: Arc<Mutex<SnapshotReceiver>>,
     pub(crate) space: Arc<Space>,
     pub(crate) fleet: Arc<FleetMonitor>,
-    /// When a leader last sent something to this master, in monotonic milliseconds.
-    pub(crate) last_leader_contact: Arc<AtomicU64>,
+    pub(crate) succession: Arc<Succession>,
 }
 
 /// Raft itself has stopped on this master: the process is about to end.
@@ -117,6 +115,8 @@ impl Service {
             connection.close();
             return;
         }
+        let process = connection.peer().introduction.incarnation;
+        self.succession.connected(process).await;
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
         let mut appends: Option<(u64, mpsc::Sender<AppendEntriesRequest<TypeConfig>>)> = None;
         let mut retired = std::pin::pin!(self.links.local.keyring.wait_until_retired(root));
@@ -151,12 +151,15 @@ impl Service {
             }
         }
         connection.close();
+        self.succession.disconnected(process).await;
     }
 
-    /// Records that a leader has sent something.
-    fn record_leader_contact(&self) {
-        let now = Span(monotonic()).millis();
-        self.last_leader_contact.store(now, Ordering::Relaxed);
+    /// Records that the leader with `vote` has sent something.
+    async fn record_leader_contact(&self, connection: &Connection, vote: Vote) {
+        self.succession
+            .heard(connection.peer().introduction.incarnation, vote)
+            .await;
+        self.note_vote(connection, &vote);
     }
 
     /// Records the vote of a candidate or leader for itself, which it has synced before it sends it.
@@ -184,8 +187,7 @@ impl Service {
         }
         let message: Append = decode(&frame.message).map_err(malformed)?;
         check_vote(&self.log, &message.vote())?;
-        self.record_leader_contact();
-        self.note_vote(connection, &message.vote());
+        self.record_leader_contact(connection, message.vote()).await;
         let request = message.decode(&frame.payload).map_err(malformed)?;
         if let Some((_, stream)) = appends {
             // The stream ends with the first append that is not accepted; those after it are void.
@@ -258,12 +260,11 @@ impl Service {
             }
             Request::Vote(ask) => {
                 self.note_vote(connection, &ask.vote());
-                Ok(self.raft.vote(ask.into()).await.map_err(stopped)?.into())
+                self.succession.vote(ask.into()).await.map_err(stopped)
             }
-            Request::PreVote(ask) => Ok(self.raft.pre_vote(ask.into()).await.map_err(stopped)?.into()),
+            Request::PreVote(ask) => self.succession.pre_vote(ask.into()).await.map_err(stopped),
             Request::Append(append) => {
-                self.record_leader_contact();
-                self.note_vote(connection, &append.vote());
+                self.record_leader_contact(connection, append.vote()).await;
                 let request = append.decode(&payload).map_err(malformed)?;
                 let previous = request.prev_log_id;
                 let last = request.entries.last().map(|entry| entry.log_id).or(previous);
@@ -300,6 +301,7 @@ impl Service {
                     meta: received.meta(),
                     snapshot: received,
                 };
+                self.record_leader_contact(connection, vote.into()).await;
                 let response = self.raft.install_full_snapshot(vote.into(), snapshot).await;
                 let vote = response.map_err(stopped)?.vote.into();
                 // The leader takes this answer as proof that everything up to `last` is durable here. But openraft skips a

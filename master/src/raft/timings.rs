@@ -11,6 +11,9 @@
 //! promises, so it waits for its own lease, which is no shorter, before it votes. With longer settings more reads have
 //! to ask a majority; none trusts a lease for longer.
 //!
+//! A follower whose leader has closed all its connections votes before its own lease has ended, but never before the leader's
+//! trust in it has (module `succession`).
+//!
 //! Only reads rely on a lease of other masters. Whether this master leads at all is decided by its own lease: commands
 //! go through the log, and orders for chunkservers are read after a majority has answered.
 //!

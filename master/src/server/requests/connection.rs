@@ -112,7 +112,14 @@ async fn carry_out(
 ) {
     let peer = &connection.peer().introduction;
     let handled = async {
-        let answer = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+        let mut answer = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+        // This spares clients from polling. Chunkservers talk to all masters anyway, and their heartbeats must not wait.
+        if answer.as_ref().is_err_and(lacks_leader)
+            && peer.identity.role != Role::Chunkserver
+            && Box::pin(master.raft.await_successor()).await
+        {
+            answer = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+        }
         if let Err(error) = &answer {
             master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request failed");
@@ -130,6 +137,14 @@ async fn carry_out(
     if let Err(error) = sent {
         tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
     }
+}
+
+/// Returns whether `error` refuses a request only because this master does not lead.
+fn lacks_leader(error: &WireError) -> bool {
+    matches!(
+        error.code,
+        ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::NoQuorum
+    )
 }
 
 /// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`]. `permit` counts
