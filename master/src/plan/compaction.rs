@@ -13,11 +13,15 @@
 //! that has not changed for [`QUIET_MS`], in short ones too. Each run leaves one extent of eight at least, so that the
 //! compactions of a file that does not change come to an end.
 //!
-//! [`decide`] says what becomes of a compaction in progress; [`sweep`] finds files to look at.
+//! [`decide`] says what becomes of a compaction in progress. [`sweep`] scans the files, and [`census`] finds their chunks that
+//! have mostly been overwritten.
 //!
 //! Pure: extents are arguments, and runs are returned.
 
+mod census;
+mod round;
 pub mod sweep;
+mod walk;
 
 use std::ops::Range;
 

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_client::{Client, CreateOptions};
+use gabion_client::{ChangeOptions, Client, CreateOptions, RangeWrite};
 use gabion_protocol::messages::master::{Query, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get};
@@ -224,5 +224,47 @@ fn an_appender_need_not_pause() {
         .ok()
         .json();
     assert!(status["merges_done"].as_u64().unwrap() > 1, "{status}");
+    cluster.assert_clean();
+}
+
+/// Scattered writes share a chunk, as those of a mount do. Such a chunk lives on after most of them have been overwritten.
+#[test]
+fn a_sparse_file_that_is_overwritten_shrinks_to_its_data() {
+    const HOT: u64 = 256 << 10;
+    let cluster = &mut Cluster::plan().master_tables(TOKENS).start();
+    let client = cluster.runtime().block_on(connect(&cluster.access()));
+    create(cluster, &client, LOG);
+    let file = cluster.runtime().block_on(client.open_file(&fs_path(LOG))).unwrap();
+    let (mut expected, mut seed) = (Vec::new(), 0);
+    // Compactions must succeed although the writes never pause.
+    until("the file is compacted while it is written", DEADLINE, || {
+        seed += 1;
+        let writes = [
+            (0, content::bytes(2 * seed, HOT)),
+            (HOT + 8192 * seed, content::bytes(2 * seed + 1, 4096)),
+        ];
+        expected.resize((HOT + 8192 * seed + 4096) as usize, 0);
+        let ranges = writes.map(|(offset, bytes)| {
+            expected[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
+            let bytes = bytes.into();
+            RangeWrite::Data { offset, bytes }
+        });
+        let writing = file.write_ranges(ranges.to_vec(), None, ChangeOptions::default());
+        cluster.runtime().block_on(writing).unwrap();
+        (merges(cluster).0 > 1).then_some(())
+    });
+    let leader = cluster.wait_leader();
+    cluster.kill(&leader);
+    cluster.wait_leader_other_than(&leader);
+    await_merged(cluster);
+    assert!(cluster.runtime().block_on(get(&client, LOG)).unwrap() == expected);
+    let length = |chunk| cluster.chunk_row(chunk).length;
+    let stored: u64 = cluster.chunks_of([&LOG.to_owned()]).into_iter().map(length).sum();
+    assert!(stored * 5 <= (HOT + seed * 4096) * 6, "the chunks hold {stored} bytes");
+    cluster.start(&leader);
+    cluster.wait_ready();
+    until("the old chunks leave the disks", DEADLINE, || {
+        (cluster.chunks_held() == 3 * chunks(cluster, LOG)).then_some(())
+    });
     cluster.assert_clean();
 }

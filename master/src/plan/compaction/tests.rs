@@ -141,6 +141,7 @@ mod judging {
             file: Ino(5),
             offset: 100,
             pieces: crcs.iter().map(piece).collect(),
+            gathered: None,
         }
     }
 

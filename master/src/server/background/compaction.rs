@@ -1,5 +1,5 @@
-//! The leader's part in compaction: it searches for files in many small chunks, has chunkservers build large chunks of them,
-//! and lets the large chunk take the place of the small ones when all its replicas are there.
+//! The leader's part in compaction. It searches for files in small or mostly overwritten chunks, and has chunkservers copy their
+//! bytes into large chunks. A large chunk takes the place of the old ones when all its replicas are there.
 //!
 //! What counts is in the log: a compaction in progress is a row, so a new leader goes on, and orders are made from the rows.
 //! In memory there is only what may be lost: the positions of the scans, the time since when a compaction has been known, and
@@ -7,11 +7,12 @@
 //! to the term in which they were planned. Repair goes first: no compaction begins while it has work.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::hello::LEVEL_HINTS;
-use gabion_protocol::hint::{FileName, Hint, Origin, Position};
+use gabion_protocol::hint::{FileName, Hint, Origin, Position, WrittenRange};
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId};
 use gabion_protocol::limits::{COMPACTIONS_PER_SERVER_MAX, MERGE_SOURCES_MAX};
 use gabion_protocol::messages::master::{CompactOrder, CompactionInput, Order, Response};
@@ -20,17 +21,17 @@ use gabion_protocol::process::{monotonic, write_time_us};
 
 use super::rounds::{next_round, rest_after};
 use crate::plan::cluster_view::ClusterView;
-use crate::plan::compaction::sweep::{Found, Sweep, SweepInput};
+use crate::plan::compaction::sweep::{Found, Sweep, SweepInput, load};
 use crate::plan::compaction::{CompactionDecision, ReplicaResult, decide};
 use crate::plan::search::chunk_view;
 use crate::server::access::{OrderAccess, Signer};
 use crate::server::memory::compactions::CompactionReports;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, read_many};
-use crate::state::compaction::{self, CompactionStep};
+use crate::state::compaction::{self, CompactionStep, GATHER_LEVEL};
 use crate::state::key::{Compaction, InputExtent, ReplicaState};
 use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, read};
+use crate::state::{Command, Refusal, read};
 use crate::store::state_db::View;
 
 /// Interval of the rounds: no client waits for a compaction.
@@ -39,6 +40,8 @@ const LOOK: Duration = Duration::from_secs(1);
 const LOOK_MIN: Duration = Duration::from_millis(100);
 /// Longest time for one compaction: enough for some two hundred inputs on a busy disk.
 const BUILD_TIME: Duration = Duration::from_secs(180);
+/// The reason to abandon a compaction that has nothing left to replace.
+const FILE_CHANGED: &str = "the file has changed";
 /// Most files that are counted as waiting for compaction.
 const WAITING_MAX: usize = 1000;
 
@@ -56,6 +59,8 @@ struct CompactionScan {
     /// Compactions that end: their file, how, and the large chunk.
     ends: Vec<(Ino, CompactionDecision, ChunkId)>,
     found: Found,
+    /// The cluster's feature level.
+    level: u32,
 }
 
 /// Runs compactions for as long as this master leads in `term`.
@@ -76,6 +81,9 @@ pub(super) async fn run_while_leading(master: &Master, term: u64) {
             }
         };
         rest = LOOK_MIN.max(rest_after(began));
+        if look.found.is_unfinished || !look.ends.is_empty() {
+            master.memory.compactions.wake.notify_one();
+        }
         if let Err(error) = master.propose_compactions(term, look, &mut memory).await {
             tracing::debug!(%error, "cannot record the progress of a compaction in the metadata");
         }
@@ -123,16 +131,22 @@ impl Master {
                     let (length, command) = (seal.length, Command::Merge(CompactionStep::Commit { seal }));
                     match self.log(&command, Some(term)).await?.0 {
                         Ok(_) => {
-                            tracing::info!(%file, %chunk, length, "compaction finished");
+                            tracing::debug!(%file, %chunk, length, "compaction finished");
                             self.memory.compactions.reports.lock().done += 1;
                             continue;
                         }
+                        Err(Refusal::ExtentsChanged { .. }) => FILE_CHANGED.to_owned(),
                         Err(refusal) => refusal.to_string(),
                     }
                 }
             };
-            tracing::info!(%file, %chunk, why, "compaction aborted");
-            memory.sweep.avoid(file, monotonic());
+            // With gathering, a write spoils only the bytes that it overwrites, so the rest of the file need not wait.
+            if why == FILE_CHANGED && look.level >= GATHER_LEVEL {
+                tracing::debug!(%file, %chunk, why, "compaction aborted");
+            } else {
+                tracing::info!(%file, %chunk, why, "compaction aborted");
+                memory.sweep.avoid(file, monotonic());
+            }
             let command = Command::Merge(CompactionStep::Abort { chunk });
             self.propose_in_term(term, &command).await?;
         }
@@ -145,11 +159,13 @@ impl Master {
         }
         for plan in look.found.plans {
             let file = plan.file;
-            tracing::debug!(%file, from = plan.from, to = plan.to, targets = ?plan.targets, "starting compaction");
-            let command = Command::Merge(CompactionStep::Begin(plan));
+            tracing::debug!(%file, ranges = plan.ranges.len(), targets = ?plan.targets, "starting compaction");
+            let command = Command::Merge(plan.into_step(look.level, write_time_us()));
             if let Err(refusal) = self.log(&command, Some(term)).await?.0 {
                 tracing::debug!(%file, %refusal, "cannot start compaction");
-                memory.sweep.avoid(file, monotonic());
+                if !matches!(refusal, Refusal::ExtentsChanged { .. }) || look.level < GATHER_LEVEL {
+                    memory.sweep.avoid(file, monotonic());
+                }
             }
         }
         Ok(())
@@ -181,23 +197,27 @@ fn scan(
     let under_way = compaction::under_way(rows)?;
     let mut since = BTreeMap::new();
     let mut building: BTreeMap<ServerId, usize> = BTreeMap::new();
-    let mut look = CompactionScan::default();
+    let mut look = CompactionScan {
+        level: read::level(rows)?,
+        ..CompactionScan::default()
+    };
     for (id, row) in &under_way {
         let Some(chunk) = read::chunk(rows, *id)? else { continue };
         let began = *memory.since.get(id).unwrap_or(&now);
         since.insert(*id, began);
         for copy in &chunk.replicas {
-            *building.entry(copy.server).or_default() += 1;
+            *building.entry(copy.server).or_default() += load(row.length());
         }
-        let verdict = if !compaction::is_current(rows, row)? {
-            CompactionDecision::GiveUp("the file has changed")
-        } else if now.saturating_sub(began) > BUILD_TIME {
-            CompactionDecision::GiveUp("the compaction timed out")
-        } else {
-            let of = |number| heard.get(&(*id, number)).copied();
-            decide((*id, row), &chunk, of, |server| {
-                fleet.standing(server).needs_replacing()
-            })
+        let of = |number| heard.get(&(*id, number)).copied();
+        let is_lost = |server| fleet.standing(server).needs_replacing();
+        let age = now.saturating_sub(began);
+        let verdict = match decide((*id, row), &chunk, of, is_lost) {
+            CompactionDecision::Wait if age > BUILD_TIME => CompactionDecision::GiveUp("the compaction timed out"),
+            // This check reads all inputs, and most compactions end sooner.
+            CompactionDecision::Wait if age > 2 * LOOK && !compaction::is_current(rows, row)? => {
+                CompactionDecision::GiveUp(FILE_CHANGED)
+            }
+            verdict => verdict,
         };
         if verdict != CompactionDecision::Wait {
             look.ends.push((row.file, verdict, *id));
@@ -211,6 +231,7 @@ fn scan(
             building,
             now,
             state_now: read::now(rows)?,
+            level: look.level,
             seed,
         };
         look.found = memory.sweep.round(rows, &scene)?;
@@ -233,7 +254,7 @@ pub(in crate::server) fn compact_orders(
         if orders.len() < COMPACTIONS_PER_SERVER_MAX
             && let Some(order) = compact_order(rows, access, built, id, &row)?
         {
-            orders.push(match hint(rows, id, row.file)? {
+            orders.push(match hint(rows, id, &row)? {
                 Some(hint) => Order::CompactWithHint(order, hint),
                 None => Order::Compact(order),
             });
@@ -242,16 +263,25 @@ pub(in crate::server) fn compact_orders(
     Ok(orders)
 }
 
-/// Returns the hint for the large chunk `id` of `file`; `None` if the cluster stores no hints yet.
-fn hint(rows: &dyn Rows, id: ChunkId, file: Ino) -> Result<Option<Hint>, RowsError> {
+/// Returns the hint for the large chunk `id` of the compaction `row`; `None` if the cluster stores no hints yet.
+fn hint(rows: &dyn Rows, id: ChunkId, row: &Compaction) -> Result<Option<Hint>, RowsError> {
     if read::level(rows)? < LEVEL_HINTS {
         return Ok(None);
     }
-    let path = read::path_of(rows, file)?.and_then(|path| FsPath::parse(&path).ok());
+    let path = read::path_of(rows, row.file)?.and_then(|path| FsPath::parse(&path).ok());
+    let written = |range: Range<u64>| WrittenRange {
+        offset: range.start,
+        length: range.end - range.start,
+        is_hole: false,
+    };
+    let ranges: Vec<_> = row.ranges().into_iter().map(written).collect();
     let origin = Origin {
-        written_us: write_time_us(),
+        written_us: row.gathered.as_ref().map_or_else(write_time_us, |row| row.begun_us),
         replicas: read::chunk(rows, id)?.map_or(0, |chunk| chunk.wanted),
-        position: Position::Compaction,
+        position: match ranges.len() {
+            1 => Position::Compaction,
+            _ => Position::Ranges { ranges, length: None },
+        },
         name: path.map(FileName::absolute),
     };
     Ok(Some(origin.to_hint()))

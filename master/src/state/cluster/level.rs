@@ -20,7 +20,7 @@ use crate::state::commands::client_command::rules;
 use crate::state::commands::command::Command;
 use crate::state::commands::refusal::Refusal;
 use crate::state::commands::reply::Outcome;
-use crate::state::files::compaction::CompactionStep;
+use crate::state::files::compaction::{CompactionStep, GATHER_LEVEL};
 use crate::state::key::{Level, LevelKey};
 use crate::state::lookup;
 use crate::state::rows::{Rows, RowsError};
@@ -65,6 +65,7 @@ impl Command {
                 | CompactionStep::Abort { .. }
                 | CompactionStep::MarkFileDone { .. },
             ) => 1,
+            Self::Merge(CompactionStep::Gather { .. }) => GATHER_LEVEL,
             Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
             Self::RecordEvent { .. } => events::LEVEL,
             Self::Recovery(_) => gabion_protocol::hello::LEVEL_RECOVERY,

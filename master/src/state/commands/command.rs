@@ -16,7 +16,7 @@ use super::client_command::rules;
 pub use super::client_command::{ClientCommand, ClientRequest, Sender};
 use crate::state::cluster::events::HealthChange;
 use crate::state::cluster::settings::SettingUpdate;
-use crate::state::files::compaction::CompactionStep;
+use crate::state::files::compaction::{CompactionPlan, CompactionStep, GatherPlan};
 use crate::state::key::Settings;
 use crate::state::locks::LockCommand;
 use crate::state::recovery::RecoveryStep;
@@ -311,7 +311,13 @@ impl Command {
                 format!("cannot record that chunk ids up to {highest} are already in use")
             }
             Self::MoveReplicas { .. } => "cannot move replicas".to_owned(),
-            Self::Merge(CompactionStep::Begin(plan)) => format!("cannot start compacting inode {}", plan.file),
+            Self::Merge(
+                CompactionStep::Begin(CompactionPlan { file, .. })
+                | CompactionStep::Gather {
+                    plan: GatherPlan { file, .. },
+                    ..
+                },
+            ) => format!("cannot start compacting inode {file}"),
             Self::Merge(CompactionStep::Commit { seal }) => {
                 format!("cannot commit compacted chunk {}", seal.chunk)
             }

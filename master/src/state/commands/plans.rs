@@ -1,5 +1,7 @@
 //! What the leader plans in the background and logs **[format]**: a part of [`super::command`], whose rules apply here.
 
+use std::ops::Range;
+
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId, StateTime};
 use gabion_protocol::messages::master::Seal;
 use serde::{Deserialize, Serialize};
@@ -67,10 +69,21 @@ pub struct CompactionPlan {
     pub targets: Vec<ServerId>,
 }
 
+/// Ranges of a file whose extents one new chunk is to replace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatherPlan {
+    /// The file.
+    pub file: Ino,
+    /// The ranges, in ascending order.
+    pub ranges: Vec<Range<u64>>,
+    /// The chunkservers that get a replica of the new chunk.
+    pub targets: Vec<ServerId>,
+}
+
 /// A step of a compaction, which the leader proposes. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompactionStep {
-    /// Opens the large chunk.
+    /// Opens the large chunk. Only clusters below feature level 3 use this step.
     Begin(CompactionPlan),
     /// Replaces the extents by the large chunk, after all its replicas are written.
     Commit {
@@ -89,5 +102,12 @@ pub enum CompactionStep {
         /// The last change of the file that the leader has seen. If there was another one since, the file is scanned
         /// again.
         changed: StateTime,
+    },
+    /// Opens the large chunk for the extents that lie within some ranges when the step is applied.
+    Gather {
+        /// The ranges and the chunkservers.
+        plan: GatherPlan,
+        /// The leader's clock, in microseconds since 1970.
+        begun_us: u64,
     },
 }

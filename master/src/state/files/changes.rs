@@ -335,6 +335,9 @@ pub(in crate::state) fn update(
     change(content);
     let after = content.length;
     holes::count(tx, content, after + cleared, before + stored);
+    if cleared > 0 {
+        compaction::mark_overwritten(tx, file, content)?;
+    }
     inode.generation = match tx.world.level >= WRAP_LEVEL {
         // Clients take generation 0 for a file that has not changed since its upload.
         true => restored::generation_after(tx, file, inode.generation)

@@ -1,10 +1,12 @@
 //! Compactions under way: large chunks that are to replace many small ones. Files that may need one.
 
+use std::ops::Range;
+
 use gabion_protocol::checksum;
 use gabion_protocol::ids::{ChunkId, Ino, StateTime};
 use serde::{Deserialize, Serialize};
 
-use super::Extent;
+use super::{Extent, Value, decode_postcard, unknown_version, versioned};
 
 /// The extents that a large chunk replaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,8 +15,42 @@ pub struct Compaction {
     pub file: Ino,
     /// Offset in the file at which the first extent begins, in bytes.
     pub offset: u64,
-    /// The extents that the chunk is made from, in file order and without gaps.
+    /// The extents that the chunk is made from, in file order.
     pub pieces: Vec<InputExtent>,
+    /// Set from feature level 3 on. Without it the pieces are adjacent, and a change to any of them cancels the compaction.
+    #[serde(skip)]
+    pub gathered: Option<Gathered>,
+}
+
+/// What version 2 of the row adds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gathered {
+    /// For each piece, the distance in the file from the end of the previous piece, in bytes.
+    pub gaps: Vec<u64>,
+    /// When the pieces were chosen, in microseconds since 1970. Salvage applies later writes on top of the new chunk.
+    pub begun_us: u64,
+}
+
+impl Value for Compaction {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match &self.gathered {
+            Some(gathered) => versioned(Self::VERSION, &(self, gathered)),
+            None => versioned(1, self),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(|(row, gathered)| Self {
+                gathered: Some(gathered),
+                ..row
+            }),
+            Some((1, rest)) => decode_postcard(rest),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
 }
 
 /// An extent as it was when the compaction began.
@@ -30,10 +66,10 @@ pub struct InputExtent {
     pub crc: Option<u32>,
 }
 
-/// A file that may consist of small chunks.
+/// A file that may consist of small chunks, or of chunks that have mostly been overwritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fragmented {
-    /// State time at which the last small chunk was put into the file.
+    /// State time of the last change that may have made it so.
     pub changed: StateTime,
 }
 
@@ -58,10 +94,29 @@ impl Compaction {
             .fold(0, u64::saturating_add)
     }
 
-    /// Returns the offset in the file at which the last extent ends.
+    /// Returns the pieces, each with its offset in the file.
+    pub fn placed(&self) -> impl Iterator<Item = (u64, &InputExtent)> {
+        let mut gaps = self.gathered.iter().flat_map(|gathered| &gathered.gaps);
+        let mut end = self.offset;
+        self.pieces.iter().map(move |piece| {
+            let offset = end.saturating_add(gaps.next().copied().unwrap_or(0));
+            end = offset.saturating_add(piece.length);
+            (offset, piece)
+        })
+    }
+
+    /// Returns the ranges of the file that the pieces cover, in ascending order. Adjacent pieces form one range.
     #[must_use]
-    pub fn end(&self) -> u64 {
-        self.offset.saturating_add(self.length())
+    pub fn ranges(&self) -> Vec<Range<u64>> {
+        let mut ranges: Vec<Range<u64>> = Vec::new();
+        for (offset, piece) in self.placed() {
+            let end = offset.saturating_add(piece.length);
+            match ranges.last_mut() {
+                Some(last) if last.end == offset => last.end = end,
+                Some(_) | None => ranges.push(offset..end),
+            }
+        }
+        ranges
     }
 
     /// Returns the CRC of all extents together, or `None` if that of one of them is not known.

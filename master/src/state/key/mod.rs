@@ -42,7 +42,7 @@ pub use access::{
 };
 pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};
-pub use compaction::{Compaction, Fragmented, InputExtent};
+pub use compaction::{Compaction, Fragmented, Gathered, InputExtent};
 pub use copy::{FileCopy, Frame, PartFile, TreeCopy};
 pub use extent::Extent;
 pub use field::Field;

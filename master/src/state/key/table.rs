@@ -82,11 +82,12 @@ macro_rules! table {
     };
 }
 
-/// Says that a value is its version byte and postcard. Three have rules of their own.
+/// Says that a value is its version byte and postcard. Some have rules of their own.
 macro_rules! value {
     (KeyOnly) => {};
     (Inode) => {};
     (Total) => {};
+    (Compaction) => {};
     ($value:ident) => {
         impl Value for $value {}
     };

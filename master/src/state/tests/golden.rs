@@ -971,6 +971,7 @@ fn bytes_are_frozen() {
         access::all,
         roots::all,
         locks::all,
+        merges::gathering,
     ] {
         part(&mut golden);
     }

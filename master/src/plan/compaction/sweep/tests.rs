@@ -2,15 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use gabion_protocol::ids::ReplicaNumber;
+use gabion_protocol::ids::{ReplicaNumber, ServerId};
+use gabion_protocol::limits::COMPACTIONS_MAX;
 use gabion_protocol::messages::master::{AdminState, Change, FileChange, Health, Seal, SpliceAt};
 
 use super::*;
-use crate::plan::cluster_view::{Budget, Policy, Server};
+use crate::plan::cluster_view::{Budget, ClusterView, Policy, Server};
+use crate::plan::compaction::round::{LOAD_MAX, ROOM_LEFT};
+use crate::plan::compaction::walk::PAGE;
+use crate::plan::compaction::{BUSY_RUN_MIN, QUIET_MS};
+use crate::plan::placement::Candidate;
 use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::state::compaction::CompactionStep;
 use crate::state::tests::{Client, Machine, SETTINGS, remove};
 use crate::state::{ClientCommand, Command, read};
+
+mod overwrites;
 
 const SERVERS: u32 = 4;
 const PLENTY: u64 = 1 << 40;
@@ -105,9 +112,9 @@ impl Sim {
         let fleet = self.fleet();
         let under_way = compaction::under_way(&self.machine.rows).unwrap();
         let mut building = BTreeMap::new();
-        for (id, _) in &under_way {
+        for (id, row) in &under_way {
             for copy in read::chunk(&self.machine.rows, *id).unwrap().unwrap().replicas {
-                *building.entry(copy.server).or_default() += 1;
+                *building.entry(copy.server).or_default() += load(row.length());
             }
         }
         let scene = SweepInput {
@@ -116,6 +123,7 @@ impl Sim {
             building,
             now: self.now,
             state_now: read::now(&self.machine.rows).unwrap(),
+            level: read::level(&self.machine.rows).unwrap(),
             seed: self.now.as_secs(),
         };
         self.sweep.round(&self.machine.rows, &scene).unwrap()
@@ -135,7 +143,7 @@ impl Sim {
             self.apply(CompactionStep::MarkFileDone { file, changed });
         }
         for plan in found.plans {
-            self.apply(CompactionStep::Begin(plan));
+            self.apply(plan.into_step(1, 0));
         }
         for (chunk, row) in compaction::under_way(&self.machine.rows).unwrap() {
             let made = read::chunk(&self.machine.rows, chunk).unwrap().unwrap();
@@ -261,9 +269,9 @@ fn few_are_under_way_at_one_time_and_files_that_are_gone_are_forgotten() {
             *copies.entry(*target).or_default() += 1;
         }
     }
-    assert!(!found.plans.is_empty() && copies.values().all(|count| *count <= COMPACTIONS_PER_SERVER_MAX));
+    assert!(!found.plans.is_empty() && copies.values().all(|count| *count <= LOAD_MAX));
     for plan in found.plans {
-        sim.apply(CompactionStep::Begin(plan));
+        sim.apply(plan.into_step(1, 0));
     }
     let merged: Vec<Ino> = compaction::under_way(&sim.machine.rows)
         .unwrap()

@@ -1,8 +1,8 @@
 //! Everything of large chunks in the place of small ones: rows and commands.
 
 use super::*;
-use crate::state::files::compaction::{CompactionPlan, CompactionStep};
-use crate::state::key::{Compaction, CompactionKey, Fragmented, FragmentedKey, InputExtent};
+use crate::state::files::compaction::{CompactionPlan, CompactionStep, GatherPlan};
+use crate::state::key::{Compaction, CompactionKey, Fragmented, FragmentedKey, Gathered, InputExtent};
 
 pub(super) fn all(golden: &mut Golden) {
     let file = Ino(0x1234);
@@ -18,6 +18,7 @@ pub(super) fn all(golden: &mut Golden) {
         file,
         offset: 302,
         pieces: vec![piece(None), piece(Some(0xdead_beef))],
+        gathered: None,
     };
     golden.row("merge", &CompactionKey(CHUNK), &row);
     let seal = Seal {
@@ -42,4 +43,31 @@ pub(super) fn all(golden: &mut Golden) {
     ] {
         golden.command(&format!("merge.{name}"), &Command::Merge(step));
     }
+}
+
+pub(super) fn gathering(golden: &mut Golden) {
+    let (file, begun_us) = (Ino(0x1234), 500);
+    let piece = InputExtent {
+        chunk: CHUNK,
+        chunk_offset: 300,
+        length: 301,
+        crc: None,
+    };
+    let gaps = vec![0, 7];
+    let row = Compaction {
+        file,
+        offset: 302,
+        pieces: vec![piece, piece],
+        gathered: Some(Gathered { gaps, begun_us }),
+    };
+    golden.row("merge.gathered", &CompactionKey(CHUNK), &row);
+    let plan = GatherPlan {
+        file,
+        ranges: row.ranges(),
+        targets: vec![SERVER],
+    };
+    golden.command(
+        "merge.gather",
+        &Command::Merge(CompactionStep::Gather { plan, begun_us }),
+    );
 }

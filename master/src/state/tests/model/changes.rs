@@ -127,21 +127,21 @@ impl File {
 }
 
 impl File {
-    /// The same with a run of bytes in another chunk, if it is what was to be merged, with as many replicas.
+    /// Returns the file after the compaction `row` into `chunk`, or `None` if the compaction must be refused.
     pub(super) fn merged(&self, chunk: ChunkId, row: &Compaction, wanted: u8) -> Option<Self> {
-        let of = |piece: &InputExtent| {
+        let of = |(offset, piece): (u64, &InputExtent)| {
             let (chunk, from) = (piece.chunk, piece.chunk_offset);
-            (0..piece.length).map(move |at| Some((chunk, from + at)))
+            (0..piece.length).map(move |at| ((offset + at) as usize, Some((chunk, from + at))))
         };
-        let merged: Vec<Byte> = row.pieces.iter().flat_map(of).collect();
-        let (from, to) = (row.offset as usize, row.end() as usize);
-        if self.replicas != wanted || self.bytes.get(from..to) != Some(&merged[..]) {
-            return None;
+        let (mut file, mut moved) = (self.clone(), 0);
+        for ((offset, copied), at) in row.placed().flat_map(of).zip(0..) {
+            if self.bytes.get(offset) == Some(&copied) {
+                file.bytes[offset] = Some((chunk, at));
+                moved += 1;
+            }
         }
-        let mut file = self.clone();
-        let new = (0..row.length()).map(|at| Some((chunk, at)));
-        file.bytes.splice(from..to, new);
-        Some(file)
+        let needed = if row.gathered.is_some() { 1 } else { row.length() };
+        (self.replicas == wanted && moved >= needed).then_some(file)
     }
 }
 

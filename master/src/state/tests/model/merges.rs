@@ -1,7 +1,7 @@
 //! Merges in the model: a run of a file's bytes lies in another chunk, and nothing else is different.
 
 use super::*;
-use crate::state::files::compaction::{self, CompactionPlan, CompactionStep};
+use crate::state::files::compaction::{self, CompactionPlan, CompactionStep, GATHER_LEVEL, GatherPlan};
 use crate::state::key::Compaction;
 
 #[derive(Debug, Clone)]
@@ -11,6 +11,11 @@ pub(super) enum Step {
         path: FsPath,
         from: usize,
         extents: usize,
+    },
+    /// Of the extents whose bits are set.
+    Gather {
+        path: FsPath,
+        extents: u8,
     },
     /// With a replica missing, or with other bytes, if it lies.
     Exchange {
@@ -31,7 +36,10 @@ pub(super) fn any_step() -> impl Strategy<Value = Step> {
 pub(super) fn step_at(paths: impl Strategy<Value = FsPath>) -> impl Strategy<Value = Step> {
     let lie = prop_oneof![8 => Just(None), 2 => any::<bool>().prop_map(Some)];
     prop_oneof![
-        4 => (paths, 0usize..3, 1usize..5).prop_map(|(path, from, extents)| Step::Begin { path, from, extents }),
+        6 => (paths, 0usize..3, 1usize..5, any::<Option<u8>>()).prop_map(|(path, from, extents, bits)| match bits {
+            Some(extents) => Step::Gather { path, extents },
+            None => Step::Begin { path, from, extents },
+        }),
         5 => (0usize..3, lie).prop_map(|(back, lie)| Step::Exchange { back, lie }),
         1 => (0usize..3).prop_map(|back| Step::GiveUp { back }),
         1 => Just(Step::Settle),
@@ -42,6 +50,7 @@ impl Model {
     pub(super) fn merge_step(&mut self, step: Step) {
         match step {
             Step::Begin { path, from, extents } => self.begin_merge(&path, from, extents),
+            Step::Gather { path, extents } => self.gather(&path, extents),
             Step::Exchange { back, lie } => self.exchange(back, lie),
             Step::GiveUp { back } => {
                 if let Some((chunk, _)) = self.merging(back) {
@@ -88,6 +97,23 @@ impl Model {
             compaction::under_way(&self.machine.rows).unwrap().len() == gabion_protocol::limits::COMPACTIONS_MAX;
         let begun = self.merge(CompactionStep::Begin(plan));
         assert_eq!(begun.is_ok(), count > 1 && !has_gap && !is_full, "{run:?}: {begun:?}");
+    }
+
+    fn gather(&mut self, path: &FsPath, bits: u8) {
+        if self.changeable(path).is_none() || read::level(&self.machine.rows).unwrap() < GATHER_LEVEL {
+            return self.begin_merge(path, 0, bits.count_ones().max(1) as usize);
+        }
+        let file = self.ino(path);
+        let extents = compaction::extents(&self.machine.rows, file, 0, 8).unwrap();
+        let chosen = extents.iter().zip(0..).filter(|(_, bit)| bits >> bit & 1 == 1);
+        let ranges: Vec<_> = chosen
+            .map(|((offset, extent), _)| *offset..offset + extent.length)
+            .collect();
+        let is_possible = !ranges.is_empty()
+            && compaction::under_way(&self.machine.rows).unwrap().len() < gabion_protocol::limits::COMPACTIONS_MAX;
+        let targets = chain(&[1, 2, 3, 4]);
+        let begun = self.merge(GatherPlan { file, ranges, targets }.into_step(GATHER_LEVEL, 0));
+        assert_eq!(begun.is_ok(), is_possible, "{extents:?}: {begun:?}");
     }
 
     fn exchange(&mut self, back: usize, lie: Option<bool>) {
