@@ -200,7 +200,10 @@ impl Requests {
         let locking = self.fs.lock(&handle.file, &call, waits).boxed();
         match waits {
             // Programs end such a wait with a signal, for example from a timer.
-            true => request.interruptible(locking).await?.map_err(errno),
+            true => {
+                let interrupted = request.interruptible(std::future::pending::<()>());
+                waiting::interruptible(interrupted, locking).await.map_err(errno)
+            }
             false => killable(request, locking).await,
         }
     }
@@ -297,8 +300,11 @@ impl AsyncFilesystem for Requests {
             .set_time_granularity(Duration::from_millis(1))
             .expect("a power of ten is allowed");
         // If this process hangs, the kernel aborts the mount. Kernels before 6.14 refuse that, and need `umount -f`.
-        let seconds = self.fs.context.wait.as_secs().saturating_mul(10).max(1200);
-        let _ = config.set_request_timeout(Duration::from_secs(seconds));
+        // The kernel makes no exception for a wait for a lock, which may rightly take for ever.
+        if !has_locks {
+            let seconds = self.fs.context.wait.as_secs().saturating_mul(10).max(1200);
+            let _ = config.set_request_timeout(Duration::from_secs(seconds));
+        }
         Ok(())
     }
 
@@ -517,6 +523,7 @@ impl AsyncFilesystem for Requests {
             drops_privileges: how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
             // After other writes the kernel sends `fsync` itself.
             is_durable: handle.is_direct && (self.is_sync || flags.contains(OFlag::O_DSYNC)),
+            writer: request.uid().filter(|_| !how.contains(WriteFlags::FUSE_WRITE_CACHE)),
         };
         if !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
             handle.mark_in_use();

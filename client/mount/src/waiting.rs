@@ -9,6 +9,9 @@ use crate::errors::{Errno, Result};
 
 /// Time between two looks at a thread that was interrupted. A healthy cluster answers before the first.
 const LOOK: Duration = Duration::from_millis(500);
+/// The time that a wait for a lock is given before a signal ends it. Otherwise a program with a fast timer would start again and
+/// again, and never get even a free lock.
+const GRACE: Duration = Duration::from_millis(250);
 /// The bit of `SIGKILL` in a set of signals. The kernel sets it for every signal that ends a process.
 const KILL: u64 = 1 << 8;
 
@@ -32,6 +35,20 @@ pub(crate) async fn killable<T>(
         biased;
         done = work => done,
         () = killed => Err(Errno::EINTR),
+    }
+}
+
+/// Runs `work`, which waits for a lock, and fails with `EINTR` if it is `interrupted` by any signal.
+pub(crate) async fn interruptible<T>(interrupted: impl Future, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let began = tokio::time::Instant::now();
+    let signalled = async {
+        interrupted.await;
+        tokio::time::sleep_until(began + GRACE).await;
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        () = signalled => Err(Errno::EINTR),
     }
 }
 

@@ -104,9 +104,7 @@ impl Batch {
 
     /// Adds an edit that `author` made at `now_ms`, with the memory that was set aside for it.
     pub(super) fn add(&mut self, edit: Edit, author: Author, now_ms: i64, memory: OwnedSemaphorePermit) {
-        if !self.authors.contains(&author) {
-            self.authors.push(author);
-        }
+        author.join(&mut self.authors);
         self.bytes += edit.data_bytes() as u64;
         // With the masters' time, the file would seem to change once more when it is flushed.
         self.attributes.modified_ms = Some(now_ms);

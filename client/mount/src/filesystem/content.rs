@@ -29,13 +29,15 @@ pub(crate) struct EditOptions {
     pub(crate) drops_privileges: bool,
     /// Whether the edit must be stored before the call returns.
     pub(crate) is_durable: bool,
+    /// The user who writes, if the kernel names one. That need not be the user who has opened the file.
+    pub(crate) writer: Option<u32>,
 }
 
 impl EditOptions {
     fn buffered(drops_privileges: bool) -> Self {
         Self {
             drops_privileges,
-            is_durable: false,
+            ..Self::default()
         }
     }
 }
@@ -136,7 +138,8 @@ impl Filesystem {
 
     /// Buffers an edit as soon as there is memory for it. An edit that the masters may refuse is stored immediately.
     pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, options: EditOptions) -> Result<()> {
-        let author = self.context.locks.admit(handle.user).await?;
+        let users = [handle.user, options.writer.unwrap_or(handle.user)];
+        let author = self.context.locks.admit_both(users).await?;
         if options.drops_privileges
             && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode)
         {

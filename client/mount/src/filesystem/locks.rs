@@ -21,6 +21,8 @@ impl Filesystem {
             (Some(true), false) => file.flush().await?,
             // As on Linux, `flock` gives up a shared lock before it tries to get an exclusive one.
             (Some(false), true) if call.target.class == LockClass::Flock => self.unlock(file, call).await?,
+            // The truncation of `open` must not erase what the current holder writes while this call waits.
+            _ if file.has_buffered_truncation() => drop(file.flush().await),
             _ => {}
         }
         locks.lock(call, waits, || self.refresh(file)).await
@@ -28,13 +30,19 @@ impl Filesystem {
 
     /// Makes sure that programs see everything that other machines have stored up to now.
     async fn refresh(&self, file: &Arc<OpenFile>) -> Result<()> {
+        let mut announced = file.announced.lock().await;
         // A failure is reported to the writers.
         let _ = file.flush().await;
         // The lock may guard other files too.
         self.context.cache.expire_all();
         file.expire();
-        self.stat(file.node).await?;
+        let generation = Some(self.stat(file.node).await?.metadata.generation);
         file.drop_doubtful_pages().await;
+        // A needless notice would make the kernel ignore an answer with the new length that another lock's holder is waiting for.
+        if *announced != generation {
+            self.context.kernel.drop_attributes(file.node);
+        }
+        *announced = generation;
         Ok(())
     }
 

@@ -193,6 +193,7 @@ impl Locks {
     /// Unlocks the range of `call`. Fails with `EIO` if its handle has lost a lock.
     pub(crate) fn unlock(self: &Arc<Self>, call: &LockCall) -> Result<()> {
         let mut state = self.state.lock();
+        state.note_unlock(call.target, |locker| locker.owner == call.locker.owner);
         if let Some(locks) = state.targets.get_mut(&call.target)
             && locks.table.unlock(call.locker.owner, call.range.start, call.range.end)
         {
@@ -207,6 +208,7 @@ impl Locks {
         let (mut state, now) = (self.state.lock(), Instant::now());
         for (class, owner) in [(LockClass::Flock, None), (LockClass::Fcntl, Some(owner))] {
             let target = LockTarget { file, class };
+            state.note_unlock(target, |locker| Some(locker.owner) == owner);
             if let Some(locks) = state.targets.get_mut(&target)
                 && locks.table.close(handle, owner, now)
             {
@@ -221,6 +223,7 @@ impl Locks {
     pub(crate) fn release(self: &Arc<Self>, file: Ino, handle: u64) {
         let mut state = self.state.lock();
         for target in LockClass::ALL.map(|class| LockTarget { file, class }) {
+            state.note_unlock(target, |locker| locker.handle == handle);
             if let Some(locks) = state.targets.get_mut(&target)
                 && locks.table.release(handle)
             {

@@ -16,9 +16,14 @@ use crate::errors::{Errno, Result};
 impl Locks {
     /// Admits a change by `user`. Fails with `EIO` while the user has a handle that has lost a lock.
     pub(crate) async fn admit(&self, user: u32) -> Result<Author> {
+        self.admit_both([user; 2]).await
+    }
+
+    /// Admits a change for which two users answer, as [`Self::admit`] does for one.
+    pub(crate) async fn admit_both(&self, users: [u32; 2]) -> Result<Author> {
         loop {
             let forgiven = self.forgiven.notified();
-            let admitted = self.state.lock().losses.admit(user);
+            let admitted = self.state.lock().losses.admit(users);
             match admitted {
                 Ok(author) => return Ok(author),
                 Err(None) => return Err(Errno::EIO),
@@ -49,8 +54,8 @@ impl Locks {
 
     fn clients_for(&self, authors: &[Author]) -> std::result::Result<Clients, Error> {
         let state = self.state.lock();
-        if let Some(author) = authors.iter().find(|author| state.losses.bars(author)) {
-            let message = format!("cannot apply a change by uid {}, who has lost a file lock", author.user);
+        if let Some(user) = authors.iter().find_map(|author| state.losses.barred(author)) {
+            let message = format!("cannot apply a change by uid {user}, who has lost a file lock");
             return Err(WireError::new(ErrorCode::HolderEnded, message).into());
         }
         let registered = state.registration.as_ref().map(|registration| &registration.clients);

@@ -50,6 +50,16 @@ impl TargetLocks {
 impl Locks {
     /// Returns the mount's registration, and creates it if there is none.
     pub(super) async fn register(self: &Arc<Self>) -> Result<Arc<Registration>> {
+        if let Some(registration) = self.state.lock().registration.clone() {
+            return Ok(registration);
+        }
+        // In a task, because a call that is interrupted would leave its holder behind.
+        tokio::spawn(Arc::clone(self).open_holder())
+            .await
+            .unwrap_or(Err(Errno::EIO))
+    }
+
+    async fn open_holder(self: Arc<Self>) -> Result<Arc<Registration>> {
         let _registering = self.registering.lock().await;
         if let Some(registration) = self.state.lock().registration.clone() {
             return Ok(registration);
@@ -74,7 +84,7 @@ impl Locks {
             holder = registration.holder.id().0,
             "registered as a holder of file locks"
         );
-        tokio::spawn(Arc::clone(self).listen(Arc::clone(&registration)));
+        tokio::spawn(Arc::clone(&self).listen(Arc::clone(&registration)));
         Ok(registration)
     }
 
@@ -259,7 +269,7 @@ impl Locks {
         });
     }
 
-    /// Releases all locks, because the mount ends. Their holders can change nothing afterwards.
+    /// Releases all locks, because the mount ends.
     pub(crate) async fn finish(&self) {
         let registration = {
             let mut state = self.state.lock();

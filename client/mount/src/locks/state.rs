@@ -162,6 +162,17 @@ impl State {
         (!registration.ended.is_cancelled()).then(|| self.target(target))
     }
 
+    /// Records that those lockers of `target` for which `is_unlocking` is true are about to give up locks.
+    pub(super) fn note_unlock(&mut self, target: LockTarget, is_unlocking: impl Fn(&Locker) -> bool) {
+        if let Some(locks) = self.targets.get(&target).filter(|locks| !locks.is_local) {
+            locks
+                .table
+                .lockers()
+                .filter(is_unlocking)
+                .for_each(|locker| self.losses.unlock(locker));
+        }
+    }
+
     /// Ends the registration as `holder`, if that is the current one. Returns the locks that were in use.
     pub(super) fn end_registration(&mut self, holder: HolderId) -> Vec<(LockTarget, Locker)> {
         let Some(registration) = self.registration.take_if(|current| current.holder.id() == holder) else {
@@ -177,7 +188,7 @@ impl State {
             };
             locks.signals.released.notify_waiters();
         }
-        lost.iter().for_each(|(_, locker)| self.losses.add(*locker));
+        self.losses.end_holder(lost.iter().map(|(_, locker)| *locker));
         lost
     }
 

@@ -103,3 +103,28 @@ fn a_file_in_a_snapshot_does_not_share_the_locks_of_the_live_file() {
          fails '' flock -n d/.snapshot/s/f true",
     );
 }
+
+#[test]
+fn a_fast_timer_neither_starves_a_free_lock_nor_leaves_holders_behind() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = program_with(&mount, "f");
+    program
+        .run("import signal; signal.signal(signal.SIGALRM, lambda *_: 0); signal.siginterrupt(signal.SIGALRM, False)");
+    program.run("signal.setitimer(0, 0.001, 0.001); flock(f, LOCK_EX); signal.setitimer(0, 0)");
+    assert_eq!(super::holders(&cluster, "").len(), 1);
+}
+
+#[test]
+fn the_truncation_of_a_waiter_does_not_erase_what_the_holder_writes_later() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let [mut holder, mut waiter] = [0, 1].map(|mount| program_with(&mounts[mount], "f"));
+    holder.run("flock(f, LOCK_EX)");
+    waiter.run("g = open('f', O_RDWR | O_TRUNC)");
+    waiter.fails("flock(g, LOCK_EX | LOCK_NB)", "EAGAIN");
+    holder.run("write(f, b'pid'); flock(f, LOCK_UN)");
+    assert_eq!(waiter.run("flock(g, LOCK_EX) or pread(g, 9, 0)"), "b'pid'");
+}

@@ -158,3 +158,22 @@ fn an_eviction_costs_nothing_while_no_lock_is_in_use() {
     let lengths = ["/log", "/f"].map(|path| cluster.stat(path).unwrap().length);
     assert_eq!(lengths, [6, 18 << 20]);
 }
+
+#[test]
+fn an_unlock_that_overtakes_the_news_of_an_eviction_saves_no_buffered_write() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let (mut mount, other) = (Mount::start(&cluster, &[]), Mount::start(&cluster, &[]));
+    let mut program = program_with(&mount, "f");
+    program.run("data = open('data', O_CREAT | O_WRONLY); flock(f, LOCK_EX); write(data, b'old')");
+    mount.signal(Signal::STOP);
+    program.begin("flock(f, LOCK_UN); fsync(data)");
+    evict(&cluster, "/f");
+    other.run("flock f sh -c 'printf new > data'");
+    mount.signal(Signal::CONT);
+    // This fails, unless the test was so slow that the write was flushed before the stop.
+    drop(program.finish());
+    program.begin("close(data)");
+    drop(program.finish());
+    assert_eq!(other.run("cat data"), "new");
+}

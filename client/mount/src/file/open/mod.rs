@@ -53,6 +53,8 @@ pub(crate) struct OpenFile {
     locating: tokio::sync::Mutex<()>,
     /// Held while the kernel drops pages.
     dropping: Arc<tokio::sync::Mutex<()>>,
+    /// The generation of which the kernel was told when a lock last came from the masters. It is held while that happens.
+    pub(crate) announced: tokio::sync::Mutex<Option<u32>>,
     /// Keeps the file after this mount has removed it.
     kept: OnceLock<KeptOpen>,
 }
@@ -137,6 +139,7 @@ impl OpenFiles {
             quota: Allowance::default(),
             locating: tokio::sync::Mutex::default(),
             dropping: Arc::default(),
+            announced: tokio::sync::Mutex::default(),
             kept: OnceLock::new(),
         });
         table.insert(node, Arc::downgrade(&file));
@@ -257,9 +260,8 @@ impl OpenFile {
         let _ = dropped.await;
     }
 
-    /// Makes the kernel drop the attributes, and the pages unless they are known to be current. While this mount is changing
-    /// the file, the view cannot tell yet whether another client has changed it too. This waits as [`Self::drop_stale_pages`]
-    /// does.
+    /// Makes the kernel drop the pages unless they are known to be current. While this mount is changing the file, the view
+    /// cannot tell yet whether another client has changed it too. This waits as [`Self::drop_stale_pages`] does.
     pub(crate) async fn drop_doubtful_pages(self: &Arc<Self>) {
         {
             let state = &mut *self.state.lock();
@@ -269,7 +271,11 @@ impl OpenFile {
             }
         }
         self.drop_stale_pages().await;
-        self.context.kernel.drop_attributes(self.node);
+    }
+
+    /// Returns whether the edits that are not stored yet include a truncation.
+    pub(crate) fn has_buffered_truncation(&self) -> bool {
+        self.state.lock().view.is_truncated()
     }
 
     pub(crate) fn is_in_snapshot(&self) -> bool {
