@@ -343,13 +343,18 @@ impl RaftHandle {
 
     /// If the leader's process has just ended, waits briefly for a successor that can serve requests. Returns whether there is one.
     pub async fn await_successor(&self) -> bool {
-        let Some((term, left)) = self.0.succession.upgrade().and_then(|succession| succession.expected()) else {
+        let expected = |succession: Arc<Succession>| Some((succession.expected()?, succession.comeback()));
+        let Some(((term, left), comeback)) = self.0.succession.upgrade().and_then(expected) else {
             return false;
         };
         let mut leadership = self.leader_watch();
         let serves = |now: &Leadership| now.established || now.leader.is_some_and(|leader| leader != self.id());
-        let elected = timeout(left, leadership.wait_for(|now| now.term > term && serves(now))).await;
-        elected.is_ok_and(|elected| elected.is_ok())
+        tokio::select! {
+            elected = timeout(left, leadership.wait_for(|now| now.term > term && serves(now))) => {
+                elected.is_ok_and(|elected| elected.is_ok())
+            }
+            () = comeback => false,
+        }
     }
 
     /// Returns the outcome of the last connection attempt to each other master, by master id.

@@ -83,6 +83,12 @@ impl Timings {
         self.heartbeat * LEASE
     }
 
+    /// For how long after its last message a leader that has closed its connections keeps this master's vote. That is a quarter
+    /// more than any leader trusts, and leaves a healthy one the time to connect again with its next heartbeat.
+    pub(crate) fn lease_after_departure(&self) -> Duration {
+        self.lease() * 5 / 8
+    }
+
     /// How long a leader to which no majority answers stops sending, and also how long it then tries again.
     pub(crate) fn silence(&self) -> Duration {
         self.lease() * SILENCE
@@ -118,6 +124,10 @@ mod tests {
         for millis in [0, 75, 100, 333, 500, 9000] {
             let timings = Timings::new(Duration::from_millis(millis));
             assert!(timings.lease() >= 2 * Timings::TRUSTED, "{timings:?}");
+            assert!(
+                timings.lease_after_departure() >= Timings::TRUSTED * 5 / 4,
+                "{timings:?}"
+            );
             // The follower with the shortest timeout receives the leader with the longest interval in time.
             assert!(
                 timings.lease() + timings.election().start > Timings::LONGEST,

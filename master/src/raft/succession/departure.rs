@@ -2,7 +2,7 @@
 //!
 //! A follower normally promises its leader not to vote for the length of its own lease. The leader relies on that for only
 //! [`Timings::TRUSTED`], counted from before the follower received its last message. So a follower may vote again after
-//! [`WAIT`], whether or not the leader is really dead. Closed connections merely tell it that voting early is worthwhile: a
+//! [`Timings::lease_after_departure`], whether or not the leader is really dead. Closed connections merely tell it that voting early is worthwhile: a
 //! leader that is only slow keeps its connections, and is given the usual time.
 
 use std::collections::HashMap;
@@ -13,8 +13,6 @@ use gabion_protocol::ids::Incarnation;
 use crate::raft::timings::Timings;
 use crate::raft::types::Vote;
 
-/// The time after the leader's last message at which its read lease has ended, even if its clock runs a fifth slower.
-pub(super) const WAIT: Duration = Duration::from_micros(Timings::TRUSTED.as_micros() as u64 * 5 / 4);
 /// How long a master that has promised its vote to a candidate does not stand itself.
 const DEFERENCE: Duration = Duration::from_millis(100);
 
@@ -30,6 +28,7 @@ pub(super) struct Contact {
 /// What a follower knows about the presence of its leader.
 #[derive(Debug, Default)]
 pub(super) struct Departure {
+    timings: Timings,
     /// The number of open connections from each process.
     connections: HashMap<Incarnation, usize>,
     last: Option<Contact>,
@@ -37,6 +36,13 @@ pub(super) struct Departure {
 }
 
 impl Departure {
+    pub(super) fn new(timings: Timings) -> Self {
+        Self {
+            timings,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn connected(&mut self, process: Incarnation) {
         *self.connections.entry(process).or_default() += 1;
     }
@@ -58,7 +64,8 @@ impl Departure {
 
     /// Returns whether this master may vote although its promise to the leader has not run out.
     pub(super) fn may_vote(&self, vote: Option<Vote>, now: Duration) -> bool {
-        self.departed(vote).is_some_and(|last| now >= last.at + WAIT)
+        self.departed(vote)
+            .is_some_and(|last| now >= last.at + self.timings.lease_after_departure())
     }
 
     /// Returns whether this master may stand for election.
@@ -83,6 +90,7 @@ mod tests {
 
     const LEADER: Incarnation = Incarnation([1; 16]);
     const RESTARTED: Incarnation = Incarnation([2; 16]);
+    const WAIT: Duration = Duration::from_millis(235);
     const HEARD: Duration = Duration::from_secs(100);
 
     fn vote(term: u64) -> Vote {

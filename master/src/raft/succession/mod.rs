@@ -19,13 +19,14 @@ use gabion_protocol::process::monotonic;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft_rt::WatchReceiver as _;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use self::departure::{Contact, Departure, WAIT};
+use self::departure::{Contact, Departure};
 use super::connections::{PeerConnections, Purpose};
 use super::log_store::LogStore;
 use super::machine::StateMachine;
+use super::timings::Timings;
 use super::types::{Membership, TypeConfig, Vote};
 use super::wire::{Request, Response};
 
@@ -35,8 +36,6 @@ type Raft = openraft::Raft<TypeConfig, StateMachine>;
 const TURN: Duration = Duration::from_millis(10);
 /// The longest wait for the other masters to say whether they would vote.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-/// How long after a leader has gone its successor is expected. By then Raft's own timeouts apply as well.
-const EXPECTED_WITHIN: Duration = Duration::from_millis(600);
 /// The pause between later attempts, while too few masters are running.
 const LATE_PAUSE: Duration = Duration::from_millis(500);
 
@@ -44,31 +43,37 @@ const LATE_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Succession {
     raft: Raft,
     log: LogStore,
+    timings: Timings,
     /// Held from a decision to vote early until Raft has the vote. No leader can renew its lease in between, because each of its
     /// messages is recorded here first.
     departure: Mutex<Departure>,
     has_departed: Notify,
     /// When a leader last sent something to this master, in monotonic milliseconds.
     heard_ms: AtomicU64,
-    /// The term of the last leader that has gone, and the monotonic time at which it went.
-    gone: parking_lot::Mutex<Option<(u64, Duration)>>,
+    /// The last message of the last leader that has gone, and the monotonic time at which it went. It is cleared if that leader
+    /// comes back.
+    gone: watch::Sender<Option<(Contact, Duration)>>,
 }
 
 impl Succession {
-    pub(super) fn new(raft: Raft, log: LogStore) -> Self {
+    pub(super) fn new(raft: Raft, log: LogStore, timings: Timings) -> Self {
         Self {
             raft,
             log,
-            departure: Mutex::default(),
+            timings,
+            departure: Mutex::new(Departure::new(timings)),
             has_departed: Notify::new(),
             heard_ms: AtomicU64::new(0),
-            gone: parking_lot::Mutex::default(),
+            gone: watch::Sender::default(),
         }
     }
 
     /// Records that `process` has opened a connection to this master.
     pub(super) async fn connected(&self, process: Incarnation) {
-        self.departure.lock().await.connected(process);
+        let mut departure = self.departure.lock().await;
+        departure.connected(process);
+        self.gone
+            .send_if_modified(|gone| gone.take_if(|(last, _)| last.process == process).is_some());
     }
 
     /// Records that a connection from `process` has ended.
@@ -79,7 +84,7 @@ impl Succession {
             .departed(self.log.vote())
             .filter(|last| last.process == process)
         {
-            *self.gone.lock() = Some((last.vote.leader_id.term, monotonic()));
+            self.gone.send_replace(Some((last, monotonic())));
             self.has_departed.notify_one();
         }
     }
@@ -96,10 +101,18 @@ impl Succession {
         monotonic().saturating_sub(Duration::from_millis(self.heard_ms.load(Ordering::Relaxed)))
     }
 
-    /// If a leader has just gone, returns its term and for how much longer a successor is expected.
+    /// If a leader has just gone, returns its term and for how much longer a successor is expected. After that time,
+    /// Raft's own timeouts apply as well.
     pub(super) fn expected(&self) -> Option<(u64, Duration)> {
-        let (term, gone) = (*self.gone.lock())?;
-        Some((term, (gone + EXPECTED_WITHIN).checked_sub(monotonic())?))
+        let (last, gone) = (*self.gone.borrow())?;
+        let until = gone + self.timings.lease() + self.timings.election().start;
+        Some((last.vote.leader_id.term, until.checked_sub(monotonic())?))
+    }
+
+    /// Waits until the leader that has gone connects again, or Raft stops.
+    pub(super) fn comeback(&self) -> impl Future<Output = ()> + use<> {
+        let mut gone = self.gone.subscribe();
+        async move { drop(gone.wait_for(Option::is_none).await) }
     }
 
     /// Answers whether this master would give its vote.
@@ -151,7 +164,10 @@ impl Succession {
                     break;
                 };
                 let pause = match self.expected() {
-                    Some(_) => (last.at + WAIT).saturating_sub(monotonic()) + TURN * rank as u32,
+                    Some(_) => {
+                        (last.at + self.timings.lease_after_departure()).saturating_sub(monotonic())
+                            + TURN * rank as u32
+                    }
                     None => LATE_PAUSE,
                 };
                 // A later departure needs a turn of its own.
