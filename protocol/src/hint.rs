@@ -59,6 +59,8 @@ pub enum Position {
     },
     /// The chunk has replaced smaller ones, at the offset that is recorded with it.
     Compaction,
+    /// Compaction has copied these ranges into the chunk, one after the other. They are in ascending order.
+    Gathered(Vec<WrittenRange>),
 }
 
 /// A range of a file that a write has changed.
@@ -142,11 +144,17 @@ mod tests {
 
     #[test]
     fn golden_hints() {
+        let range = WrittenRange {
+            offset: 5,
+            length: 6,
+            is_hole: false,
+        };
         for (position, frozen) in [
             (Position::Upload { length: Some(9) }, "01ac02030001090101042f612f62"),
             (Position::Append, "01ac0203010101042f612f62"),
             (ranges(1, 5, 6), "01ac0203020105060001070101042f612f62"),
             (Position::Compaction, "01ac0203030101042f612f62"),
+            (Position::Gathered(vec![range]), "01ac020304010506000101042f612f62"),
         ] {
             let origin = origin(position);
             assert_eq!(hex(&origin.to_hint().0), frozen);

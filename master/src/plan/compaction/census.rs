@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use gabion_protocol::ids::ChunkId;
 
-use crate::state::key::{Chunk, Extent, Phase};
+use crate::state::key::{Chunk, Extent, Phase, Revision};
 
 /// The most chunks that one census counts. A file with more chunks gets several censuses, in the order of the chunks' ids.
 pub(super) const CHUNKS_MAX: usize = 1 << 16;
@@ -32,6 +32,8 @@ pub(super) struct Census {
 pub(super) struct Use {
     extents: u64,
     bytes: u64,
+    /// A snapshot adds a reference only when an extent changes, so the chunk's row does not show this.
+    is_in_snapshot: bool,
 }
 
 impl Census {
@@ -47,14 +49,15 @@ impl Census {
         }
     }
 
-    /// Counts an extent of the file.
-    pub(super) fn count(&mut self, extent: &Extent) {
+    /// Counts an extent of the file. `snapshot` is the revision of the newest snapshot that contains the file.
+    pub(super) fn count(&mut self, extent: &Extent, snapshot: Option<Revision>) {
         if Some(extent.chunk) < self.from || self.until.is_some_and(|until| extent.chunk >= until) {
             return;
         }
         let used = self.uses.entry(extent.chunk).or_default();
         used.extents += 1;
         used.bytes += extent.length;
+        used.is_in_snapshot |= Some(extent.since) <= snapshot;
         if self.uses.len() > self.limit {
             self.until = self.uses.pop_last().map(|(chunk, _)| chunk);
         }
@@ -70,7 +73,7 @@ impl Census {
     pub(super) fn judge(&mut self, (id, used): (ChunkId, Use), chunk: &Chunk, is_busy: bool) {
         let allowed = used.bytes + if is_busy { 2 * used.bytes } else { used.bytes / 5 };
         // Extents may have been overwritten since they were counted, so the chunk can have fewer references.
-        let is_shared = chunk.references > used.extents;
+        let is_shared = used.is_in_snapshot || chunk.references > used.extents;
         if chunk.phase == Phase::Sealed && !is_shared && chunk.length > allowed {
             self.wasteful.insert(id);
             self.wasted_bytes += chunk.length - used.bytes;
@@ -91,7 +94,6 @@ mod tests {
     use gabion_protocol::ids::{Timeline, VolumeId};
 
     use super::*;
-    use crate::state::key::Revision;
 
     #[test]
     fn successive_censuses_count_each_chunk_once_and_in_full() {
@@ -112,7 +114,7 @@ mod tests {
         loop {
             let mut census = Census::new(from, 7);
             for extent in &extents {
-                census.count(extent);
+                census.count(extent, None);
                 assert!(census.uses.len() <= 7);
             }
             counted

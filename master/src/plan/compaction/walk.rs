@@ -128,7 +128,8 @@ impl Walk {
             next: 0,
             runs_from: if subject.is_busy(round) { runs_from } else { 0 },
             runs: 0,
-            found: false,
+            // These may end during the scan, and leave waste that its census has not seen.
+            found: !round.taken(subject.file).is_empty(),
             held_up: false,
             was_behind: false,
             was_busy: false,
@@ -142,7 +143,8 @@ impl Walk {
             match &mut self.stage {
                 Stage::Counting(census) => {
                     let extents = subject.page(round, self.next)?;
-                    extents.iter().for_each(|(_, extent)| census.count(extent));
+                    let snapshot = compaction::newest_snapshot(round.rows, subject.file)?;
+                    extents.iter().for_each(|(_, extent)| census.count(extent, snapshot));
                     match extents.get(PAGE - 1) {
                         Some((offset, _)) => self.next = offset + 1,
                         None => self.stage = Stage::Judging(std::mem::replace(census, Census::new(None, 0))),

@@ -280,7 +280,7 @@ fn hint(rows: &dyn Rows, id: ChunkId, row: &Compaction) -> Result<Option<Hint>, 
         replicas: read::chunk(rows, id)?.map_or(0, |chunk| chunk.wanted),
         position: match ranges.len() {
             1 => Position::Compaction,
-            _ => Position::Ranges { ranges, length: None },
+            _ => Position::Gathered(ranges),
         },
         name: path.map(FileName::absolute),
     };

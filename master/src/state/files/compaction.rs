@@ -23,9 +23,11 @@ use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTION
 use gabion_protocol::messages::master::Seal;
 
 use crate::state::commands::reply::{Outcome, Refusal};
+use crate::state::history::preserve;
+use crate::state::history::read::SnapshotScope;
 use crate::state::key::{
     self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, Gathered,
-    InodeKey, InputExtent, Key as _,
+    InodeKey, InputExtent, Key as _, Revision,
 };
 use crate::state::namespace::names;
 use crate::state::replication::chunks;
@@ -332,4 +334,18 @@ pub fn extents(rows: &dyn Rows, file: Ino, from: u64, limit: usize) -> Result<Ve
     let (begin, end) = ExtentKey::range_from(file, from);
     let found = key::scan::<ExtentKey>(rows, &begin, &end, limit)?;
     Ok(found.into_iter().map(|(key, extent)| (key.offset, extent)).collect())
+}
+
+/// Returns the revision of the newest snapshot that contains `file`. That snapshot uses every extent that is not newer.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn newest_snapshot(rows: &dyn Rows, file: Ino) -> Result<Option<Revision>, RowsError> {
+    let mut scope = SnapshotScope::new(rows);
+    for snapshot in preserve::pins(rows)?.live.iter().rev() {
+        if scope.holds(snapshot, file)? {
+            return Ok(Some(snapshot.moment));
+        }
+    }
+    Ok(None)
 }

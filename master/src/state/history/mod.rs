@@ -6,6 +6,6 @@
 //! | `read` | finds the value as of a revision |
 
 pub(super) mod preserve;
-mod read;
+pub(super) mod read;
 
 pub(super) use read::{SnapshotScope, get, require, scan, scan_some};

@@ -241,13 +241,23 @@ fn replay(content: &mut Content, writes: &[(Origin, &Piece)]) {
         content.length = content.length.max(announced_length(writes).unwrap_or(0));
     }
     // The records that a compaction has replaced are gone, so the remaining ones cannot be counted from the start.
-    let compactions = writes
-        .iter()
-        .filter(|(origin, _)| origin.position == Position::Compaction);
-    let compacted_end = compactions.map(|(_, piece)| recorded(piece).end).max().unwrap_or(0);
+    let end_of_compaction = |(origin, piece): &(Origin, &Piece)| match &origin.position {
+        Position::Compaction => Some(recorded(piece).end),
+        Position::Gathered(ranges) => ranges.last().map(|last| last.offset.saturating_add(last.length)),
+        Position::Upload { .. } | Position::Append | Position::Ranges { .. } => None,
+    };
+    let compacted_end = writes.iter().filter_map(end_of_compaction).max().unwrap_or(0);
     for (origin, piece) in changes {
         match &origin.position {
             Position::Upload { .. } | Position::Compaction => content.put_whole(piece, piece.offset),
+            Position::Gathered(ranges) => {
+                let mut chunk_offset = 0u64;
+                for copied in ranges {
+                    content.put(piece, chunk_offset, copied.offset, copied.length);
+                    chunk_offset = chunk_offset.saturating_add(copied.length);
+                }
+                content.notes.insert(Note::Edited);
+            }
             Position::Append => {
                 content.put_whole(piece, content.length.max(compacted_end));
                 content.notes.insert(Note::Appended);

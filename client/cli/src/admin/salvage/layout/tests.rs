@@ -165,6 +165,20 @@ fn a_record_from_before_a_compaction_is_not_buried_under_it() {
 }
 
 #[test]
+fn gathered_ranges_return_to_their_offsets_and_bury_no_record() {
+    let range = |offset| WrittenRange {
+        offset,
+        length: 1,
+        is_hole: false,
+    };
+    let chunks = [
+        (0, "z", Some((2, Position::Append))),
+        (0, "ad", Some((3, Position::Gathered(vec![range(0), range(3)])))),
+    ];
+    assert_eq!(salvaged(&chunks, None)[0], "a..dz");
+}
+
+#[test]
 fn impossible_offsets_and_ranges_leave_the_chunk_as_an_extra() {
     let chunks = [(u64::MAX, "a", None), (0, "b", ranges(1, &[(0, 9, false)], None))];
     assert_eq!(salvaged(&chunks, None), ["", "", "ab"]);

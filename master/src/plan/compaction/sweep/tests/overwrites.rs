@@ -196,12 +196,15 @@ fn nothing_is_copied_if_that_frees_little_or_nothing() {
     image.rest();
     assert_eq!(image.copied, 0, "the chunk is mostly in use");
 
+    image.write(200..900);
     let snapshot = ClientCommand::CreateSnapshot {
         path: path("/d"),
         name: "kept".to_owned(),
     };
     image.sim.client.run(&mut image.sim.machine, snapshot).unwrap();
-    image.write(200..900);
+    image.rest();
+    assert_eq!(image.copied, 0, "the snapshot shares the file's extents");
+    image.write([0, 999]);
     image.rest();
     assert!(image.ratio() > 1.5);
     assert_eq!(image.copied, 0, "the snapshot keeps the chunk");
