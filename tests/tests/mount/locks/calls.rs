@@ -113,7 +113,7 @@ fn a_fast_timer_neither_starves_a_free_lock_nor_leaves_holders_behind() {
     program
         .run("import signal; signal.signal(signal.SIGALRM, lambda *_: 0); signal.siginterrupt(signal.SIGALRM, False)");
     program.run("signal.setitimer(0, 0.001, 0.001); flock(f, LOCK_EX); signal.setitimer(0, 0)");
-    assert_eq!(super::holders(&cluster, "").len(), 1);
+    assert_eq!(holders(&cluster, "").len(), 1);
 }
 
 #[test]
