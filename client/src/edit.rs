@@ -1,8 +1,8 @@
 //! Edits: the commands that carry [`ChangeOptions`], and their answers.
 
 use gabion_protocol::messages::master::{
-    AttributeFilter, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataQuery, MetadataRead, Op, Query,
-    Response, SealedChunk,
+    AttributeFilter, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataQuery, MetadataRead, Mutation,
+    MutationTimes, Op, Query, Response, SealedChunk,
 };
 use gabion_protocol::{FsPath, Ino, WireError};
 
@@ -17,6 +17,14 @@ pub(crate) fn edit(base: Ino, path: &FsPath, action: EditAction, options: Change
         action,
         options,
     }))
+}
+
+/// Returns the command for `edit`: a mutation if there are `times`.
+pub(crate) fn command(edit: Edit, times: Option<MutationTimes>) -> Op {
+    match times {
+        Some(times) => Op::Mutate(vec![Mutation { edit, times }]),
+        None => Op::Edit(Box::new(edit)),
+    }
 }
 
 /// Returns the query for the metadata of an inode, whether it has a name or not.
@@ -84,6 +92,7 @@ pub(crate) fn entry(answer: Response) -> Result<Entry, WireError> {
 pub(crate) fn metadata(answer: Response) -> Result<Metadata, WireError> {
     match answer {
         Response::Metadata(metadata) => Ok(*metadata),
+        Response::Mutated(mutated) => mutated.entry.ok_or_else(unexpected_from_master),
         _ => Err(unexpected_from_master()),
     }
 }

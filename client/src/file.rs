@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_protocol::hint::FileName;
 use gabion_protocol::limits::{FILE_BYTES_MAX, NAME_BYTES_MAX, SMALL_CHUNK_BYTES, WRITE_LEASE_MS_MAX};
-use gabion_protocol::messages::master::{Change, ChangeOptions, Entry, Metadata, Op, Response, SpliceAt};
+use gabion_protocol::messages::master::{
+    Change, ChangeOptions, Entry, Metadata, MutationTimes, Op, Response, SpliceAt,
+};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::error::{retold, unexpected_from_master, unpack};
@@ -220,8 +222,24 @@ impl File {
         options: ChangeOptions,
         turn: impl Future<Output = Result<(), Error>> + Send,
     ) -> Result<Metadata, Error> {
+        self.mutate_ranges(ranges, length, options, None, turn).await
+    }
+
+    /// Writes as [`Self::write_ranges_after`] does. `times` has the same effect as in [`Client::mutate`].
+    ///
+    /// # Errors
+    /// As [`Self::write_ranges_after`] and [`Client::mutate`].
+    #[doc(hidden)]
+    pub async fn mutate_ranges(
+        &self,
+        ranges: Vec<RangeWrite>,
+        length: Option<u64>,
+        options: ChangeOptions,
+        times: Option<MutationTimes>,
+        turn: impl Future<Output = Result<(), Error>> + Send,
+    ) -> Result<Metadata, Error> {
         let Shared { target, upload } = &*self.0;
-        let written = target.write_ranges(upload, ranges, length, options, Box::pin(turn));
+        let written = target.write_ranges(upload, ranges, length, (options, times), Box::pin(turn));
         written
             .await
             .map_err(|error| self.cannot(format!("write to {}", self.path()), error))

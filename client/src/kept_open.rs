@@ -18,15 +18,21 @@ const RENEW: Duration = Duration::from_millis(KEEP_OPEN_MS / 15);
 #[derive(Debug)]
 #[must_use = "the file is deleted when this value is dropped"]
 pub struct KeptOpen {
-    _ends_task: oneshot::Sender<()>,
+    /// Ends the task when it is dropped. A message tells the task that there is nothing to release.
+    ends_task: oneshot::Sender<()>,
 }
 
 impl KeptOpen {
     pub(crate) fn new(masters: Arc<Masters>, file: Ino) -> Self {
-        let (_ends_task, mut dropped) = oneshot::channel();
+        let (ends_task, mut dropped) = oneshot::channel();
         tokio::spawn(async move {
             let send = |action| masters.command(edit(file, &FsPath::root(), action, ChangeOptions::default()));
-            while tokio::time::timeout(RENEW, &mut dropped).await.is_err() {
+            loop {
+                match tokio::time::timeout(RENEW, &mut dropped).await {
+                    Ok(Ok(())) => return,
+                    Ok(Err(_)) => break,
+                    Err(_) => {}
+                }
                 match send(EditAction::KeepOpen).await {
                     Ok(_) => {}
                     // The next write says so.
@@ -39,6 +45,14 @@ impl KeptOpen {
             // Best effort: without renewals the file goes by itself.
             let _ = send(EditAction::Release).await;
         });
-        Self { _ends_task }
+        Self { ends_task }
+    }
+
+    /// Stops keeping a file that has got a name. Dropping this value instead would send a release, which could arrive after
+    /// the file has been removed and kept open again.
+    #[doc(hidden)]
+    pub fn cancel(self) {
+        // The task may have ended already.
+        let _ = self.ends_task.send(());
     }
 }

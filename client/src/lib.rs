@@ -111,6 +111,7 @@ mod key_listing;
 mod local;
 mod masters;
 mod memory;
+mod mutations;
 pub mod objects;
 mod options;
 mod policy;

@@ -63,6 +63,14 @@ pub const READ_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 pub const BATCH_ROWS_MAX: usize = 1000;
 /// Most ranges of a file that one command changes. Each costs a search among the extents, while other commands wait.
 pub const WRITE_RANGES_MAX: usize = 256;
+/// Mutations in one command **[format]**.
+pub const MUTATIONS_MAX: usize = 256;
+/// Rows that a command's mutations may have changed before its last one begins **[format]**: other commands wait meanwhile.
+pub const MUTATED_ROWS_MAX: usize = 20_000;
+/// Names of one file **[format]**. They are stored in its inode, which every write replaces.
+pub const HARD_LINKS_MAX: usize = 1000;
+/// Directories above all names of a file whose length changes **[format]**: the change writes the total of each.
+pub const LINKED_TOTALS_MAX: usize = 10_000;
 /// Extents that one command may copy by reference: a few rows each, so that the entry takes the masters some ten
 /// milliseconds. A copy of more extents is made in steps.
 pub const COPY_EXTENTS_MAX: usize = 4000;

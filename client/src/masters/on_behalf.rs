@@ -1,7 +1,7 @@
 //! The user that commands name for the audit trail, and the commands that need one.
 
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
-use gabion_protocol::messages::master::{EditAction, LinkChange, Op, Precondition};
+use gabion_protocol::messages::master::{Edit, EditAction, LinkChange, Op, Precondition};
 use gabion_protocol::text::cut;
 
 tokio::task_local! {
@@ -42,20 +42,27 @@ fn may_be_audited(op: &Op) -> bool {
         Op::CreateFile { options, .. } | Op::PutFile { options, .. } => options.replace,
         Op::Copy(copy) => copy.replace,
         Op::Link(LinkChange::Make { replace, .. }) => *replace,
-        Op::Edit(edit) => {
-            let may_exist = edit.options.precondition != Some(Precondition::Absent);
-            match &edit.action {
-                EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. } => true,
-                EditAction::CreateFile { options, .. } => options.replace && may_exist,
-                EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
-                EditAction::Update
-                | EditAction::Mkdir { .. }
-                | EditAction::Symlink { .. }
-                | EditAction::Write(_)
-                | EditAction::KeepOpen
-                | EditAction::Release => false,
-            }
-        }
+        Op::Edit(edit) => edit_may_be_audited(edit),
+        Op::Mutate(mutations) => mutations.iter().any(|mutation| edit_may_be_audited(&mutation.edit)),
         _ => false,
+    }
+}
+
+fn edit_may_be_audited(edit: &Edit) -> bool {
+    let may_exist = edit.options.precondition != Some(Precondition::Absent);
+    match &edit.action {
+        EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. } | EditAction::Exchange { .. } => true,
+        EditAction::CreateFile { options, .. } => options.replace && may_exist,
+        EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
+        EditAction::Update
+        | EditAction::Mkdir { .. }
+        | EditAction::Symlink { .. }
+        | EditAction::Write(_)
+        | EditAction::KeepOpen
+        | EditAction::Release
+        | EditAction::HardLink { .. }
+        | EditAction::CreateSpecial { .. }
+        | EditAction::CreateUnnamed { .. }
+        | EditAction::Share(_) => false,
     }
 }

@@ -649,6 +649,7 @@ impl State {
             | Op::SetQuota { .. }
             | Op::CopyTree(_)
             | Op::Edit(_)
+            | Op::Mutate(_)
             | Op::Salvage(_)
             | Op::Link(_) => panic!("no test needs it"),
         }

@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, Shared};
 use gabion_protocol::hint::Position;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{
-    ChangeOptions, EditAction, Metadata, RangeChanges, Response, SealedChunk, SpliceAt,
+    ChangeOptions, Edit, EditAction, Metadata, MutationTimes, RangeChanges, Response, SealedChunk, SpliceAt,
 };
 use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
@@ -16,13 +16,14 @@ use super::chunk_pool;
 use super::range_steps::{RangeWrite, Step, steps};
 use super::target::{CachedUploads, Target, packets_of, seal_part};
 use crate::Error;
-use crate::edit::{edit, metadata};
+use crate::edit::{command, metadata};
 
 /// What goes with the last step of a write.
 #[derive(Default)]
 struct Ending {
     length: Option<u64>,
     options: ChangeOptions,
+    times: Option<MutationTimes>,
 }
 
 /// Ends when the file may be changed.
@@ -35,7 +36,7 @@ impl Target {
         uploads: &'a CachedUploads,
         ranges: Vec<RangeWrite>,
         length: Option<u64>,
-        options: ChangeOptions,
+        (options, times): (ChangeOptions, Option<MutationTimes>),
         turn: Turn<'a>,
     ) -> BoxFuture<'a, Result<Metadata, Error>> {
         Box::pin(async move {
@@ -48,7 +49,7 @@ impl Target {
                     "the write is too large to apply atomically, which is required when it has a precondition";
                 return Err(Error::new(ErrorCode::LimitExceeded, message));
             }
-            let (last, plain, mut to_cut) = (Ending { length, options }, Ending::default(), length);
+            let (last, plain, mut to_cut) = (Ending { length, options, times }, Ending::default(), length);
             // All steps get their times now, so that salvage puts them before a later write that is under way at the same time.
             let mut written_us = write_time_us();
             loop {
@@ -101,12 +102,13 @@ impl Target {
                 chunk,
                 length: ending.length,
             };
-            edit(
-                self.file,
-                &FsPath::root(),
-                EditAction::Write(changes),
-                ending.options.clone(),
-            )
+            let edit = Edit {
+                base: self.file,
+                path: FsPath::root(),
+                action: EditAction::Write(changes),
+                options: ending.options.clone(),
+            };
+            command(edit, ending.times)
         };
         let with_chunk = |upload, generation, seal| {
             op(Some(SealedChunk {

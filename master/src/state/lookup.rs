@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, DEPTH_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{Entry, EntryKind};
+use gabion_protocol::path::FsPath;
 
 use super::history;
 use super::key::{
-    self, Body, ClockKey, Cluster, ClusterKey, Extent, ExtentKey, Inode, InodeKey, Key, LevelKey, Revision, TotalKey,
-    Upload,
+    self, Body, ClockKey, Cluster, ClusterKey, Extent, ExtentKey, FormerPath, FormerPathKey, Inode, InodeKey,
+    KeptOpenKey, Key, LevelKey, Parent, Revision, TotalKey, TrashKey, Upload,
 };
 use super::rows::{Rows, RowsError};
 
@@ -43,24 +45,98 @@ pub fn level(rows: &dyn Rows) -> Result<u32, RowsError> {
     Ok(key::get(rows, &LevelKey)?.map_or(0, |level| level.level))
 }
 
-/// Returns the path that leads to `ino`; `None` if there is none, because the inode is gone, in the trash or an upload.
+/// Returns the live inode `ino` as a request sees it that names it by its number. The result must not be stored.
+///
+/// Of several names, the most useful one is its [`Inode::parent`]. A file that is kept open has no name at all, even if
+/// removed directories still have entries for it.
+pub(super) fn inode_by_number(rows: &dyn Rows, ino: Ino) -> Result<Option<Inode>, RowsError> {
+    let mut inode = match key::get(rows, &InodeKey(ino))? {
+        Some(inode) if inode.posix.was_linked && inode.has_name() => inode,
+        plain => return Ok(plain),
+    };
+    let (mut best, mut usefulness) = (&inode.parent, Usefulness::Lost);
+    for name in inode.names() {
+        let other = Usefulness::of(rows, name)?;
+        if other > usefulness {
+            (best, usefulness) = (name, other);
+        }
+        if usefulness == Usefulness::Writable {
+            break;
+        }
+    }
+    let best = best.clone();
+    inode.prefer_name(best.ino, &best.name);
+    if usefulness <= Usefulness::InTrash
+        && let Some(kept) = key::get(rows, &KeptOpenKey(ino))?
+        && kept.until > now(rows)?
+        && let Some(FormerPath(path)) = key::get(rows, &FormerPathKey(ino))?
+    {
+        inode.parent.ino = Parent::NOWHERE;
+        path.name().unwrap_or_default().clone_into(&mut inode.parent.name);
+        inode.posix.other_names.clear();
+    }
+    Ok(Some(inode))
+}
+
+/// What the reader of the rows can do with one name of a file, from the least to the most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Usefulness {
+    /// The name is in a directory that was removed permanently.
+    Lost,
+    InTrash,
+    /// The name has a path, which is outside the grants of the reader's key.
+    Hidden,
+    Readable,
+    Writable,
+}
+
+impl Usefulness {
+    fn of(rows: &dyn Rows, name: &Parent) -> Result<Self, RowsError> {
+        let (top, path) = climb(rows, name.clone())?;
+        let allows = |right| {
+            rows.rights()
+                .is_none_or(|rights| FsPath::parse(&path).is_ok_and(|path| rights.allows(right, &path)))
+        };
+        Ok(match top {
+            Ino::ROOT if allows(Right::Write) => Self::Writable,
+            Ino::ROOT if allows(Right::Read) => Self::Readable,
+            Ino::ROOT => Self::Hidden,
+            top if key::get(rows, &TrashKey(top))?.is_some() => Self::InTrash,
+            _ => Self::Lost,
+        })
+    }
+}
+
+/// Climbs from the name `from` to the root, or else to a directory that has no name. Returns that directory, and the path that
+/// leads from there to `from`.
+pub(super) fn climb(rows: &dyn Rows, from: Parent) -> Result<(Ino, String), RowsError> {
+    let (mut names, mut at) = (vec![from.name], from.ino);
+    while at != Ino::ROOT && names.len() < DEPTH_MAX {
+        match key::get(rows, &InodeKey(at))? {
+            Some(inode) if inode.has_name() => {
+                names.push(inode.parent.name);
+                at = inode.parent.ino;
+            }
+            Some(_) | None => break,
+        }
+    }
+    names.reverse();
+    Ok((at, format!("/{}", names.join("/"))))
+}
+
+/// Returns a path that leads to `ino`; `None` if there is none, because the inode is gone, in the trash or an upload.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn path_of(rows: &dyn Rows, ino: Ino) -> Result<Option<String>, RowsError> {
-    let (mut names, mut at) = (Vec::new(), ino);
-    for _ in 0..=DEPTH_MAX {
-        if at == Ino::ROOT {
-            names.reverse();
-            return Ok(Some(format!("/{}", names.join("/"))));
-        }
-        let Some(inode) = key::get(rows, &InodeKey(at))? else {
-            return Ok(None);
-        };
-        names.push(inode.parent.name);
-        at = inode.parent.ino;
+    if ino == Ino::ROOT {
+        return Ok(Some("/".to_owned()));
     }
-    Ok(None)
+    let Some(inode) = inode_by_number(rows, ino)?.filter(Inode::has_name) else {
+        return Ok(None);
+    };
+    let (top, path) = climb(rows, inode.parent)?;
+    Ok((top == Ino::ROOT).then_some(path))
 }
 
 /// Returns the live inodes in the ranges where `inos` lie close together. Files that were made together have such numbers, and one

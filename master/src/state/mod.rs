@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `commands` | what is logged and what is answered |
 //! | `namespace` | directories, names, symlinks, quotas, snapshots, the trash |
+//! | `posix` | what only mounts do: mutations, hard links, special files, exchanges, shared ranges |
 //! | [`access`] | what each key may do, and the audit trail |
 //! | `files` | uploads, changes of files, compaction |
 //! | [`locks`] | file locks across machines, and their holders |
@@ -29,8 +30,8 @@
 //! * replicas of garbage stay until the last token for it has expired, unless chunkservers lack space;
 //! * a snapshot shows what its directory held when it was created; history holds what snapshots see, and nothing else
 //!   except what is being pruned;
-//! * every inode hangs under exactly one name, except for the root, uploads, copies under way and unlinked inodes;
-//!   totals equal a walk;
+//! * every inode has a name, except for the root, uploads, copies under way and unlinked inodes; a directory has only one;
+//!   totals equal a walk, in which a file counts once for each of its names;
 //! * a directory with a quota grows only up to it, counting what writes under way have reserved.
 
 pub mod access;
@@ -43,6 +44,7 @@ pub mod key;
 pub mod locks;
 mod lookup;
 mod namespace;
+mod posix;
 pub mod read;
 pub mod recovery;
 mod replication;
@@ -379,6 +381,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
         ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
         ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
+        ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
     }
 }
 

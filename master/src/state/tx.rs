@@ -2,6 +2,7 @@
 //! early.
 
 use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
+use gabion_protocol::messages::master::FileTime;
 
 use super::commands::client_command::Sender;
 use super::commands::reply::Refusal;
@@ -74,8 +75,10 @@ impl ApplyContext {
 /// The rows as one command sees them. Its changes count only if it succeeds.
 pub(super) struct Tx<'b> {
     pub(super) world: ApplyContext,
-    /// The time that inodes and directories get which a client's command changes; `None` where no such times are stored.
+    /// The leader's time for a client's command; `None` where no times of changes are stored.
     pub(super) change_ms: Option<i64>,
+    /// The sender's time for the mutation that is being applied.
+    pub(super) mutation_time: Option<FileTime>,
     /// The sender of a client's command, from the feature level at which senders are logged.
     pub(super) sender: Option<&'b Sender>,
     batch: Batch<'b>,
@@ -87,6 +90,7 @@ impl<'b> Tx<'b> {
         Self {
             world,
             change_ms: None,
+            mutation_time: None,
             sender: None,
             batch: Batch::new(base),
         }
@@ -137,10 +141,25 @@ impl<'b> Tx<'b> {
         self.batch.set(key.row_key(), Some(value.encode()));
     }
 
+    /// Returns the time that the inodes and directories get which a client's command changes.
+    pub(super) fn change_time(&self) -> Option<FileTime> {
+        self.mutation_time.or_else(|| self.change_ms.map(FileTime::from_ms))
+    }
+
+    /// Sets the modification time of `inode`. A mutation first stores the access time, which would otherwise move with it.
+    pub(super) fn set_modified(&self, inode: &mut Inode, time: FileTime) {
+        if self.mutation_time.is_some() && inode.posix.accessed.is_none() {
+            inode.posix.accessed = Some(inode.modified());
+        }
+        inode.set_modified(time);
+    }
+
     /// Stores an inode whose content, attributes or name a client has changed.
     pub(super) fn put_changed(&mut self, ino: Ino, inode: &mut Inode) {
         inode.since = self.moment();
-        inode.changed_ms = self.change_ms.or(inode.changed_ms);
+        if let Some(time) = self.change_time() {
+            (inode.changed_ms, inode.posix.changed_nanos) = (Some(time.ms()), time.nanos());
+        }
         self.put(&InodeKey(ino), inode);
     }
 

@@ -26,6 +26,7 @@ mod locks;
 mod masters;
 mod merges;
 mod options;
+mod posix;
 mod quotas;
 mod reclaim;
 mod records;
@@ -166,6 +167,7 @@ fn golden_messages() {
     all.extend(tls::tls());
     all.extend(roots::roots());
     all.extend(locks::locks());
+    all.extend(posix::posix());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

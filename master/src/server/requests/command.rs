@@ -245,6 +245,7 @@ impl Master {
             Entry(entry),
             Metadata(metadata),
             Holder(holder),
+            Mutated(mutated),
             Removed { files, directories, bytes },
             Trashed { ino, files, directories, bytes, keep_ms },
             Snapshot(info),

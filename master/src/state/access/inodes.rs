@@ -1,7 +1,8 @@
 //! Checks inode numbers against the rights of a confined key. The numbers are a counter, so anybody can guess them.
 //!
-//! An inode is judged by its path, and an unlinked one by the path that it last had. An inode that the key cannot see is
-//! reported as gone, so that the answer does not reveal whether it exists.
+//! An inode is judged by its path, and an unlinked one by the path that it last had. A file with hard links is judged by
+//! the path that gives the key the most rights. An inode that the key cannot see is reported as gone, so that the answer does not
+//! reveal whether it exists.
 
 use gabion_protocol::access::{Reach, Right, S3_SECRET_ATTRIBUTE};
 use gabion_protocol::ids::{ChunkId, Ino};
@@ -27,7 +28,7 @@ fn judged_path(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
     let (mut names, mut at) = (Vec::new(), ino);
     let mut top = FsPath::root();
     while at != Ino::ROOT {
-        let inode = key::get(rows, &InodeKey(at))?;
+        let inode = lookup::inode_by_number(rows, at)?;
         let Some(Parent { ino: parent, name, .. }) =
             inode.map(|inode| inode.parent).filter(|_| names.len() <= DEPTH_MAX)
         else {

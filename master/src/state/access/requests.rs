@@ -39,7 +39,7 @@ fn command_rule(command: &ClientCommand) -> Rule {
         | Is::Copy(_) | Is::CopyExtents { .. } | Is::CopyTree(TreeCopy::Begin { .. } | TreeCopy::GoOn { .. })
         | Is::CreateSnapshot { .. } | Is::RemoveSnapshot { .. } => Rule::Paths,
         // See `edit_need`.
-        Is::Edit(_) => Rule::Paths,
+        Is::Edit(_) | Is::Mutate(_) => Rule::Paths,
         Is::ChangeFile(change) => match change.what {
             Change::Splice { .. } | Change::Truncate { .. } | Change::SetReplicas { .. } | Change::AppendShared { .. }
             | Change::TakeLease { .. } | Change::EndLease => Rule::Inode(change.file, Right::Write),
@@ -80,9 +80,10 @@ fn query_rule(query: &Query) -> Rule {
 pub(in crate::state) fn edit_need(action: &EditAction) -> Need {
     use EditAction as Is;
     match action {
-        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release => Need::WRITE,
+        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Share(_) | Is::CreateUnnamed { .. } => Need::WRITE,
         Is::Mkdir { .. } | Is::Symlink { .. } | Is::CreateFile { .. } | Is::Commit { .. } | Is::Compose { .. }
-        | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::MoveToTrash => Need::Name,
+        | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::MoveToTrash
+        | Is::HardLink { .. } | Is::CreateSpecial { .. } | Is::Exchange { .. } => Need::Name,
     }
 }
 

@@ -32,7 +32,7 @@ impl Loaded {
             }
         }
         for (FormerPathKey(ino), _) in self.all() {
-            if !self.unlinked.contains_key(&ino) {
+            if !self.unlinked.contains_key(&ino) && !self.is_kept_with_names(ino) {
                 report.find(format!("inode {ino} has a former path, but is not unlinked"));
             }
         }

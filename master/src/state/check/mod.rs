@@ -22,6 +22,7 @@ mod content;
 mod identities;
 mod inventory;
 mod locks;
+mod posix;
 mod quotas;
 mod snapshots;
 mod trash;
@@ -72,6 +73,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     }
     state.check_names(&mut report);
     state.check_totals(&mut report);
+    state.check_posix(&mut report);
     state.check_quotas(&mut report);
     state.check_tree_copies(&mut report);
     state.check_trash(&mut report);
@@ -194,7 +196,7 @@ impl Loaded {
                 find(&format!("refers to inode {ino}, which is missing"));
                 continue;
             };
-            if inode.parent.ino != parent || inode.parent.name != name {
+            if !inode.names().any(|own| own.ino == parent && own.name == name) {
                 find(&format!("refers to inode {ino}, which has a different parent or name"));
             }
             if inode.is_directory() != directory || is_upload(inode) {
@@ -211,10 +213,10 @@ impl Loaded {
                 Body::Directory | Body::File(_) | Body::Link { .. } if inode.parent.ino == Parent::NOWHERE => {
                     self.trash.contains_key(ino) || self.unlinked.contains_key(ino) || self.is_being_built(*ino)
                 }
-                Body::Directory | Body::File(_) | Body::Link { .. } => {
-                    let name = DentryKey::new(inode.parent.ino, &inode.parent.name);
-                    self.get(&name).is_some_and(|dentry| dentry.ino == *ino)
-                }
+                Body::Directory | Body::File(_) | Body::Link { .. } => inode.names().all(|name| {
+                    let entry = self.get(&DentryKey::new(name.ino, &name.name));
+                    entry.is_some_and(|dentry| dentry.ino == *ino)
+                }),
             };
             if !placed {
                 report.find(format!("inode {ino} is orphaned: {inode:?}"));
@@ -249,16 +251,20 @@ impl Loaded {
     fn check_totals(&self, report: &mut Report) {
         let mut walked: BTreeMap<Ino, Total> = BTreeMap::new();
         let mut reached = BTreeSet::from([Ino::ROOT]);
-        for (ino, inode) in &self.inodes {
-            let (mut at, mut inode_at) = (*ino, inode);
+        let places = self.inodes.iter().flat_map(|(ino, inode)| {
+            let places = std::iter::once(&inode.parent).chain(&inode.posix.other_names);
+            places.map(move |place| (ino, inode, place))
+        });
+        for (ino, inode, mut place) in places {
+            let mut at = *ino;
             let (mut names, mut bytes, mut path) = (0u16, 0u16, Vec::new());
-            while at != Ino::ROOT && inode_at.parent.ino != Parent::NOWHERE && path.len() < 200 {
+            while at != Ino::ROOT && place.ino != Parent::NOWHERE && path.len() < 200 {
                 names += 1;
-                bytes = bytes.saturating_add(1 + inode_at.parent.name.len() as u16);
-                at = inode_at.parent.ino;
+                bytes = bytes.saturating_add(1 + place.name.len() as u16);
+                at = place.ino;
                 path.push((at, names, bytes));
                 match self.inodes.get(&at) {
-                    Some(above) => inode_at = above,
+                    Some(above) => place = &above.parent,
                     None => break,
                 }
             }
@@ -274,6 +280,7 @@ impl Loaded {
             }
         }
         self.sum_reservations(&mut walked);
+        self.check_subdirectories(&reached, report);
         for (TotalKey(ino), total) in self.all().filter(|(TotalKey(ino), _)| reached.contains(ino)) {
             let walked = walked.get(&ino).copied().unwrap_or_default();
             let counts = |total: &Total| {

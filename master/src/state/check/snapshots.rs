@@ -58,7 +58,7 @@ impl Loaded {
                     report.find(format!("a snapshot contains {row:?}, but not its inode"));
                     continue;
                 };
-                if inode.parent.ino != directory || inode.parent.name != row.name {
+                if !inode.names().any(|own| own.ino == directory && own.name == row.name) {
                     report.find(format!(
                         "a snapshot contains {row:?}, whose inode has a different parent or name: {inode:?}"
                     ));

@@ -27,6 +27,7 @@ impl Loaded {
     /// Checks the unlinked inodes that wait for readers: each has one row, is complete, has the right size in that row,
     /// and is not to be reclaimed as well. Rows about readers belong to unlinked inodes.
     pub(super) fn check_unlinked(&self, report: &mut Report) {
+        let resizable = self.removed_with_hard_links();
         for (ino, rows) in &self.unlinked {
             let Some(unlinked) = rows.last() else { continue };
             let bytes = match self.inodes.get(ino).map(|inode| &inode.body) {
@@ -34,7 +35,8 @@ impl Loaded {
                 Some(Body::Directory) => self.get(&TotalKey(*ino)).map_or(0, |total| total.bytes),
                 Some(Body::Link { .. } | Body::Upload(_)) | None => 0,
             };
-            let is_right = self.has(&KeptOpenKey(*ino)) || bytes > 0 && unlinked.bytes >= bytes;
+            let is_right =
+                self.has(&KeptOpenKey(*ino)) || resizable.contains(ino) || bytes > 0 && unlinked.bytes >= bytes;
             let is_alone = !self.trash.contains_key(ino) && rows.len() == 1;
             if !is_right || !is_alone || self.has(&TrashKey(*ino)) || self.has(&ReclaimProgressKey(*ino)) {
                 report.find(format!(
@@ -44,12 +46,13 @@ impl Loaded {
             }
         }
         for (KeptOpenKey(ino), _) in self.all() {
-            if !self.unlinked.contains_key(&ino) {
+            if !self.unlinked.contains_key(&ino) && !self.is_kept_with_names(ino) {
                 report.find(format!("inode {ino} is kept open, but is not unlinked"));
             }
         }
         for (ReadersKey(ino), _) in self.all() {
-            let is_lost = self.trash.contains_key(&ino) || self.unlinked.contains_key(&ino);
+            let is_lost =
+                self.trash.contains_key(&ino) || self.unlinked.contains_key(&ino) || self.is_kept_with_names(ino);
             if !is_lost || self.has(&TrashKey(ino)) {
                 report.find(format!(
                     "inode {ino} is waiting for its readers to finish, but is not permanently deleted"

@@ -6,8 +6,9 @@ use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
-    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, EditAction, FileChange,
-    HolderCommand, LEVEL_LOCKS, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy,
+    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
+    HolderCommand, LEVEL_LOCKS, LEVEL_POSIX, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef,
+    TreeCopy,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -181,20 +182,15 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             }
             Change::Truncate { .. } | Change::EndLease => on("change file ", file),
         },
-        Is::Edit(edit) => match &edit.action {
-            EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
-            EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
-            EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
-            EditAction::CopyRange(source) => on("copy from ", &source.path).and(" to ", &edit.path).needs_space(),
-            EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
-            EditAction::Remove => on("remove ", &edit.path),
-            EditAction::MoveToTrash => on("remove ", &edit.path).needs_space(),
-            EditAction::Update if edit.options.attributes.changes.is_empty() => on("change ", &edit.path),
-            EditAction::Update => on("change ", &edit.path).needs_space(),
-            EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),
-            EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
+        Is::Edit(edit) => edit_rules(edit),
+        Is::Mutate(mutations) => {
+            let mut rules = match mutations.as_slice() {
+                [only] => edit_rules(&only.edit),
+                _ => on("apply a list of changes", &""),
+            };
+            rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
+            rules.needs_level(LEVEL_POSIX)
         }
-        .writes(&edit.path).needs_level(2),
 
         // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
         Is::Holder(command) => match command {
@@ -232,4 +228,33 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::SetBalance { runs: true } => on("start rebalancing", &"").for_operators("start or stop rebalancing"),
         Is::SetBalance { runs: false } => on("stop rebalancing", &"").for_operators("start or stop rebalancing"),
     }
+}
+
+#[rustfmt::skip]
+fn edit_rules(edit: &Edit) -> Rules<'_> {
+    fn on<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
+        Rules::new(words, object).needs_level(2)
+    }
+    fn posix<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
+        Rules::new(words, object).needs_level(LEVEL_POSIX).needs_space()
+    }
+    match &edit.action {
+        EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
+        EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
+        EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
+        EditAction::CopyRange(source) => on("copy from ", &source.path).and(" to ", &edit.path).needs_space(),
+        EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
+        EditAction::Remove => on("remove ", &edit.path),
+        EditAction::MoveToTrash => on("remove ", &edit.path).needs_space(),
+        EditAction::Update if edit.options.attributes.changes.is_empty() => on("change ", &edit.path),
+        EditAction::Update => on("change ", &edit.path).needs_space(),
+        EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),
+        EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
+        EditAction::HardLink { .. } => posix("create the hard link ", &edit.path),
+        EditAction::CreateSpecial { .. } => posix("create ", &edit.path),
+        EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
+        EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
+        EditAction::Share(_) => posix("copy into file ", &edit.base),
+    }
+    .writes(&edit.path)
 }

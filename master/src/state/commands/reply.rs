@@ -6,7 +6,7 @@
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, HolderId, Ino, ReplicaNumber, ServerId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{Entry, FileVersion, Metadata, SnapshotInfo, TreeProgress};
+use gabion_protocol::messages::master::{Entry, FileVersion, Metadata, Mutated, SnapshotInfo, TreeProgress};
 use serde::{Deserialize, Serialize};
 
 pub use super::refusal::Refusal;
@@ -163,6 +163,8 @@ pub enum Outcome {
     Metadata(Box<Metadata>),
     /// The holder of file locks that was registered.
     Holder(HolderId),
+    /// The result of the last of a list of mutations.
+    Mutated(Box<Mutated>),
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

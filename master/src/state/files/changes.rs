@@ -14,7 +14,7 @@
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX};
-use gabion_protocol::messages::master::{Change, FileChange, Seal, SharedChunk, SpliceAt};
+use gabion_protocol::messages::master::{Change, FileChange, FileTime, Seal, SharedChunk, SpliceAt};
 
 use super::uploads::{self, Owner};
 use super::{compaction, holes, write_leases};
@@ -213,7 +213,7 @@ pub(super) fn note_small(tx: &mut Tx<'_>, file: Ino, seals: &[Seal]) -> Result<(
 
 /// Returns the CRC of a file after `new` was put into it at the offset `start`, or `None` if that does not follow from
 /// what is known.
-fn crc_after(content: &Content, start: u64, new: RunningCrc) -> Option<u32> {
+pub(in crate::state) fn crc_after(content: &Content, start: u64, new: RunningCrc) -> Option<u32> {
     if start == 0 && new.len() >= content.length {
         return Some(new.crc());
     }
@@ -326,10 +326,13 @@ pub(in crate::state) fn update(
     wall_ms: i64,
     (stored, cleared): (u64, u64),
     change: impl FnOnce(&mut Content),
-) -> Result<u64, RowsError> {
+) -> Result<u64, ApplyError> {
     let mut inode = tx.require(&InodeKey(file))?;
+    if inode.posix.special.is_some() {
+        return Err(Refusal::SpecialFile { file }.into());
+    }
     let Body::File(content) = &mut inode.body else {
-        return Err(key::corrupt(&InodeKey(file).encode(), "expected a file"));
+        return Err(key::corrupt(&InodeKey(file).encode(), "expected a file").into());
     };
     let before = content.length;
     change(content);
@@ -345,8 +348,9 @@ pub(in crate::state) fn update(
             .unwrap_or(1),
         false => inode.generation.saturating_add(1),
     };
-    inode.modified_ms = wall_ms;
+    let now = tx.mutation_time.unwrap_or_else(|| FileTime::from_ms(wall_ms));
+    tx.set_modified(&mut inode, now);
     tx.put_changed(file, &mut inode);
-    totals::resize(tx, inode.parent.ino, before, after)?;
+    totals::resize(tx, &inode, before, after)?;
     Ok(after)
 }

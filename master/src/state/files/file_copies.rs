@@ -70,12 +70,16 @@ fn source(rows: &dyn Rows, path: &FsPath, now: Option<Revision>) -> Result<Sourc
     Err(Refusal::IsDirectory { path: path.clone() }.into())
 }
 
-/// Returns whether the path `to` leads to the source itself.
+/// Returns whether the path `to` leads to the very name under which the source was found. A copy may replace another one of its
+/// hard links.
 fn is_itself(rows: &dyn Rows, source: &Source, to: &FsPath) -> Result<bool, RowsError> {
     // If the path is wrong, the command fails when the copy is to appear there.
-    let end = if_allowed(symlinks::walk(rows, to, FinalSymlink::Follow))?.map(|way| way.end);
-    let is_there = matches!(end, Some(PathEnd::Entry { dentry, at: None }) if dentry.ino == source.ino);
-    Ok(source.at.is_none() && is_there)
+    let Some(way) = if_allowed(symlinks::walk(rows, to, FinalSymlink::Follow))? else {
+        return Ok(false);
+    };
+    let is_there = matches!(way.end, PathEnd::Entry { dentry, at: None } if dentry.ino == source.ino);
+    let found = &source.inode.parent;
+    Ok(source.at.is_none() && is_there && (way.directory, way.path.name()) == (found.ino, Some(&found.name)))
 }
 
 /// Creates a file with the contents of others, one after the other.

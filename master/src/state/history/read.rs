@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, LIST_PAGE_MAX};
 
-use crate::state::key::{self, HistoryKey, InodeKey, Key, Kind, Parent, Revision, SnapshotRef, Value, Versioned};
+use crate::state::key::{
+    self, HistoryKey, Inode, InodeKey, Key, Kind, Parent, Revision, SnapshotRef, Value, Versioned,
+};
 use crate::state::rows::{Row, Rows, RowsError};
 
 /// Returns the value under `key` as of the revision `at`, or the live one if that is `None`.
@@ -238,8 +240,8 @@ pub(in crate::state) struct SnapshotScope<'a> {
     rows: &'a dyn Rows,
     known: BTreeMap<(Revision, Ino), bool>,
     ways: BTreeMap<Ino, AncestorChain>,
-    /// Live inodes: the revision at which each was set, and its parent; `None` for one that is gone.
-    live: BTreeMap<Ino, Option<(Revision, Ino)>>,
+    /// Live inodes: the revision at which each was set, and its directories; `None` for one that is gone.
+    live: BTreeMap<Ino, Option<(Revision, Vec<Ino>)>>,
 }
 
 /// The live parents of an inode up to the root, with the inode itself, and the revision since which all of them have
@@ -260,7 +262,8 @@ impl<'a> SnapshotScope<'a> {
         }
     }
 
-    /// Returns whether an inode was below the snapshot's directory, or was that directory.
+    /// Returns whether an inode was below the snapshot's directory, or was that directory. One of a file's names is
+    /// enough.
     ///
     /// Most inodes are where they were at the revision of every snapshot: one walk answers for all of these.
     pub(in crate::state) fn holds(&mut self, pin: &SnapshotRef, ino: Ino) -> Result<bool, RowsError> {
@@ -284,6 +287,11 @@ impl<'a> SnapshotScope<'a> {
                 since = Revision(u64::MAX);
                 break;
             };
+            if inode.has_several_names() {
+                // No single chain answers for it.
+                since = Revision(u64::MAX);
+                break;
+            }
             since = since.max(inode.parent.since);
             if at == Ino::ROOT {
                 break;
@@ -307,9 +315,9 @@ impl<'a> SnapshotScope<'a> {
             if at == Ino::ROOT || way.len() > DEPTH_MAX + 1 {
                 break false;
             }
-            match self.above(at, pin.moment)? {
-                Some(above) if above != Parent::NOWHERE => at = above,
-                _ => break false,
+            match self.above(at, pin.moment)?.as_slice() {
+                [above] => at = *above,
+                directories => break self.holds_any(pin, directories)?,
             }
         };
         for ino in way {
@@ -318,21 +326,30 @@ impl<'a> SnapshotScope<'a> {
         Ok(held)
     }
 
-    /// Returns the parent of an inode as of the revision `at`. If the inode has not changed since, one read answers for
-    /// all snapshots.
-    fn above(&mut self, ino: Ino, at: Revision) -> Result<Option<Ino>, RowsError> {
-        let live = match self.live.get(&ino) {
-            Some(live) => *live,
-            None => {
-                let live = key::get(self.rows, &InodeKey(ino))?;
-                let live = live.map(|inode| (inode.since, inode.parent.ino));
-                self.live.insert(ino, live);
-                live
+    /// Returns whether the snapshot holds one of `directories`. Each of them has only one name, so this recurses only once.
+    fn holds_any(&mut self, pin: &SnapshotRef, directories: &[Ino]) -> Result<bool, RowsError> {
+        for directory in directories {
+            if self.holds(pin, *directory)? {
+                return Ok(true);
             }
-        };
-        match live {
-            Some((since, above)) if since <= at => Ok(Some(above)),
-            _ => Ok(get(self.rows, &InodeKey(ino), Some(at))?.map(|inode| inode.parent.ino)),
+        }
+        Ok(false)
+    }
+
+    /// Returns the directories that had an entry for an inode at the revision `at`. If the inode has not changed since, one
+    /// read answers for all snapshots.
+    fn above(&mut self, ino: Ino, at: Revision) -> Result<Vec<Ino>, RowsError> {
+        let directories = |inode: Inode| inode.names().map(|name| name.ino).collect::<Vec<_>>();
+        if !self.live.contains_key(&ino) {
+            let live = key::get(self.rows, &InodeKey(ino))?;
+            self.live
+                .insert(ino, live.map(|inode| (inode.since, directories(inode))));
+        }
+        match self.live.get(&ino) {
+            Some(Some((since, above))) if *since <= at => Ok(above.clone()),
+            _ => Ok(get(self.rows, &InodeKey(ino), Some(at))?
+                .map(directories)
+                .unwrap_or_default()),
         }
     }
 }

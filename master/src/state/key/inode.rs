@@ -1,6 +1,7 @@
 //! Inodes (files, directories, symlinks and uploads), and the directory entries that lead to them.
 
 use gabion_protocol::ids::{ChunkId, Ino, SessionId, StateTime, UploadGeneration};
+use gabion_protocol::messages::master::{FileTime, SpecialFile};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,7 @@ pub struct Inode {
     /// Modification time in milliseconds since 1970: of a file's content; for a directory or symlink, when it was
     /// created.
     pub modified_ms: i64,
-    /// The directory that holds the inode, and its name there.
+    /// The directory that holds the inode, and its name there. A file with hard links has more: see [`Self::names`].
     pub parent: Parent,
     /// The revision at which this value was set.
     pub since: Revision,
@@ -29,11 +30,32 @@ pub struct Inode {
     /// Time of the last change of content, attributes or name, in milliseconds since 1970; set from feature level 2 on.
     #[serde(skip)]
     pub changed_ms: Option<i64>,
+    /// The fields that only mounts set, from feature level 3 on.
+    #[serde(skip)]
+    pub posix: PosixFields,
 }
 
-/// An inode is written in the oldest version that can hold it: version 1 without a change time, version 2 without holes.
+/// The fields of an inode for hard links, special files and exact times.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PosixFields {
+    /// The names besides [`Inode::parent`]. Whenever the set of names changes, the revision in that parent advances.
+    pub other_names: Vec<Parent>,
+    /// Whether the inode has ever had several names. Such a file may be open although its last name is in a removed directory.
+    pub was_linked: bool,
+    /// The kind of a special file. Its content stays empty.
+    pub special: Option<SpecialFile>,
+    /// The access time. If it was never stored, the inode's modification time stands in for it.
+    pub accessed: Option<FileTime>,
+    /// The nanoseconds that [`Inode::modified_ms`] leaves out.
+    pub modified_nanos: u32,
+    /// The nanoseconds that [`Inode::changed_ms`] leaves out.
+    pub changed_nanos: u32,
+}
+
+/// An inode is written in the oldest version that can hold it: version 1 without a change time, version 2 without holes,
+/// version 3 without [`PosixFields`].
 impl Value for Inode {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
 
     fn encode(&self) -> Vec<u8> {
         let holes = match &self.body {
@@ -41,14 +63,25 @@ impl Value for Inode {
             Body::Directory | Body::Link { .. } => 0,
         };
         match (holes, self.changed_ms) {
+            (holes, changed_ms) if self.posix != PosixFields::default() => {
+                versioned(Self::VERSION, &(self, changed_ms, holes, &self.posix))
+            }
             (0, None) => versioned(1, self),
             (0, Some(changed_ms)) => versioned(2, &(self, changed_ms)),
-            (holes, changed_ms) => versioned(Self::VERSION, &(self, changed_ms, holes)),
+            (holes, changed_ms) => versioned(3, &(self, changed_ms, holes)),
         }
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
+            Some((4, rest)) => {
+                let (mut inode, changed_ms, holes, posix): (Self, _, _, _) = decode_postcard(rest)?;
+                if let Body::File(content) = &mut inode.body {
+                    content.holes = holes;
+                }
+                (inode.changed_ms, inode.posix) = (changed_ms, posix);
+                Ok(inode)
+            }
             Some((3, rest)) => {
                 let (mut inode, changed_ms, holes): (Self, _, _) = decode_postcard(rest)?;
                 let (Body::File(content) | Body::Upload(Upload { content, .. })) = &mut inode.body else {
@@ -182,6 +215,64 @@ impl Inode {
             since,
             generation: 0,
             changed_ms: None,
+            posix: PosixFields::default(),
+        }
+    }
+
+    /// Returns the modification time. That of a directory's entries is in its total.
+    #[must_use]
+    pub fn modified(&self) -> FileTime {
+        FileTime::new(self.modified_ms, self.posix.modified_nanos)
+    }
+
+    /// Sets the modification time.
+    pub fn set_modified(&mut self, time: FileTime) {
+        (self.modified_ms, self.posix.modified_nanos) = (time.ms(), time.nanos());
+    }
+
+    /// Returns all names of the inode, including those in removed directories.
+    pub fn names(&self) -> impl Iterator<Item = &Parent> {
+        let first = self.has_name().then_some(&self.parent);
+        first.into_iter().chain(&self.posix.other_names)
+    }
+
+    /// Returns whether a directory has an entry for the inode.
+    #[must_use]
+    pub fn has_name(&self) -> bool {
+        self.parent.ino != Parent::NOWHERE
+    }
+
+    /// Returns whether the inode has more than one name.
+    #[must_use]
+    pub fn has_several_names(&self) -> bool {
+        !self.posix.other_names.is_empty()
+    }
+
+    /// Adds a name.
+    pub fn add_name(&mut self, name: Parent) {
+        if self.has_name() {
+            (self.parent.since, self.posix.was_linked) = (name.since, true);
+            self.posix.other_names.push(name);
+        } else {
+            self.parent = name;
+        }
+    }
+
+    /// Removes the name `entry` at the revision `since`.
+    pub fn remove_name(&mut self, entry: &DentryKey, since: Revision) {
+        self.prefer_name(entry.parent, &entry.name);
+        match self.posix.other_names.pop() {
+            Some(other) => self.parent = other,
+            None => self.parent.ino = Parent::NOWHERE,
+        }
+        self.parent.since = since;
+    }
+
+    /// Makes `name` in `directory` the inode's [`Self::parent`], if it is one of its other names.
+    pub fn prefer_name(&mut self, directory: Ino, name: &str) {
+        let mut others = self.posix.other_names.iter_mut();
+        if let Some(other) = others.find(|other| other.ino == directory && other.name == name) {
+            std::mem::swap(&mut self.parent, other);
         }
     }
 

@@ -48,7 +48,7 @@ pub use extent::Extent;
 pub use field::Field;
 pub use health::{HealthLog, Mute, OpenFinding, StoredEvent};
 pub use history::{OldValue, Snapshot, must_keep};
-pub use inode::{Body, Content, Dentry, INO_FIRST, Inode, Parent, Upload};
+pub use inode::{Body, Content, Dentry, INO_FIRST, Inode, Parent, PosixFields, Upload};
 pub use locks::{InitialLockScope, LockGrant, LockHolder, SessionHolder};
 pub use meta::*;
 pub use quota::{Quota, Reservation};

@@ -1,5 +1,6 @@
 //! Totals of directories.
 
+use gabion_protocol::messages::master::FileTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Revision, Value, decode_postcard, unknown_version, versioned};
@@ -27,12 +28,36 @@ pub struct Total {
     /// since; from feature level 2 on. It is here and not in the inode, because such a command writes this row anyway.
     #[serde(skip)]
     pub modified_ms: Option<i64>,
+    /// The nanoseconds that `modified_ms` leaves out.
+    #[serde(skip)]
+    pub modified_nanos: u32,
+    /// Number of direct subdirectories, if there are any and they were counted from the first one on. Counting began with
+    /// feature level 3. Read it with [`Self::subdirectories`].
+    #[serde(skip)]
+    pub counted_subdirectories: Option<u64>,
 }
 
 /// The fields of version 1, from `files` to `longest`. Later versions add one field each.
 type Sums = (u64, u64, u64, u64, u16, u16);
 
 impl Total {
+    /// Returns when the directory last gained or lost an entry, unless its modification time was set since.
+    #[must_use]
+    pub fn modified(&self) -> Option<FileTime> {
+        self.modified_ms.map(|ms| FileTime::new(ms, self.modified_nanos))
+    }
+
+    /// Sets or clears the time that [`Self::modified`] returns.
+    pub fn set_modified(&mut self, time: Option<FileTime>) {
+        (self.modified_ms, self.modified_nanos) = (time.map(FileTime::ms), time.map_or(0, FileTime::nanos));
+    }
+
+    /// Returns the number of direct subdirectories, if it is known.
+    #[must_use]
+    pub fn subdirectories(&self) -> Option<u64> {
+        (self.directories == 0).then_some(0).or(self.counted_subdirectories)
+    }
+
     fn sums(&self) -> Sums {
         (
             self.files,
@@ -55,18 +80,23 @@ impl Total {
             since,
             reserved_entries: 0,
             modified_ms: None,
+            modified_nanos: 0,
+            counted_subdirectories: None,
         }
     }
 }
 
 /// Each value is written in the oldest version that can hold it: version 1 while there are no snapshots, version 2
-/// where no write under way reserves entries against a quota, version 3 without a modification time.
+/// where no write under way reserves entries against a quota, version 3 without a modification time, version 4 without
+/// nanoseconds and a count of subdirectories.
 impl Value for Total {
-    const VERSION: u8 = 4;
+    const VERSION: u8 = 5;
 
     fn encode(&self) -> Vec<u8> {
-        if let Some(modified_ms) = self.modified_ms {
-            versioned(Self::VERSION, &(self, modified_ms))
+        if self.modified_nanos != 0 || self.counted_subdirectories.is_some() {
+            versioned(Self::VERSION, &(self, self.modified(), self.counted_subdirectories))
+        } else if let Some(modified_ms) = self.modified_ms {
+            versioned(4, &(self, modified_ms))
         } else if self.reserved_entries != 0 {
             versioned(3, self)
         } else if self.since != Revision::default() {
@@ -78,6 +108,11 @@ impl Value for Total {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
+            Some((5, rest)) => decode_postcard(rest).map(|(mut total, modified, counted): (Self, _, _)| {
+                total.set_modified(modified);
+                total.counted_subdirectories = counted;
+                total
+            }),
             Some((4, rest)) => decode_postcard(rest).map(|(total, ms)| Self {
                 modified_ms: Some(ms),
                 ..total

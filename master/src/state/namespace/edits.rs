@@ -9,7 +9,8 @@ use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, KEEP_OPEN_MS};
 use gabion_protocol::messages::master::{
-    AttributeFilter, AttributeUpdate, ChangeOptions, CopyFiles, Edit, EditAction, FileVersion, Precondition,
+    AttributeFilter, AttributeUpdate, ChangeOptions, CopyFiles, Edit, EditAction, FileTime, FileVersion, Metadata,
+    Precondition,
 };
 use gabion_protocol::path::FsPath;
 
@@ -20,8 +21,10 @@ use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::files::upload_end::CommitChecksum;
 use crate::state::files::uploads::Owner;
 use crate::state::files::{chunk_pools, file_copies, ranges, upload_end, upload_targets, uploads};
-use crate::state::key::{Body, InodeKey, KeptOpenKey, Parent, TrashKey};
+use crate::state::key::{Body, InodeKey, KeptOpenKey, TrashKey};
+use crate::state::posix::{exchange, hard_links, new_files, sharing};
 use crate::state::read;
+use crate::state::rows::RowsError;
 use crate::state::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// The place of an edit.
@@ -32,52 +35,88 @@ struct Target {
     found: Option<Ino>,
 }
 
-/// Carries an edit out.
+/// What an edit has done.
+pub(in crate::state) struct Applied {
+    /// The outcome of the action. It is an entry if something is at the place afterwards.
+    pub(in crate::state) outcome: Outcome,
+    /// Whether the file that was at the place has no path left, and is kept open.
+    pub(in crate::state) is_kept_open: bool,
+    /// How many bytes were shared with another file.
+    pub(in crate::state) shared_bytes: u64,
+}
+
+/// Carries an edit out, and returns its answer.
 pub(in crate::state) fn run(
     tx: &mut Tx<'_>,
     session: SessionId,
     edit: &Edit,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
+    Ok(match apply(tx, session, edit, wall_ms)?.outcome {
+        Outcome::Entry(entry) => Outcome::Metadata(Box::new(describe(tx, edit, entry.ino, &AttributeFilter::None)?)),
+        outcome => outcome,
+    })
+}
+
+/// Returns the metadata of the inode that `edit` has left at its place.
+pub(in crate::state) fn describe(
+    tx: &Tx<'_>,
+    edit: &Edit,
+    ino: Ino,
+    filter: &AttributeFilter,
+) -> Result<Metadata, RowsError> {
+    let is_bare = may_change_nothing(edit) && inodes::reach(tx.rows(), ino)? == Reach::Ancestor;
+    read::metadata::of_inode(tx.rows(), ino, is_bare, filter)
+}
+
+/// Carries an edit out.
+pub(in crate::state) fn apply(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    edit: &Edit,
+    wall_ms: i64,
+) -> Result<Applied, ApplyError> {
     let target = target(tx, session, edit)?;
     if let Some(precondition) = edit.options.precondition {
         compare(tx, precondition, target.found)?;
     }
-    let kept = match target.found {
-        Some(ino) if edit.options.keep_open && target.path.is_some() => {
-            matches!(tx.require(&InodeKey(ino))?.body, Body::File(_)).then_some(ino)
+    let kept = match (target.found, &target.path) {
+        (Some(ino), Some(path)) if edit.options.keep_open => {
+            matches!(tx.require(&InodeKey(ino))?.body, Body::File(_)).then_some((ino, path))
         }
-        Some(_) | None => None,
+        _ => None,
     };
-    if let Some(file) = kept {
-        unlinked::keep_open(tx, file, KEEP_OPEN_MS);
+    if let Some((file, _)) = kept {
+        unlinked::keep_open(tx, file);
     }
-    let outcome = act(tx, session, edit, &target, wall_ms)?;
-    if let Some(file) = kept
-        && (tx.require(&InodeKey(file))?.parent.ino != Parent::NOWHERE || tx.get(&TrashKey(file))?.is_some())
-    {
-        // It has its name still, or can get it back.
-        tx.delete(&KeptOpenKey(file));
+    let mut applied = act(tx, session, edit, &target, wall_ms)?;
+    if let Some((file, path)) = kept {
+        applied.is_kept_open = stays_open(tx, file, path)?;
     }
-    let Outcome::Entry(entry) = outcome else {
-        return Ok(outcome);
-    };
-    let mut is_bare = false;
-    if may_change_nothing(edit) {
+    if let Outcome::Entry(entry) = &applied.outcome {
         // The entry may be a directory that existed already, and a symlink may have led to it.
-        if edit.options.attributes != AttributeUpdate::default() {
+        if may_change_nothing(edit) && edit.options.attributes != AttributeUpdate::default() {
             inodes::require(tx.rows(), entry.ino, Right::Write)?;
         }
-        is_bare = inodes::reach(tx.rows(), entry.ino)? == Reach::Ancestor;
+        let path = target.path.as_ref().unwrap_or(&edit.path);
+        update(tx, path, entry.ino, &edit.options.attributes)?;
     }
-    update(
-        tx,
-        target.path.as_ref().unwrap_or(&edit.path),
-        entry.ino,
-        &edit.options.attributes,
-    )?;
-    let metadata = read::metadata::of_inode(tx.rows(), entry.ino, is_bare, &AttributeFilter::None)?;
-    Ok(Outcome::Metadata(Box::new(metadata)))
+    Ok(applied)
+}
+
+/// Decides whether a file that was at `path` before the edit is kept open. It is not if it still has a path, or is in the trash.
+fn stays_open(tx: &mut Tx<'_>, file: Ino, path: &FsPath) -> Result<bool, RowsError> {
+    let inode = tx.require(&InodeKey(file))?;
+    if names::hangs_under_root(tx.rows(), &inode)? || tx.get(&TrashKey(file))?.is_some() {
+        tx.delete(&KeptOpenKey(file));
+        unlinked::stop_keeping_linked(tx, file, &inode)?;
+        return Ok(false);
+    }
+    if inode.has_name() {
+        // Its other names are all in removed directories.
+        inodes::remember_path(tx, file, path, true)?;
+    }
+    Ok(true)
 }
 
 /// Returns whether an edit may turn out to change nothing, in which case a confined key needs only to see its place. Clients
@@ -163,15 +202,16 @@ fn compare(tx: &Tx<'_>, precondition: Precondition, found: Option<Ino>) -> Resul
     }
 }
 
-/// Calls the function that carries the action out. The outcome is an entry if something is at the place afterwards.
-fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_ms: i64) -> Result<Outcome, ApplyError> {
+/// Calls the function that carries the action out.
+fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_ms: i64) -> Result<Applied, ApplyError> {
     let path = target.path.as_ref().ok_or(Refusal::FileGone { file: edit.base });
     let found = || {
         target.found.ok_or_else(|| Refusal::NotFound {
             path: target.path.as_ref().unwrap_or(&edit.path).clone(),
         })
     };
-    match &edit.action {
+    let mut shared_bytes = 0;
+    let outcome = match &edit.action {
         EditAction::Update => names::answer(tx, &edit.path, found()?),
         EditAction::Mkdir { parents, mode } => {
             let path = path?;
@@ -241,14 +281,34 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
         // A file that has a name needs no keeping.
         EditAction::KeepOpen | EditAction::Release if path.is_ok() => Ok(Outcome::Done),
         EditAction::KeepOpen => {
-            unlinked::keep_open(tx, edit.base, KEEP_OPEN_MS);
+            unlinked::renew(tx, edit.base, KEEP_OPEN_MS)?;
             Ok(Outcome::Done)
         }
         EditAction::Release => {
-            unlinked::keep_open(tx, edit.base, 0);
+            unlinked::renew(tx, edit.base, 0)?;
             Ok(Outcome::Done)
         }
-    }
+        EditAction::HardLink { file } => hard_links::create(tx, *file, path?, wall_ms),
+        EditAction::CreateSpecial { kind, mode } => new_files::special(tx, path?, *kind, *mode, wall_ms),
+        EditAction::CreateUnnamed { mode } => new_files::unnamed(tx, path?, *mode, wall_ms),
+        EditAction::Exchange { other_base, other } => {
+            let other = names::absolute(tx.rows(), *other_base, other)?;
+            if edit.options.no_symlinks {
+                symlinks::refuse_any(tx.rows(), &other, FinalSymlink::Keep)?;
+            }
+            exchange::run(tx, path?, &other)
+        }
+        EditAction::Share(range) => {
+            let file = found()?;
+            shared_bytes = sharing::share(tx, file, range, edit.options.no_symlinks, wall_ms)?;
+            names::answer(tx, &edit.path, file)
+        }
+    };
+    Ok(Applied {
+        outcome: outcome?,
+        is_kept_open: false,
+        shared_bytes,
+    })
 }
 
 /// Sets the attributes of the inode `ino`. `path` is only for refusals.
@@ -256,7 +316,7 @@ fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) ->
     names::check_mode(update.mode)?;
     at_most(update.changes.len(), BATCH_ROWS_MAX)?;
     if update.mode.is_some() || update.modified_ms.is_some() {
-        names::set_mode_and_time(tx, ino, update.mode, update.modified_ms)?;
+        names::set_mode_and_time(tx, ino, update.mode, update.modified_ms.map(FileTime::from_ms))?;
     }
     if !update.changes.is_empty() {
         attributes::change_of(tx, path, ino, &update.changes)?;

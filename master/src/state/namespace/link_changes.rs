@@ -1,6 +1,6 @@
 //! Clients' commands that create symlinks or change their attributes.
 
-use gabion_protocol::messages::master::{AttributeChange, LinkChange};
+use gabion_protocol::messages::master::{AttributeChange, FileTime, LinkChange};
 
 use super::symlinks::{FinalSymlink, is_target, resolve_writable};
 use super::{attributes, names, targets};
@@ -39,7 +39,7 @@ pub(in crate::state) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i6
             let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::WRITE)?;
             let ino = names::find(tx.rows(), path)?.ino;
             if modified_ms.is_some() {
-                names::set_mode_and_time(tx, ino, None, *modified_ms)?;
+                names::set_mode_and_time(tx, ino, None, modified_ms.map(FileTime::from_ms))?;
             }
             if owner.is_some() || group.is_some() {
                 let (owner, group) = (owner.clone(), group.clone());

@@ -6,7 +6,7 @@
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::AuditAction;
+use gabion_protocol::messages::master::{AuditAction, FileTime};
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink, PathEnd};
@@ -105,11 +105,11 @@ pub(in crate::state) fn link(
     mut inode: Inode,
 ) -> Result<Inode, RowsError> {
     let since = tx.moment();
-    inode.parent = Parent {
+    inode.add_name(Parent {
         ino: parent,
         name: name.to_owned(),
         since,
-    };
+    });
     let dentry = Dentry {
         ino,
         directory: inode.is_directory(),
@@ -122,18 +122,30 @@ pub(in crate::state) fn link(
     Ok(inode)
 }
 
-/// Removes an inode's directory entry and subtracts it from the totals above. The caller must give it another name, or
-/// keep it as an unlinked inode.
-pub(super) fn unlink(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<Weight, RowsError> {
-    let weight = Weight::of(tx.rows(), ino, inode)?;
-    tx.delete(&DentryKey::new(inode.parent.ino, &inode.parent.name));
-    totals::subtract(tx, inode.parent.ino, weight)?;
-    Ok(weight)
+/// Removes the directory entry at a path without symlinks, which leads to `ino`, and subtracts the inode from the totals above.
+/// Returns the inode without that name. The caller must store it, and give it a new name or keep it as an unlinked inode if it
+/// has no other.
+pub(in crate::state) fn unlink(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
+    let mut inode = tx.require(&InodeKey(ino))?;
+    let entry = match path.parent_and_name().filter(|_| inode.has_several_names()) {
+        Some((above, name)) => DentryKey::new(find_directory(tx.rows(), &above)?, name),
+        None => DentryKey::new(inode.parent.ino, &inode.parent.name),
+    };
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    tx.delete(&entry);
+    totals::subtract(tx, entry.parent, weight)?;
+    inode.remove_name(&entry, tx.moment());
+    Ok((inode, weight))
 }
 
-/// Returns whether the inode's parents lead to the root. Those of an unlinked inode, and of all below it, do not.
+/// Returns whether one of the inode's names leads to the root. Those of an unlinked inode, and of all below it, do not.
 pub(in crate::state) fn hangs_under_root(rows: &dyn Rows, inode: &Inode) -> Result<bool, RowsError> {
-    Ok(matches!(unlinked::top_of(rows, inode.parent.ino)?, Top::Root))
+    for name in inode.names() {
+        if matches!(unlinked::top_of(rows, name.ino)?, Top::Root) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Creates the directory `path`. With `parents`, missing directories above are created too, and a directory that exists
@@ -204,10 +216,13 @@ pub(in crate::state) fn rename(
     }
     let parent = find_directory(tx.rows(), &above)?;
     if let Some(target) = tx.get(&DentryKey::new(parent, name))? {
+        // POSIX demands that both names stay if they lead to the same file.
+        if replace && target.ino == source.ino {
+            return answer(tx, to, source.ino);
+        }
         make_way(tx, source, target, to, replace)?;
     }
-    let inode = tx.require(&InodeKey(source.ino))?;
-    let weight = unlink(tx, source.ino, &inode)?;
+    let (inode, weight) = unlink(tx, from, source.ino)?;
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
@@ -246,12 +261,12 @@ pub(in crate::state) fn set_attributes(
     check_mode(mode)?;
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = find(tx.rows(), path)?.ino;
-    set_mode_and_time(tx, ino, mode, modified_ms)?;
+    set_mode_and_time(tx, ino, mode, modified_ms.map(FileTime::from_ms))?;
     answer(tx, path, ino)
 }
 
 /// Refuses a mode that has other bits than permissions.
-pub(super) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
+pub(in crate::state) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
     match mode {
         Some(asked) if asked > MODE_MAX => Err(Refusal::Mode { asked }),
         Some(_) | None => Ok(()),
@@ -259,19 +274,22 @@ pub(super) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
 }
 
 /// Changes the permission bits and the modification time of an inode, where they are given.
-pub(super) fn set_mode_and_time(
+pub(in crate::state) fn set_mode_and_time(
     tx: &mut Tx<'_>,
     ino: Ino,
     mode: Option<u32>,
-    modified_ms: Option<i64>,
+    modified: Option<FileTime>,
 ) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(ino))?;
     inode.mode = mode.unwrap_or(inode.mode);
-    inode.modified_ms = modified_ms.unwrap_or(inode.modified_ms);
+    if let Some(modified) = modified {
+        tx.set_modified(&mut inode, modified);
+    }
     tx.put_changed(ino, &mut inode);
-    if modified_ms.is_some() && inode.is_directory() {
+    if modified.is_some() && inode.is_directory() {
         let mut total = tx.require(&TotalKey(ino))?;
-        if total.modified_ms.take().is_some() {
+        if total.modified().is_some() {
+            total.set_modified(None);
             tx.put(&TotalKey(ino), &total);
         }
     }
@@ -306,19 +324,20 @@ pub(in crate::state) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) 
     })
 }
 
-/// Permanently unlinks the inode at `path`. It is reclaimed with its contents once no client reads it. Files that
-/// others replace go this way too, not to the trash: a client replaces a file on purpose, and a job that rewrites its
-/// files every hour would fill the cluster with versions that no user asked to keep.
+/// Permanently removes the name `path` of the inode `ino`. If that was its last name, it is reclaimed with its contents once
+/// no client reads it. Files that others replace go this way too, not to the trash: a client replaces a file on purpose, and a
+/// job that rewrites its files every hour would fill the cluster with versions that no user asked to keep.
 pub(in crate::state) fn discard(
     tx: &mut Tx<'_>,
     ino: Ino,
     path: &FsPath,
     action: AuditAction,
-) -> Result<Weight, RowsError> {
-    let inode = tx.require(&InodeKey(ino))?;
-    let weight = unlink(tx, ino, &inode)?;
+) -> Result<Weight, ApplyError> {
+    let (mut inode, weight) = unlink(tx, path, ino)?;
     audit::record(tx, action, (path, None), weight)?;
-    if unlinked::keep(tx, ino, &inode, path)? {
+    if inode.has_name() {
+        tx.put_changed(ino, &mut inode);
+    } else if unlinked::keep(tx, ino, &inode, Some(path))? {
         unlinked::unname(tx, ino, inode);
     } else {
         let deadline = tx.now();

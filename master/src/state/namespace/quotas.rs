@@ -14,7 +14,7 @@
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, SizeHint};
+use gabion_protocol::messages::master::{LEVEL_POSIX, QuotaChange, QuotaReport, QuotaUse, SizeHint};
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
@@ -99,6 +99,10 @@ pub(in crate::state) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
             let Some(limit) = limit.filter(|limit| after > *limit && after > before) else {
                 continue;
             };
+            // A removed directory grows with a file that it has a hard link to. Its quota must not stop writes to that file.
+            if tx.world.level >= LEVEL_POSIX && way_up(tx.rows(), directory)?.is_none() {
+                continue;
+            }
             let left = limit.saturating_sub(before);
             if worst.as_ref().is_none_or(|(least, _)| left < *least) {
                 let refusal = Refusal::QuotaExceeded {

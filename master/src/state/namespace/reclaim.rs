@@ -2,7 +2,7 @@
 //! removal is one small log entry however much it removes. Whether a removal can be undone until then is decided by
 //! `trash`. Inodes that cannot be restored, and that clients may still read, come here from `unlinked`.
 //!
-//! Invariants: what is below an unlinked inode changes only here; a step changes about `limit` rows and reads not many
+//! Invariants: the names below an unlinked inode change only here; a step changes about `limit` rows and reads not many
 //! more, however much earlier steps deleted.
 
 use gabion_protocol::ids::{Ino, StateTime};
@@ -18,6 +18,9 @@ use crate::state::replication::chunks;
 use crate::state::rows::RowsError;
 use crate::state::tx::Tx;
 
+/// An inode with this many hard links costs about as much to store as one more row.
+const NAMES_PER_ROW: usize = 16;
+
 /// Reclaims inodes that are due, by about `limit` rows. Returns whether more are due.
 pub(in crate::state) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) -> Result<bool, RowsError> {
     let (due, mut more) = deadlines::due::<ReclaimKey>(tx, swept, limit)?;
@@ -29,7 +32,7 @@ pub(in crate::state) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limi
         let inode = tx.require(&InodeKey(row.ino))?;
         // A client that began to read it while it could be restored may continue.
         if let Some((removal, _)) = trash::forget(tx, row.ino)?
-            && unlinked::keep(tx, row.ino, &inode, &removal.path)?
+            && unlinked::keep(tx, row.ino, &inode, Some(&removal.path))?
         {
             tx.delete(&row);
             left -= 1;
@@ -131,7 +134,17 @@ fn detach(tx: &mut Tx<'_>, directory: Ino, limit: usize) -> Result<Step, RowsErr
         tx.delete(row);
         last = Some(row);
         step.rows += 1;
-        let child = tx.require(&InodeKey(dentry.ino))?;
+        let mut child = tx.require(&InodeKey(dentry.ino))?;
+        if child.posix.was_linked {
+            // It may have other names. If not, it may have been opened under one of them since this directory was removed.
+            child.remove_name(row, tx.moment());
+            child.since = tx.moment();
+            if child.has_name() || unlinked::keep(tx, dentry.ino, &child, None)? {
+                tx.put(&InodeKey(dentry.ino), &child);
+                step.rows += child.posix.other_names.len() / NAMES_PER_ROW;
+                continue;
+            }
+        }
         let left = limit.saturating_sub(step.rows);
         match &child.body {
             Body::File(content) if content.extents < left as u64 => {

@@ -19,7 +19,7 @@ use gabion_protocol::messages::master::{AuditAction, Entry, SnapshotAfter, Snaps
 use gabion_protocol::path::FsPath;
 
 use super::names;
-use super::symlinks::{self, FinalSymlink, PathEnd};
+use super::symlinks::{self, FinalSymlink, PathEnd, ResolvedPath};
 use super::totals::Weight;
 use crate::state::access::audit;
 use crate::state::access::paths::{self, Need};
@@ -63,6 +63,12 @@ impl Place {
             at,
             is_bare: false,
         })
+    }
+
+    /// Returns the same inode as it was found under `name` in `directory`, which matters if it has hard links.
+    pub(in crate::state) fn named(mut self, directory: Ino, name: &str) -> Self {
+        self.inode.prefer_name(directory, name);
+        self
     }
 
     /// Returns the entry that clients get for the inode, under the name `name`.
@@ -112,7 +118,7 @@ pub(in crate::state) fn resolve_as_of(
 ) -> Result<ResolvedEntry, ApplyError> {
     entry_at_end(
         rows,
-        symlinks::walk_as_of(rows, path, last, Need::READ, now)?.end,
+        symlinks::walk_as_of(rows, path, last, Need::READ, now)?,
         Reach::Inside,
     )
 }
@@ -124,15 +130,15 @@ pub(in crate::state) fn resolve_visible(
     last: FinalSymlink,
 ) -> Result<ResolvedEntry, ApplyError> {
     let (way, reach) = symlinks::walk_visible(rows, path, last)?;
-    entry_at_end(rows, way.end, reach)
+    entry_at_end(rows, way, reach)
 }
 
 /// Returns what a walk has found, or refuses the request if it has found nothing.
-fn entry_at_end(rows: &dyn Rows, end: PathEnd, reach: Reach) -> Result<ResolvedEntry, ApplyError> {
-    match end {
+fn entry_at_end(rows: &dyn Rows, way: ResolvedPath, reach: Reach) -> Result<ResolvedEntry, ApplyError> {
+    match way.end {
         PathEnd::Entry { dentry, at } => Ok(ResolvedEntry::Entry(Place {
             is_bare: reach == Reach::Ancestor,
-            ..Place::read(rows, dentry.ino, at)?
+            ..Place::read(rows, dentry.ino, at)?.named(way.directory, way.path.name().unwrap_or_default())
         })),
         PathEnd::Snapshots { root } => Ok(ResolvedEntry::List { root }),
         PathEnd::Missing(path) => Err(Refusal::NotFound { path }.into()),

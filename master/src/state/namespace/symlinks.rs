@@ -53,6 +53,8 @@ pub(in crate::state) struct ResolvedPath {
     pub(in crate::state) path: FsPath,
     /// What the path leads to.
     pub(in crate::state) end: PathEnd,
+    /// The directory in which the last name was looked up.
+    pub(in crate::state) directory: Ino,
     /// The directory in which the last name would be, if that name alone is missing.
     pub(in crate::state) free_in: Option<Ino>,
 }
@@ -349,6 +351,7 @@ impl<'a> Walk<'a> {
         Ok(ResolvedPath {
             path,
             end,
+            directory: self.way.iter().nth_back(1).map_or(Ino::ROOT, |(_, ino)| *ino),
             free_in: None,
         })
     }

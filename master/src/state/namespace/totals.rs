@@ -1,11 +1,19 @@
 //! Totals: every inode that gets or loses a name is added to, or subtracted from, the totals of all directories above.
+//!
+//! A file with hard links counts in full for each of its names. So a total still equals a walk, and a link cannot evade a quota.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{DEPTH_MAX, PATH_BYTES_MAX};
+use gabion_protocol::limits::{DEPTH_MAX, LINKED_TOTALS_MAX, PATH_BYTES_MAX};
+use gabion_protocol::messages::master::{FileTime, LEVEL_POSIX};
 use gabion_protocol::path::FsPath;
 
 use crate::state::commands::reply::Refusal;
-use crate::state::key::{self, Body, Inode, InodeKey, Key, Total, TotalKey, Value as _};
+use crate::state::key::{
+    self, Body, Inode, InodeKey, Key, Parent, Total, TotalKey, TrashKey, TrashTotalKey, Value as _,
+};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx};
 
@@ -76,15 +84,43 @@ impl Weight {
     }
 }
 
+/// What a new or removed entry changes in the total of its own directory, but not in those above.
+struct EntryChange {
+    time: Option<FileTime>,
+    /// The change in the number of subdirectories.
+    subdirectories: i64,
+}
+
+impl EntryChange {
+    /// Returns the change for an entry of this `weight`. `step` is 1 if it is added, and -1 if it is removed.
+    fn of(tx: &Tx<'_>, weight: Weight, step: i64) -> Self {
+        let is_counted = weight.directories > 0 && tx.world.level >= LEVEL_POSIX;
+        Self {
+            time: tx.change_time(),
+            subdirectories: if is_counted { step } else { 0 },
+        }
+    }
+
+    /// Changes `total`, whose sums must still be those from before.
+    fn record(self, total: &mut Total) {
+        total.set_modified(self.time.or_else(|| total.modified()));
+        total.counted_subdirectories = total
+            .subdirectories()
+            .map(|count| count.saturating_add_signed(self.subdirectories))
+            .filter(|count| *count > 0);
+    }
+}
+
 /// Adds the weight of an inode that was linked as `name` in `directory` to the totals of that directory and all above.
 pub(in crate::state) fn add(tx: &mut Tx<'_>, directory: Ino, name: &str, weight: Weight) -> Result<(), RowsError> {
     let mut deepest = weight.deepest;
     let mut longest = weight.longest;
     let mut name_bytes = name.len();
-    let mut modified_ms = tx.change_ms;
+    let mut change = Some(EntryChange::of(tx, weight, 1));
     climb(tx, directory, |total, next_name_bytes| {
-        // Only the first directory has other entries than before.
-        total.modified_ms = modified_ms.take().or(total.modified_ms);
+        if let Some(change) = change.take() {
+            change.record(total);
+        }
         deepest = deepest.saturating_add(1);
         longest = longest.saturating_add(u16::try_from(name_bytes + 1).unwrap_or(u16::MAX));
         name_bytes = next_name_bytes;
@@ -96,9 +132,11 @@ pub(in crate::state) fn add(tx: &mut Tx<'_>, directory: Ino, name: &str, weight:
 
 /// Subtracts the weight of an inode that was unlinked from `directory` from the totals of that directory and all above.
 pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Result<(), RowsError> {
-    let mut modified_ms = tx.change_ms;
+    let mut change = Some(EntryChange::of(tx, weight, -1));
     climb(tx, directory, |total, _| {
-        total.modified_ms = modified_ms.take().or(total.modified_ms);
+        if let Some(change) = change.take() {
+            change.record(total);
+        }
         // No decision that cannot be undone depends on totals. So a wrong one, which `check` reports, does not stop the
         // command.
         weight.count(total, u64::saturating_sub);
@@ -108,15 +146,56 @@ pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Resul
     })
 }
 
-/// Changes the totals above a file in `directory` whose length changes from `before` to `after` bytes. A file that is
-/// kept open without a name counts nowhere.
-pub(in crate::state) fn resize(tx: &mut Tx<'_>, directory: Ino, before: u64, after: u64) -> Result<(), RowsError> {
-    if before == after || directory == key::Parent::NOWHERE {
+/// Changes the totals above all names of `file`, whose length changes from `before` to `after` bytes. A file that is kept open
+/// without a name counts nowhere.
+pub(in crate::state) fn resize(tx: &mut Tx<'_>, file: &Inode, before: u64, after: u64) -> Result<(), ApplyError> {
+    if before == after || !file.has_name() {
         return Ok(());
     }
-    climb(tx, directory, |total, _| {
+    if file.posix.was_linked {
+        return resize_linked(tx, file, before, after);
+    }
+    Ok(climb(tx, file.parent.ino, |total, _| {
         total.bytes = total.bytes.saturating_sub(before).saturating_add(after);
-    })
+    })?)
+}
+
+/// Does what [`resize`] does for a file whose names may be in removed directories. Those may be in the trash, or be partly
+/// reclaimed.
+fn resize_linked(tx: &mut Tx<'_>, file: &Inode, before: u64, after: u64) -> Result<(), ApplyError> {
+    // The parent of each directory, and the number of the file's names below it.
+    let mut directories = BTreeMap::<Ino, (Ino, u64)>::new();
+    for name in file.names() {
+        let mut at = name.ino;
+        for _ in 0..=DEPTH_MAX {
+            let (parent, names) = match directories.entry(at) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert((tx.require(&InodeKey(at))?.parent.ino, 0)),
+            };
+            *names += 1;
+            if at == Ino::ROOT || *parent == Parent::NOWHERE {
+                break;
+            }
+            at = *parent;
+        }
+        if directories.len() > LINKED_TOTALS_MAX {
+            return Err(Refusal::TooManyNames.into());
+        }
+    }
+    for (directory, (parent, names)) in directories {
+        let mut total = tx.require(&TotalKey(directory))?;
+        let others = total.bytes.saturating_sub(before.saturating_mul(names));
+        let bytes = after.checked_mul(names).and_then(|own| own.checked_add(others));
+        let bytes = bytes.ok_or(Refusal::TooManyBytes)?;
+        if parent == Parent::NOWHERE && tx.get(&TrashKey(directory))?.is_some() {
+            let mut trash = tx.require(&TrashTotalKey)?;
+            trash.bytes = trash.bytes.wrapping_sub(total.bytes).wrapping_add(bytes);
+            tx.put(&TrashTotalKey, &trash);
+        }
+        total.bytes = bytes;
+        tx.put(&TotalKey(directory), &total);
+    }
+    Ok(())
 }
 
 /// Changes what a write under way reserves in `directory` and all above, from `before` to `after`: bytes and entries.

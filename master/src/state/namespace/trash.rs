@@ -3,6 +3,9 @@
 //! A removal unlinks one inode, with all that is below it, in one small log entry; restoring works the same way. What
 //! the inode holds is not changed, so that its totals remain right and count nowhere else.
 //!
+//! An inode in the trash has no name. So if a file with hard links loses one of its names, the trash gets a copy by reference,
+//! which is restored as a separate file.
+//!
 //! Invariants: a removal has three rows ([`TrashRecord`], its [`TrashPath`], and its [`KeyOnly`] with the deadline),
 //! all or none; nothing is restored after its deadline, because reclaiming may have begun.
 
@@ -24,6 +27,7 @@ use crate::state::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
     TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
 };
+use crate::state::posix::hard_links;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx, at_most, if_allowed};
 
@@ -58,13 +62,26 @@ pub(in crate::state) fn put(
     }
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
-    let inode = tx.require(&InodeKey(ino))?;
-    let weight = names::unlink(tx, ino, &inode)?;
+    if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
+        return names::remove(tx, path, recursive);
+    }
     let kept = TrashRecord {
         path: path.clone(),
         removed: tx.moment(),
         removed_ms: wall_ms,
         deadline: tx.now().plus(keep_ms),
+    };
+    // The index by path has room for only one removal of a path in each log entry.
+    if tx.changes().contains_key(&path_key(&kept).row_key()) {
+        return Err(Refusal::NotMutation.into());
+    }
+    let (mut inode, weight) = names::unlink(tx, path, ino)?;
+    let (ino, inode) = if inode.has_name() {
+        tx.put_changed(ino, &mut inode);
+        hard_links::copy_for_trash(tx, ino, &inode, path)?
+    } else {
+        unlinked::stop_keeping_linked(tx, ino, &inode)?;
+        (ino, inode)
     };
     unlinked::put(tx, ino, inode, kept.deadline);
     tx.put(&path_key(&kept), &TrashPath { ino });
@@ -185,7 +202,7 @@ pub(in crate::state) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Ou
         let due_at = |deadline| ReclaimKey { deadline, ino };
         tx.delete(&due_at(kept.deadline));
         let inode = tx.require(&InodeKey(ino))?;
-        if !unlinked::keep(tx, ino, &inode, &kept.path)? {
+        if !unlinked::keep(tx, ino, &inode, Some(&kept.path))? {
             tx.put(&due_at(tx.now()), &KeyOnly);
         }
     }

@@ -268,18 +268,17 @@ fn copy_inode(
     wall_ms: i64,
 ) -> Result<Ino, RowsError> {
     let (source, target) = (original.ino, tx.next_ino()?);
-    let Inode { mode, modified_ms, .. } = original.inode;
     let mut body = original.inode.body.clone();
     match &mut body {
         Body::Directory => {
             let total = history::require(tx.rows(), &TotalKey(source), Some(row.pin.moment))?;
-            let total = Total {
+            let mut total = Total {
                 reserved: 0,
                 reserved_entries: 0,
                 since: Revision::default(),
-                modified_ms: total.modified_ms.filter(|_| row.keep_times),
                 ..total
             };
+            total.set_modified(total.modified().filter(|_| row.keep_times));
             tx.put(&TotalKey(target), &total);
             row.todo.push(Frame {
                 source,
@@ -304,8 +303,13 @@ fn copy_inode(
             ));
         }
     }
-    let modified_ms = if row.keep_times { modified_ms } else { wall_ms };
-    let copy = Inode::new(body, mode, modified_ms, tx.moment());
+    // Each name of a file with hard links becomes a separate file.
+    let mut copy = Inode::new(body, original.inode.mode, wall_ms, tx.moment());
+    copy.posix.special = original.inode.posix.special;
+    if row.keep_times {
+        copy.set_modified(original.inode.modified());
+        copy.posix.accessed = original.inode.posix.accessed;
+    }
     tx.put(&InodeKey(target), &Inode { parent, ..copy });
     Ok(target)
 }

@@ -12,6 +12,9 @@
 //! A client that removes a file which it has open may keep it open ([`keep_open`]): then the file can be written, too, and
 //! is never freed early, because its bytes may be all that a running program has.
 //!
+//! A file with hard links can lose its last path while removed directories still have entries for it. It is then kept open in the
+//! same way, but becomes an unlinked inode only when `reclaim` removes the last of those entries.
+//!
 //! All this needs feature level 2. Below it, unlinked inodes are reclaimed at once, and garbage chunks wait for tokens
 //! that are valid for long.
 //!
@@ -19,7 +22,8 @@
 
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
-use gabion_protocol::limits::{DEPTH_MAX, READ_GRACE_MS, SNAPSHOTS_MAX};
+use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS, SNAPSHOTS_MAX};
+use gabion_protocol::messages::master::LEVEL_POSIX;
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
@@ -49,9 +53,14 @@ fn stay_ms(settings: &Settings) -> u64 {
     token_ms.saturating_add(token_ms.min(READ_GRACE_MS))
 }
 
-/// Keeps an inode that has just been unlinked from `path`, or cannot be restored any more, for clients that read it. Returns
-/// whether that is needed; if not, the caller passes the inode to `reclaim`.
-pub(in crate::state) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath) -> Result<bool, RowsError> {
+/// Keeps an inode that has just lost its last name, or cannot be restored any more, for clients that read it. `path` is
+/// that name, unless it was in a removed directory. Returns whether the inode is kept; if not, the caller passes it to `reclaim`.
+pub(in crate::state) fn keep(
+    tx: &mut Tx<'_>,
+    ino: Ino,
+    inode: &Inode,
+    path: Option<&FsPath>,
+) -> Result<bool, RowsError> {
     let settings = tx.world.cluster.settings;
     let replicas = match &inode.body {
         _ if tx.world.level < LEVEL => return Ok(false),
@@ -60,26 +69,90 @@ pub(in crate::state) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &Fs
         Body::Link { .. } | Body::Upload(_) => return Ok(false),
     };
     let deadline = tx.now().plus(stay_ms(&settings));
-    // Only the command that unlinks a file can begin to keep it open, so that the store need not be asked.
-    if tx.changes().contains_key(&KeptOpenKey(ino).encode()[..]) {
-        tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
-        inodes::remember_path(tx, ino, path, true)?;
-        return Ok(true);
-    }
-    let bytes = Weight::of(tx.rows(), ino, inode)?.bytes;
-    if bytes == 0 {
-        return Ok(false);
-    }
-    let bytes = bytes.saturating_mul(replicas.into());
+    let is_open = match inode.posix.was_linked {
+        true => is_kept_open(tx.rows(), ino, tx.now())?,
+        // Only the command that unlinks such a file can begin to keep it open, so the store need not be asked.
+        false => matches!(tx.changes().get(&KeptOpenKey(ino).row_key()), Some(Some(_))),
+    };
+    let bytes = match is_open {
+        true => 0,
+        false => {
+            stop_keeping_linked(tx, ino, inode)?;
+            match Weight::of(tx.rows(), ino, inode)?.bytes {
+                0 => return Ok(false),
+                bytes => bytes.saturating_mul(replicas.into()),
+            }
+        }
+    };
     tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes });
-    inodes::remember_path(tx, ino, path, false)?;
+    if let Some(path) = path {
+        inodes::remember_path(tx, ino, path, is_open)?;
+    }
     Ok(true)
 }
 
-/// Keeps a file that is unlinked, or that this command unlinks, open for `ms` from this moment on.
-pub(in crate::state) fn keep_open(tx: &mut Tx<'_>, file: Ino, ms: u64) {
-    let until = tx.now().plus(ms);
+/// Keeps a file that this command unlinks open from this moment on.
+pub(in crate::state) fn keep_open(tx: &mut Tx<'_>, file: Ino) {
+    let until = tx.now().plus(KEEP_OPEN_MS);
     tx.put(&KeptOpenKey(file), &KeptOpen { until });
+}
+
+/// Keeps a new file open that has no name. It counts as being at `path`.
+///
+/// Its row in the index of unlinked inodes has the same deadline as its [`KeptOpen`]. That is how [`take_unnamed`] finds the row.
+pub(in crate::state) fn keep_unnamed(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), RowsError> {
+    let deadline = tx.now().plus(KEEP_OPEN_MS);
+    keep_open(tx, ino);
+    tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
+    inodes::remember_path(tx, ino, path, true)
+}
+
+/// Stops keeping a file from [`keep_unnamed`], which is about to get a name. Returns `false` if `ino` is no such file.
+pub(in crate::state) fn take_unnamed(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
+    let is_taken = is_kept_open(tx.rows(), ino, tx.now())? && remove_unnamed_row(tx, ino)?;
+    if is_taken {
+        stop_keeping(tx, ino)?;
+    }
+    Ok(is_taken)
+}
+
+/// Deletes the index row of a file from [`keep_unnamed`], and returns whether there was one.
+fn remove_unnamed_row(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
+    match tx.get(&KeptOpenKey(ino))?.filter(|_| tx.world.level >= LEVEL_POSIX) {
+        Some(KeptOpen { until: deadline }) => tx.remove(&UnlinkedKey { deadline, ino }),
+        None => Ok(false),
+    }
+}
+
+/// Keeps a file that is kept open for `ms` from this moment on.
+pub(in crate::state) fn renew(tx: &mut Tx<'_>, ino: Ino, ms: u64) -> Result<(), RowsError> {
+    let until = tx.now().plus(ms);
+    if remove_unnamed_row(tx, ino)? {
+        // Tokens for a file that is given up may still be valid.
+        let deadline = match ms {
+            0 => tx.now().plus(stay_ms(&tx.world.cluster.settings)),
+            _ => until,
+        };
+        tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
+    }
+    tx.put(&KeptOpenKey(ino), &KeptOpen { until });
+    Ok(())
+}
+
+/// Deletes the rows that keep an inode for the clients that use it.
+fn stop_keeping(tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
+    tx.remove(&ReadersKey(ino))?;
+    tx.remove(&KeptOpenKey(ino))?;
+    tx.remove(&FormerPathKey(ino))?;
+    Ok(())
+}
+
+/// Deletes the rows that a file may have from a time when all its names were in removed directories.
+pub(super) fn stop_keeping_linked(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
+    match inode.posix.was_linked {
+        true => stop_keeping(tx, ino),
+        false => Ok(()),
+    }
 }
 
 /// Returns whether `file` is unlinked and a client keeps it open beyond the state time `now`.
@@ -114,9 +187,7 @@ pub(in crate::state) fn expire(tx: &mut Tx<'_>, swept: &mut StateTime, limit: us
 fn give_up(tx: &mut Tx<'_>, row: UnlinkedKey) -> Result<(), RowsError> {
     let (deadline, ino) = (tx.now(), row.ino);
     tx.delete(&row);
-    tx.remove(&ReadersKey(ino))?;
-    tx.remove(&KeptOpenKey(ino))?;
-    tx.remove(&FormerPathKey(ino))?;
+    stop_keeping(tx, ino)?;
     tx.put(&ReclaimKey { deadline, ino }, &KeyOnly);
     Ok(())
 }
@@ -137,7 +208,7 @@ pub(in crate::state) fn top_of(rows: &dyn Rows, mut ino: Ino) -> Result<Top, Row
         if ino == Ino::ROOT {
             return Ok(Top::Root);
         }
-        let Some(inode) = key::get(rows, &InodeKey(ino))? else {
+        let Some(inode) = lookup::inode_by_number(rows, ino)? else {
             break;
         };
         if inode.parent.ino == Parent::NOWHERE {
@@ -292,7 +363,7 @@ pub struct OpenFile {
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn open_file(rows: &dyn Rows, ino: Ino) -> Result<Option<OpenFile>, RowsError> {
-    let Some(inode) = key::get(rows, &InodeKey(ino))? else {
+    let Some(inode) = lookup::inode_by_number(rows, ino)? else {
         return Ok(None);
     };
     if !matches!(inode.body, Body::File(_)) || key::get(rows, &ReclaimProgressKey(ino))?.is_some() {

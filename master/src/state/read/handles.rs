@@ -9,8 +9,8 @@ use gabion_protocol::path::FsPath;
 use super::{Place, ReadError, now, resolve};
 use crate::state::access::inodes;
 use crate::state::commands::reply::Refusal;
-use crate::state::key;
-use crate::state::key::{InodeKey, TrashKey};
+use crate::state::key::{self, TrashKey};
+use crate::state::lookup;
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::namespace::unlinked::Top;
 use crate::state::namespace::{names, unlinked};
@@ -61,7 +61,7 @@ pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
         Top::Unnamed { ino: top, .. } if unlinked::is_kept_open(rows, top, now(rows)?)? || is_in_trash(top)? => {}
         Top::Unnamed { .. } | Top::Gone => return Err(gone().into()),
     }
-    let inode = key::get(rows, &InodeKey(ino))?.ok_or_else(gone)?;
+    let inode = lookup::inode_by_number(rows, ino)?.ok_or_else(gone)?;
     Ok(Place {
         ino,
         inode,

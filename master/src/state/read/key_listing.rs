@@ -176,6 +176,10 @@ impl<'a> Children<'a> {
     }
 }
 
+fn last_name(key: &str) -> &str {
+    key.rsplit_terminator('/').next().unwrap_or_default()
+}
+
 /// Whether a walk goes on, or has stopped before its end.
 type Step = Result<ControlFlow<()>, RowsError>;
 
@@ -218,7 +222,7 @@ impl Walk<'_> {
     /// Lists the marker of the directory whose key is `key`, and then what it holds.
     fn directory(&mut self, directory: Ino, key: &str) -> Step {
         let marker = match self.is_marked(directory)? {
-            true => self.object(directory, key)?,
+            true => self.object(Place::read(self.tree.rows, directory, self.tree.at)?, key)?,
             false => None,
         };
         if self.advance(key, marker).is_break() {
@@ -241,16 +245,23 @@ impl Walk<'_> {
         // One more than fits the page tells whether it is the last.
         while let Some(child) = children.next(self.limit - self.keys.len() + 1, &mut self.budget.names)? {
             let is_spent = self.budget.names == 0 && self.position.is_some();
-            if is_spent || self.child(child.dentry, &format!("{key}{}", child.name))?.is_break() {
+            if is_spent
+                || self
+                    .child(directory, child.dentry, &format!("{key}{}", child.name))?
+                    .is_break()
+            {
                 return STOP;
             }
         }
         GO_ON
     }
 
-    fn child(&mut self, dentry: Option<Dentry>, key: &str) -> Step {
+    fn child(&mut self, directory: Ino, dentry: Option<Dentry>, key: &str) -> Step {
         let listed = match dentry {
-            Some(dentry) if !dentry.directory => self.object(dentry.ino, key)?,
+            Some(dentry) if !dentry.directory => {
+                let place = Place::read(self.tree.rows, dentry.ino, self.tree.at)?;
+                self.object(place.named(directory, last_name(key)), key)?
+            }
             Some(dentry) if self.query.is_recursive => return self.directory(dentry.ino, key),
             Some(dentry) if self.may_hold_keys(dentry.ino)? => Some(ListedKey {
                 key: key.to_owned(),
@@ -275,14 +286,12 @@ impl Walk<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Returns the file or directory `ino` as the key `key`; `None` for a symlink.
-    fn object(&self, ino: Ino, key: &str) -> Result<Option<ListedKey>, RowsError> {
-        let Tree { rows, at } = self.tree;
-        let place = Place::read(rows, ino, at)?;
-        if matches!(place.inode.body, Body::Link { .. }) {
+    /// Returns a file or directory as the key `key`; `None` for a symlink or a special file.
+    fn object(&self, place: Place, key: &str) -> Result<Option<ListedKey>, RowsError> {
+        if matches!(place.inode.body, Body::Link { .. }) || place.inode.posix.special.is_some() {
             return Ok(None);
         }
-        let name = key.rsplit_terminator('/').next().unwrap_or_default();
+        let (rows, name) = (self.tree.rows, last_name(key));
         Ok(Some(ListedKey {
             key: key.to_owned(),
             metadata: Some(metadata::of_place(rows, name, &place, &self.query.attributes)?),
@@ -297,8 +306,8 @@ impl Walk<'_> {
         Ok(attributes.is_some_and(|attributes| attributes.extended.contains_key(marker)))
     }
 
-    /// Returns whether `directory` is a common prefix. Totals count symlinks as files, so one that holds nothing but
-    /// symlinks is a common prefix too.
+    /// Returns whether `directory` is a common prefix. Totals count symlinks and special files as files, so one that
+    /// holds nothing else is a common prefix too.
     fn may_hold_keys(&mut self, directory: Ino) -> Result<bool, RowsError> {
         let Tree { rows, at } = self.tree;
         let total = history::require(rows, &TotalKey(directory), at)?;

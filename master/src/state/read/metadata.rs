@@ -3,18 +3,19 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+    AttributeFilter, Attributes, FileTime, HOLES_ATTRIBUTE, LEVEL_POSIX, Metadata, MetadataPage, MetadataQuery,
+    MetadataRead, POSIX_ATTRIBUTE, PosixStat,
 };
 use gabion_protocol::path::FsPath;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
 use crate::state::access::inodes;
-use crate::state::history;
-use crate::state::key::{AttributesKey, Parent, TotalKey};
+use crate::state::key::{self, AttributesKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
 use crate::state::namespace::snapshots::{self, ResolvedEntry};
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::rows::{Rows, RowsError};
+use crate::state::{history, lookup};
 
 /// Returns the metadata of an inode, live or in a snapshot, under the name `name`.
 ///
@@ -29,23 +30,33 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     } = *place;
     let mut entry = place.entry(rows, name)?;
     let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
+    let is_named = |wanted| matches!(filter, AttributeFilter::Named(names) if names.iter().any(|name| name == wanted));
+    let has_posix = is_named(POSIX_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_POSIX;
+    let computed = |stat: PosixStat| has_posix.then(|| (POSIX_ATTRIBUTE.to_owned(), encode(&stat)));
     if is_bare {
+        let time = FileTime::from_ms(entry.modified_ms);
+        let stat = PosixStat {
+            links: 1,
+            special: None,
+            accessed: time,
+            modified: time,
+            changed: time,
+        };
         return Ok(Metadata {
             generation: 0,
             changed_ms: entry.modified_ms,
             parent,
-            attributes: Attributes::default(),
+            attributes: Attributes {
+                extended: computed(stat).into_iter().collect(),
+                ..Attributes::default()
+            },
             entry,
         });
     }
-    let mut changed_ms = inode.changed_ms;
+    let total = inode.is_directory().then(|| history::require(rows, &TotalKey(ino), at));
+    let stat = posix_stat(inode, total.transpose()?);
     // Plain entries keep the time of the inode: programs of the first release compare it, and expect it to stand still.
-    if inode.is_directory()
-        && let Some(modified_ms) = history::require(rows, &TotalKey(ino), at)?.modified_ms
-    {
-        entry.modified_ms = modified_ms;
-        changed_ms = changed_ms.max(Some(modified_ms));
-    }
+    entry.modified_ms = stat.modified.ms();
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
     let stored = inodes::without_secrets(rows, ino, stored)?;
     let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
@@ -53,25 +64,38 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         AttributeFilter::Named(names) => names.contains(name),
         AttributeFilter::All => true,
     });
-    let holes = match (filter, inode.file()) {
-        (AttributeFilter::Named(names), Some(content))
-            if content.holes > 0 && names.iter().any(|name| name == HOLES_ATTRIBUTE) =>
-        {
-            Some((HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()))
-        }
-        _ => None,
-    };
+    let holes = inode
+        .file()
+        .filter(|content| content.holes > 0 && is_named(HOLES_ATTRIBUTE))
+        .map(|content| (HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()));
     Ok(Metadata {
         generation: inode.generation,
-        changed_ms: changed_ms.unwrap_or(entry.modified_ms),
+        changed_ms: stat.changed.ms(),
         parent,
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,
-            extended: holes.into_iter().chain(extended).collect(),
+            extended: holes.into_iter().chain(computed(stat)).chain(extended).collect(),
         },
         entry,
     })
+}
+
+/// Returns the link count, the kind and the exact times of an inode. `total` is that of a directory.
+fn posix_stat(inode: &Inode, total: Option<Total>) -> PosixStat {
+    let entries_changed = total.and_then(|total| total.modified());
+    let modified = entries_changed.unwrap_or_else(|| inode.modified());
+    let changed = inode.changed_ms.map(|ms| FileTime::new(ms, inode.posix.changed_nanos));
+    PosixStat {
+        links: match total.filter(|_| inode.has_name()) {
+            Some(total) => total.subdirectories().map_or(1, |count| count + 2),
+            None => inode.names().count() as u64,
+        },
+        special: inode.posix.special,
+        accessed: inode.posix.accessed.unwrap_or_else(|| inode.modified()),
+        modified,
+        changed: changed.max(entries_changed).unwrap_or(modified),
+    }
 }
 
 /// Returns the metadata of the live inode `ino`, which must exist, under its own name. See [`Place::is_bare`].
@@ -79,9 +103,12 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn of_inode(rows: &dyn Rows, ino: Ino, is_bare: bool, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
+    let missing = || key::corrupt(&InodeKey(ino).encode(), "it is missing");
     let place = Place {
+        ino,
+        inode: lookup::inode_by_number(rows, ino)?.ok_or_else(missing)?,
+        at: None,
         is_bare,
-        ..Place::read(rows, ino, None)?
     };
     of_place(rows, own_name(&place), &place, filter)
 }

@@ -59,6 +59,15 @@ impl From<ApplyError> for ReadError {
     }
 }
 
+impl From<ReadError> for ApplyError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Refused(refusal) => Self::Refused(refusal),
+            ReadError::Rows(error) => Self::Rows(error),
+        }
+    }
+}
+
 /// Returns whether the command `request` has run and its reply is still stored.
 ///
 /// # Errors
@@ -222,6 +231,7 @@ fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
             },
             None => Place::read(rows, ino, at)?,
         };
+        let place = place.named(directory, &name);
         entries.push((name, place));
     }
     Ok((entries, more))
@@ -249,14 +259,21 @@ fn list_ancestor(
         let Some(dentry) = key::get(rows, &DentryKey::new(ancestor, name))? else {
             continue;
         };
-        let reach = inodes::reach(rows, dentry.ino)?;
+        let reach = match dentry.directory {
+            true => inodes::reach(rows, dentry.ino)?,
+            // A file may have a hard link inside a grant, which says nothing about this name.
+            false => match path.join(name).map(|path| paths::reach(rows, path.as_str())) {
+                Ok(Reach::Inside) => Reach::Inside,
+                _ => Reach::Outside,
+            },
+        };
         if reach != Reach::Outside {
             let is_bare = reach == Reach::Ancestor;
             entries.push((
                 name.to_owned(),
                 Place {
                     is_bare,
-                    ..Place::read(rows, dentry.ino, None)?
+                    ..Place::read(rows, dentry.ino, None)?.named(ancestor, name)
                 },
             ));
         }

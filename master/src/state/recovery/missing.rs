@@ -6,13 +6,13 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId};
 use gabion_protocol::limits::{DEPTH_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::MissingFile;
 
-use crate::state::history;
 use crate::state::key::{
-    self, ChunkKey, Extent, ExtentKey, HistoryKey, InodeKey, Key as _, OldValue, ReplicaState, Revision, SnapshotKey,
-    TrashKey, Value as _,
+    self, ChunkKey, Extent, ExtentKey, HistoryKey, Inode, InodeKey, Key as _, OldValue, Parent, ReplicaState, Revision,
+    SnapshotKey, TrashKey, Value as _,
 };
 use crate::state::replication::chunk_lookup;
 use crate::state::rows::{Row, Rows, RowsError};
+use crate::state::{history, lookup};
 
 /// Rows that one page reads.
 const PAGE_ROWS: usize = 8192;
@@ -104,24 +104,31 @@ fn is_readable(rows: &dyn Rows, answers: &dyn Fn(ServerId) -> bool, chunk: Chunk
     Ok(false)
 }
 
-/// Walks up from `ino` as of the revision `at`, until `top` or an inode without a parent. Returns where the walk has ended, and
-/// the path below that inode.
-fn walk_up(rows: &dyn Rows, mut ino: Ino, top: Ino, at: Option<Revision>) -> Result<(Ino, String), RowsError> {
-    let mut path = String::new();
+/// Walks up from the name `from` as of the revision `at`. Returns the path below the directory `top`, if the walk reaches it.
+fn path_below(rows: &dyn Rows, top: Ino, from: &Parent, at: Revision) -> Result<Option<String>, RowsError> {
+    let (mut ino, mut path) = (from.ino, format!("/{}", from.name));
     for _ in 0..=DEPTH_MAX {
-        let parent = history::get(rows, &InodeKey(ino), at)?.map(|inode| inode.parent);
-        match parent.filter(|parent| ino != top && ino != Ino::ROOT && parent.ino != key::Parent::NOWHERE) {
-            Some(parent) => (ino, path) = (parent.ino, format!("/{}{path}", parent.name)),
-            None => break,
+        if ino == top {
+            return Ok(Some(path));
+        }
+        match history::get(rows, &InodeKey(ino), Some(at))? {
+            Some(inode) if ino != Ino::ROOT && inode.has_name() => {
+                (ino, path) = (inode.parent.ino, format!("/{}{path}", inode.parent.name));
+            }
+            Some(_) | None => break,
         }
     }
-    Ok((ino, path))
+    Ok(None)
 }
 
-/// Returns the path of a file, and whether that is its former path because it is in the trash. Uploads and files that were
+/// Returns a path of a file, and whether that is its former path because it is in the trash. Uploads and files that were
 /// removed permanently have none.
 fn live_path(rows: &dyn Rows, ino: Ino) -> Result<Option<(String, bool)>, RowsError> {
-    Ok(match walk_up(rows, ino, Ino::ROOT, None)? {
+    let found = match lookup::inode_by_number(rows, ino)?.filter(Inode::has_name) {
+        Some(inode) => lookup::climb(rows, inode.parent)?,
+        None => (ino, String::new()),
+    };
+    Ok(match found {
         (Ino::ROOT, path) => Some((path, false)),
         (top, below) => key::get(rows, &TrashKey(top))?.map(|trash| (format!("{}{below}", trash.path), true)),
     })
@@ -133,10 +140,15 @@ fn snapshot_path(rows: &dyn Rows, ino: Ino, valid: std::ops::Range<Revision>) ->
         if !valid.contains(&snapshot.moment) {
             continue;
         }
-        let (top, below) = walk_up(rows, ino, root, Some(snapshot.moment))?;
-        if top == root {
-            let (_, directory) = walk_up(rows, root, Ino::ROOT, None)?;
-            return Ok(Some(format!("{directory}/.snapshot/{name}{below}")));
+        let inode = history::get(rows, &InodeKey(ino), Some(snapshot.moment))?;
+        for from in inode.iter().flat_map(Inode::names) {
+            if let Some(below) = path_below(rows, root, from, snapshot.moment)? {
+                let directory = lookup::path_of(rows, root)?.unwrap_or_default();
+                return Ok(Some(format!(
+                    "{}/.snapshot/{name}{below}",
+                    directory.trim_end_matches('/')
+                )));
+            }
         }
     }
     Ok(None)

@@ -25,6 +25,7 @@ mod holes;
 mod inventory;
 mod locks;
 mod merges;
+mod posix;
 mod quotas;
 mod recovery;
 mod roots;
@@ -116,6 +117,7 @@ fn inode(body: Body) -> Inode {
         since: Revision(5),
         generation: 0,
         changed_ms: None,
+        posix: PosixFields::default(),
     }
 }
 
@@ -173,7 +175,7 @@ fn names(golden: &mut Golden) {
         longest: 6,
         since: Revision(0),
         reserved_entries: 0,
-        modified_ms: None,
+        ..Total::default()
     };
     golden.row("total", &TotalKey(Ino(2)), &total);
     let deadline = StateTime(0x55);
@@ -730,7 +732,7 @@ fn snapshots(golden: &mut Golden) {
         longest: 6,
         since: Revision(300),
         reserved_entries: 0,
-        modified_ms: None,
+        ..Total::default()
     };
     golden.row("total.since", &TotalKey(Ino(2)), &total);
     let row = SnapshotKey {
@@ -972,6 +974,7 @@ fn bytes_are_frozen() {
         roots::all,
         locks::all,
         merges::gathering,
+        posix::all,
     ] {
         part(&mut golden);
     }
@@ -994,6 +997,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.push(Refusal::NotSalvageable { chunk: CHUNK });
     all.extend(access::refusals());
     all.extend([Refusal::HolderEnded, Refusal::Locked]);
+    all.extend(posix::refusals());
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

@@ -33,7 +33,9 @@ mod links;
 mod locks;
 mod merges;
 pub(crate) mod model;
+mod posix;
 mod quotas;
+mod random;
 mod recovery;
 pub(crate) mod repair;
 mod resumable;
@@ -101,6 +103,15 @@ impl Machine {
             );
         }
         machine
+    }
+
+    /// Returns a machine with the same rows and an empty log.
+    fn fork(&self) -> Self {
+        Self {
+            rows: self.rows.clone(),
+            index: self.index,
+            log: Vec::new(),
+        }
     }
 
     pub(crate) fn apply(&mut self, command: &Command) -> Reply {

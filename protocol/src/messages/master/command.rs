@@ -343,6 +343,9 @@ pub enum ClientCommand<S: Stage> {
     /// Registers, joins or ends a holder of file locks. Needs [`super::LEVEL_LOCKS`]. Answer: see each
     /// [`super::HolderCommand`].
     Holder(super::HolderCommand),
+    /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Needs [`super::LEVEL_POSIX`]. Answer:
+    /// `Response::Mutated`.
+    Mutate(Vec<super::Mutation>),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -398,7 +401,7 @@ impl Op {
                 RemoveSnapshot { path, name }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
-                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder)
+                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mutate)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },
             Self::OpenSized { path, options, room, .. } => ClientCommand::OpenSized { path, options, placements, room },

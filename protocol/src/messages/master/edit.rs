@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeChange, FileVersion, Seal, UploadOptions};
+use super::{AttributeChange, FileVersion, Seal, SharedRange, SpecialFile, UploadOptions};
 use crate::ids::{Ino, UploadGeneration};
 use crate::path::FsPath;
 
@@ -87,6 +87,33 @@ pub enum EditAction {
     Release,
     /// Creates a file from a range of another by reference. It replaces a file.
     CopyRange(SourceRange),
+    /// Gives a file or symlink another name, where nothing is. This and the following actions need [`super::LEVEL_POSIX`].
+    HardLink {
+        /// The inode. It must have a path, or come from [`Self::CreateUnnamed`].
+        file: Ino,
+    },
+    /// Creates a FIFO, socket or device where nothing is.
+    CreateSpecial {
+        /// What to create.
+        kind: SpecialFile,
+        /// Permission bits.
+        mode: u32,
+    },
+    /// Creates a file without a name, which is kept open as with [`ChangeOptions::keep_open`]. The place is the directory whose
+    /// grants apply to it, and the answer describes the new file.
+    CreateUnnamed {
+        /// Permission bits.
+        mode: u32,
+    },
+    /// Swaps what is at the place with what is at another one. Both must exist.
+    Exchange {
+        /// The inode at which `other` begins.
+        other_base: Ino,
+        /// The path of the other place.
+        other: FsPath,
+    },
+    /// Replaces a range of a file with a range of another, by reference.
+    Share(SharedRange),
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range

@@ -28,6 +28,7 @@ mod metadata;
 mod namespace;
 mod options;
 mod overview;
+mod posix;
 mod programs;
 mod quota;
 mod record;
@@ -90,6 +91,10 @@ pub use options::{FileHandle, QueryOptions};
 pub use overview::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview,
     ServerOverview, TrafficReport,
+};
+pub use posix::{
+    DeviceNumber, FileTime, LEVEL_POSIX, Mutated, Mutation, MutationTimes, POSIX_ATTRIBUTE, PosixStat, SharedRange,
+    SpecialFile,
 };
 pub use programs::{Program, ProgramReport, Programs, ServerProgram};
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
@@ -630,4 +635,6 @@ pub enum Response {
     LockConflict(Option<LockRange>),
     /// Holders of file locks.
     Holders(Vec<HolderInfo>),
+    /// The result of the last of a list of mutations.
+    Mutated(Box<Mutated>),
 }

@@ -24,6 +24,7 @@ impl Refusal {
             | Self::TooManySnapshots
             | Self::TooManyGrants { .. }
             | Self::TooManyBytes
+            | Self::TooManyNames
             | Self::TooManyLinks { .. } => ErrorCode::LimitExceeded,
             Self::NotFound { .. }
             | Self::ServerUnknown { .. }
@@ -58,6 +59,8 @@ impl Refusal {
             | Self::NoLimit
             | Self::Ranges
             | Self::RangeNotShared
+            | Self::SpecialFile { .. }
+            | Self::NotMutation
             | Self::LeaseTime { .. } => ErrorCode::InvalidArgument,
             Self::TooFewServers { .. } | Self::TooFewMembers { .. } => ErrorCode::TooFewServers,
             Self::UploadGone { .. }

@@ -589,6 +589,22 @@ pub enum Refusal {
     /// Another holder has been granted a conflicting range.
     #[error("another mount has locked the file")]
     Locked,
+    /// The file has as many names as are possible, or they are spread over too many directories.
+    #[error(
+        "a file can have at most {} hard links, and its length can change only if they are below at most {} directories",
+        limits::HARD_LINKS_MAX,
+        limits::LINKED_TOTALS_MAX
+    )]
+    TooManyNames,
+    /// The content of a special file cannot change.
+    #[error("inode {file} is a FIFO, socket or device, which has no content")]
+    SpecialFile {
+        /// The file.
+        file: Ino,
+    },
+    /// A list of mutations contains a change that needs a command of its own.
+    #[error("this change cannot be part of a list of mutations")]
+    NotMutation,
 }
 
 fn quota_limit(limit: &u64, is_bytes: &bool) -> String {

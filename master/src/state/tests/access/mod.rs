@@ -16,6 +16,7 @@ use crate::state::access::{audit, keys};
 mod audit_trail;
 mod bypasses;
 mod commands;
+mod hard_links;
 mod key_changes;
 mod sample_commands;
 mod teams;
@@ -146,14 +147,6 @@ impl Machine {
         let mut machine = Self::new();
         machine.apply(&Command::SetLevel { level: LEVEL_ACCESS }).0.unwrap();
         machine
-    }
-
-    fn fork(&self) -> Self {
-        Self {
-            rows: self.rows.clone(),
-            index: self.index,
-            log: Vec::new(),
-        }
     }
 
     fn change_keys_as(&mut self, by: Identity, change: KeyChange) -> Result<Outcome, Refusal> {

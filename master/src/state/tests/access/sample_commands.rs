@@ -1,8 +1,9 @@
 //! A sample of every command with the right that it needs. The table test and the model aim them at different targets.
 
 use gabion_protocol::messages::master::{
-    AdminStateChange, Change, ChangedRange, CopyFiles, FileChange, FileVersion, HolderCommand, RangeChanges,
-    SealedChunk, SharedChunk, SourceRange, SpliceAt, TreeCopy,
+    AdminStateChange, Change, ChangedRange, CopyFiles, FileChange, FileHandle, FileTime, FileVersion, HolderCommand,
+    Mutation, MutationTimes, RangeChanges, SealedChunk, SharedChunk, SharedRange, SourceRange, SpecialFile, SpliceAt,
+    TreeCopy,
 };
 
 use super::*;
@@ -56,6 +57,13 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
     let ranges = vec![ChangedRange { offset: 0, length: 10, crc: Some(7) }];
     let edit_at = |place: &(Ino, FsPath), action| edit(place.clone(), action, edit_options.clone());
     let change_file = |what| FileChange { file: ino, lease: None, what };
+    let own_ino = read::resolve(&machine.rows, &other.file).map_or(Ino(0), |place| place.ino);
+    let share = |(base, path), ino| SharedRange { source: FileHandle { base, path }, expected: (ino, None), source_offset: 0, offset: 5, length: 10 };
+    let now = FileTime::new(9, 1);
+    let touch = Mutation {
+        edit: Edit { base: target.file_from.0, path: target.file_from.1.clone(), action: EditAction::Update, options: edit_options.clone() },
+        times: MutationTimes { now, modified: Some(now), accessed: Some(now) },
+    };
 
     let mut all = samples! { ClientCommand:
         Write: Mkdir { path: free(), parents: true, mode: 0o755 },
@@ -79,6 +87,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Link(LinkChange::ChangeAttributes { path: directory().join("f").unwrap(), change: set_attribute("m") }),
         Write: ChangeFile(change_file(Change::Truncate { length: 0 })),
         Write: Edit(Box::new(Edit { base: ino, path: path("/"), action: EditAction::Update, options: edit_options.clone() })),
+        Write: Mutate(vec![touch]),
         Read: Copy(copy_file(file(), own_free())),
         Write: Copy(copy_file(own_file(), file())),
         Read: CopyExtents { upload: other.upload, generation, source: file(), offset: 0, version: None },
@@ -132,20 +141,34 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: KeepOpen,
         Write: Release,
         Write: CopyRange(range(own_file())),
+        Write: HardLink { file: own_ino },
+        Write: CreateSpecial { kind: SpecialFile::Fifo, mode: 0o644 },
+        Write: CreateUnnamed { mode: 0o644 },
+        Write: Exchange { other_base: Ino::ROOT, other: own_file() },
+        Write: Share(share((Ino::ROOT, own_file()), own_ino)),
     };
     let edits_from_target = [
         (Needs::Read, EditAction::Compose { sources: vec![file()] }),
         (Needs::Read, EditAction::CopyRange(range(file()))),
-        (Needs::Write, EditAction::Rename { from_base, from, replace: true }),
+        (Needs::Write, EditAction::Rename { from_base, from: from.clone(), replace: true }),
+        (Needs::Write, EditAction::HardLink { file: ino }),
+    ];
+    let edits_of_own_file = [
+        (Needs::Read, EditAction::Share(share(target.file_from.clone(), ino))),
+        (Needs::Write, EditAction::Exchange { other_base: from_base, other: from }),
     ];
 
     all.extend(links.into_iter().map(|(needs, link)| (needs, ClientCommand::Link(link))));
     all.extend(tree_copies.into_iter().map(|(needs, step)| (needs, ClientCommand::CopyTree(step))));
     all.extend(changes.into_iter().map(|(needs, what)| (needs, ClientCommand::ChangeFile(change_file(what)))));
     all.extend(edits.into_iter().map(|(needs, action)| match action {
-        EditAction::Mkdir { .. } | EditAction::Symlink { .. } => (needs, edit_at(&target.free_from, action)),
+        EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::HardLink { .. } | EditAction::CreateSpecial { .. } => {
+            (needs, edit_at(&target.free_from, action))
+        }
+        EditAction::CreateUnnamed { .. } => (needs, edit_at(&(Ino::ROOT, file().parent_and_name().map_or_else(directory, |(above, _)| above)), action)),
         _ => (needs, edit_at(&target.file_from, action)),
     }));
     all.extend(edits_from_target.map(|(needs, action)| (needs, edit_at(&(Ino::ROOT, own_free()), action))));
+    all.extend(edits_of_own_file.map(|(needs, action)| (needs, edit_at(&(Ino::ROOT, own_file()), action))));
     all
 }

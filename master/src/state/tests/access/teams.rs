@@ -11,32 +11,12 @@ use super::*;
 use crate::state::key::{
     Attributes, AttributesKey, DentryKey, Kind, SnapshotKey, TrashKey, TrashPathKey, TrashRecord, Value as _,
 };
+use crate::state::tests::random::Random;
 
 /// The keys and the directories in which they mostly work.
 const KEYS: [(&str, &str); 3] = [("ann", "/t/a"), ("bob", "/t/b"), ("root", "/t/a")];
 const NAMES: [&str; 3] = ["f", "x", "y"];
 const STEPS: usize = 400;
-
-/// A seeded generator (SplitMix64).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) as usize % bound
-    }
-
-    fn one_in(&mut self, chances: usize) -> bool {
-        self.below(chances) == 0
-    }
-
-    fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
-        let mut items: Vec<T> = items.into_iter().collect();
-        (!items.is_empty()).then(|| items.swap_remove(self.below(items.len())))
-    }
-}
 
 fn all<K: Key>(rows: &MemoryRows) -> Vec<(K, K::Value)> {
     key::scan_prefix(rows, &[K::KIND as u8], usize::MAX).unwrap()
@@ -117,6 +97,7 @@ impl Tree {
             .iter()
             .filter(|(moment, _)| !after.snapshots.contains_key(moment));
         records.extend(removed.map(|(_, (_, at))| (AuditAction::RemoveSnapshot, at.clone(), None)));
+        renames.sort_by(|one, other| one.1.cmp(&other.1));
         records.extend(renames);
         records
     }
@@ -349,7 +330,12 @@ impl Model {
                 },
                 options,
             ),
-            _ => self.random.pick(aimed_at(&self.machine, target, &options)).unwrap().1,
+            _ => {
+                // This model knows one path for each inode. Hard links have their own tests.
+                let samples = aimed_at(&self.machine, target, &options).into_iter().map(|(_, op)| op);
+                let is_link = |op: &ClientCommand| matches!(op, ClientCommand::Edit(edit) if matches!(edit.action, EditAction::HardLink { .. }));
+                self.random.pick(samples.filter(|op| !is_link(op))).unwrap()
+            }
         };
         // The leader fills in the owner of a resumable upload.
         if let ClientCommand::ResumeUpload { owner, .. } | ClientCommand::ResumeSized { owner, .. } = &mut op {
@@ -518,7 +504,11 @@ impl Model {
             "{case}"
         );
         let entries = page.records.into_iter().map(|record| record.entry);
-        let records: Vec<_> = entries.map(|entry| (entry.action, entry.path, entry.to)).collect();
+        let mut records: Vec<_> = entries.map(|entry| (entry.action, entry.path, entry.to)).collect();
+        // An exchange is two renames, in no particular order.
+        if records.iter().all(|(action, ..)| *action == AuditAction::Rename) {
+            records.sort_by(|one, other| one.1.cmp(&other.1));
+        }
         assert_eq!(records, self.tree.audit(&after), "{case}");
         self.audited = page.last;
         self.last_path.extend(after.live.clone());

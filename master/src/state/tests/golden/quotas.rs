@@ -80,7 +80,7 @@ fn rows(golden: &mut Golden) {
         longest: 6,
         since: Revision(0),
         reserved_entries: 7,
-        modified_ms: None,
+        ..Total::default()
     };
     golden.row("total.reserved", &TotalKey(Ino(2)), &total);
     let quota = Quota {

@@ -1,0 +1,38 @@
+//! Edits as a mount sends them: with its own exact times where the cluster stores those.
+
+use gabion_protocol::WireError;
+use gabion_protocol::messages::master::{Edit, Mutated, MutationTimes, Response};
+
+use crate::edit::command;
+use crate::error::unexpected_from_master;
+use crate::{Client, Error};
+
+impl Client {
+    /// Carries `edit` out. With `times` it is sent as a mutation, which needs feature level 3. Without them it is sent as it is,
+    /// and the result has neither directories nor computed attributes.
+    ///
+    /// # Errors
+    /// As the call of [`crate::At`] that sends the same edit; [`crate::ErrorCode::WrongVersion`] if the level is too low.
+    #[doc(hidden)]
+    pub async fn mutate(&self, edit: Edit, times: Option<MutationTimes>) -> Result<Mutated, Error> {
+        let keeps_open = edit.options.keep_open;
+        let answer = self.inner.masters.command(command(edit, times)).await?;
+        Ok(mutated(answer, keeps_open)?)
+    }
+}
+
+/// Returns the result in the answer to an edit or a mutation. `keeps_open` says whether the edit asked to keep a file open.
+fn mutated(answer: Response, keeps_open: bool) -> Result<Mutated, WireError> {
+    let (entry, is_kept_open) = match answer {
+        Response::Mutated(mutated) => return Ok(*mutated),
+        Response::Metadata(entry) => (Some(*entry), keeps_open),
+        Response::Removed { .. } => (None, keeps_open),
+        Response::Trashed { .. } | Response::Done => (None, false),
+        _ => return Err(unexpected_from_master()),
+    };
+    Ok(Mutated {
+        entry,
+        is_kept_open,
+        ..Mutated::default()
+    })
+}

@@ -1,0 +1,31 @@
+//! Mutations, and the computed attribute for `stat`.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) fn posix() -> Vec<String> {
+    use master::{
+        Attributes, ChangeOptions, DeviceNumber, Edit, EditAction, FileHandle, FileTime, Metadata, Mutated, Mutation,
+        MutationTimes, Op, PosixStat, Response, SharedRange, SpecialFile,
+    };
+    let [now, modified, accessed] = [(300, 1), (-2, 999_999), (3, 0)].map(|(ms, nanos)| FileTime::new(ms, nanos));
+    let device = DeviceNumber { major: 4, minor: 300 };
+    let kinds = [SpecialFile::Fifo, SpecialFile::Socket, SpecialFile::CharacterDevice(device), SpecialFile::BlockDevice(device)];
+    covers(&kinds, 3);
+    let source = FileHandle { base: Ino(7), path: path() };
+    let actions = [
+        EditAction::HardLink { file: Ino(300) },
+        EditAction::CreateSpecial { kind: SpecialFile::Socket, mode: 0o600 },
+        EditAction::CreateUnnamed { mode: 0o600 },
+        EditAction::Exchange { other_base: Ino(7), other: path() },
+        EditAction::Share(SharedRange { source, expected: (Ino(9), Some(2)), source_offset: 4, offset: 5, length: 6 }),
+    ];
+    let ops = actions.map(|action| Op::Mutate(vec![Mutation {
+        edit: Edit { base: Ino(8), path: path(), action, options: ChangeOptions::default() },
+        times: MutationTimes { now, modified: Some(modified), accessed: Some(accessed) },
+    }]));
+    let metadata = Metadata { entry: entry(), generation: 2, changed_ms: 300, parent: None, attributes: Attributes::default() };
+    let mutated = Mutated { entry: Some(metadata.clone()), directories: vec![metadata], is_kept_open: true, shared_bytes: 6 };
+    let stats = kinds.map(|kind| PosixStat { links: 2, special: Some(kind), accessed, modified, changed: now });
+    [lines("op", &ops), lines("master response", &[Response::Mutated(Box::new(mutated))]), lines("posix stat", &stats)].concat()
+}

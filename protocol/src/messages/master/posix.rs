@@ -1,0 +1,188 @@
+//! What a mount needs beyond [`Metadata`] and [`Edit`]: link counts, special files and exact times.
+//!
+//! Released clients decode [`Metadata`] and [`super::EntryKind`], so neither can grow. A [`PosixStat`] therefore travels as a
+//! computed attribute, which older masters simply do not return. Its presence also tells a client that the cluster has reached
+//! [`LEVEL_POSIX`].
+
+use serde::{Deserialize, Serialize};
+
+use super::{AttributeFilter, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata};
+use crate::ids::Ino;
+use crate::messages::decode;
+
+/// The feature level from which the masters accept a [`Mutation`] and return a [`PosixStat`].
+pub const LEVEL_POSIX: u32 = 3;
+
+/// The name of the computed attribute that holds an encoded [`PosixStat`]. Like [`HOLES_ATTRIBUTE`], it is returned only by
+/// [`AttributeFilter::Named`].
+pub const POSIX_ATTRIBUTE: &str = "\0posix";
+
+const NANOS_PER_MS: u32 = 1_000_000;
+
+/// A point in time, to the nanosecond **[format]**. It is split at the millisecond, which is all that older clients see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "(i64, u32)")]
+pub struct FileTime {
+    ms: i64,
+    nanos: u32,
+}
+
+impl FileTime {
+    /// Returns the time `ms` milliseconds and `nanos` nanoseconds after the start of 1970. `nanos` is capped below a millisecond.
+    #[must_use]
+    pub fn new(ms: i64, nanos: u32) -> Self {
+        let nanos = nanos.min(NANOS_PER_MS - 1);
+        Self { ms, nanos }
+    }
+
+    /// Returns the time `ms` milliseconds after the start of 1970.
+    #[must_use]
+    pub fn from_ms(ms: i64) -> Self {
+        Self::new(ms, 0)
+    }
+
+    /// Returns the milliseconds since 1970, rounded down.
+    #[must_use]
+    pub fn ms(self) -> i64 {
+        self.ms
+    }
+
+    /// Returns the nanoseconds that [`Self::ms`] leaves out.
+    #[must_use]
+    pub fn nanos(self) -> u32 {
+        self.nanos
+    }
+}
+
+impl TryFrom<(i64, u32)> for FileTime {
+    type Error = &'static str;
+
+    fn try_from((ms, nanos): (i64, u32)) -> Result<Self, Self::Error> {
+        match nanos {
+            ..NANOS_PER_MS => Ok(Self { ms, nanos }),
+            _ => Err("the nanoseconds of a time exceed a millisecond"),
+        }
+    }
+}
+
+/// A file that only the kernel gives a meaning to **[format]**. Clients that do not ask for a [`PosixStat`] see an empty file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SpecialFile {
+    /// A named pipe.
+    Fifo,
+    /// A Unix domain socket.
+    Socket,
+    /// A character device.
+    CharacterDevice(DeviceNumber),
+    /// A block device.
+    BlockDevice(DeviceNumber),
+}
+
+/// The number of a device. Its parts are stored separately, because systems combine them in different ways.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceNumber {
+    /// The driver.
+    pub major: u32,
+    /// The device among those of the driver.
+    pub minor: u32,
+}
+
+/// The parts of `stat` that [`Metadata`] lacks or rounds **[format]**.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PosixStat {
+    /// The link count. A name in a removed directory counts until that directory is reclaimed. For a directory it is two more
+    /// than the number of subdirectories, or 1 if that number is not known.
+    pub links: u64,
+    /// The kind of a special file.
+    pub special: Option<SpecialFile>,
+    /// The access time. It is stored when a file is created and when a program sets it, but reads never change it.
+    pub accessed: FileTime,
+    /// The modification time.
+    pub modified: FileTime,
+    /// The time of the last change of content, attributes or names.
+    pub changed: FileTime,
+}
+
+impl AttributeFilter {
+    /// Returns the filter for the computed attributes that `stat` needs in a mount.
+    #[must_use]
+    pub fn for_stat() -> Self {
+        Self::Named(vec![HOLES_ATTRIBUTE.to_owned(), POSIX_ATTRIBUTE.to_owned()])
+    }
+}
+
+impl Metadata {
+    /// Returns the [`PosixStat`], if [`POSIX_ATTRIBUTE`] was asked for and the cluster has reached [`LEVEL_POSIX`].
+    #[must_use]
+    pub fn posix(&self) -> Option<PosixStat> {
+        decode(self.attribute(POSIX_ATTRIBUTE)?).ok()
+    }
+}
+
+/// An edit that is stamped with its sender's time instead of the leader's **[format]**.
+///
+/// A mutation changes one place. It may not create missing directories, commit an upload, or create a file from other files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mutation {
+    /// The change.
+    pub edit: Edit,
+    /// The times that go with it.
+    pub times: MutationTimes,
+}
+
+/// The times of a [`Mutation`] **[format]**.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MutationTimes {
+    /// When the change was made, on the sender's clock. Files and directories get this time, so that all the times that one
+    /// machine causes are in order. The trash and the audit trail keep using the leader's clock.
+    pub now: FileTime,
+    /// The modification time to set on what is at the place afterwards.
+    pub modified: Option<FileTime>,
+    /// The access time to set on what is at the place afterwards.
+    pub accessed: Option<FileTime>,
+}
+
+/// The result of the last mutation of a command **[format]**. Its metadata has the attributes of
+/// [`AttributeFilter::for_stat`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Mutated {
+    /// What is at the place afterwards; `None` after a removal.
+    pub entry: Option<Metadata>,
+    /// The directories of the places that the edit names by a directory's inode and a single name, if the key may read them.
+    pub directories: Vec<Metadata>,
+    /// Whether the file that was removed or replaced has no path left, and is kept open as the edit asked.
+    pub is_kept_open: bool,
+    /// How many bytes [`super::EditAction::Share`] has shared.
+    pub shared_bytes: u64,
+}
+
+/// A range of one file whose chunks another file is to share **[format]**.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedRange {
+    /// The file that has the range. It may be in a snapshot, or be the target itself.
+    pub source: FileHandle,
+    /// The inode that the source must have, and its generation if the source is in a snapshot. A snapshot can be replaced by
+    /// another one of the same name.
+    pub expected: (Ino, Option<u32>),
+    /// The offset of the range in the source.
+    pub source_offset: u64,
+    /// The offset that the range gets in the target.
+    pub offset: u64,
+    /// The length of the range. Less is shared if the source ends before, or if the range has more than
+    /// [`crate::limits::BATCH_ROWS_MAX`] extents.
+    pub length: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::encode;
+
+    #[test]
+    fn a_time_has_only_one_encoding() {
+        let last = FileTime::new(-1, 999_999);
+        assert_eq!(decode(&encode(&last)), Ok(last));
+        assert!(decode::<FileTime>(&encode(&(-1i64, 1_000_000u32))).is_err());
+        assert!(last < FileTime::from_ms(0));
+    }
+}
