@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{Stream, TryStreamExt as _, stream};
-use gabion_client::objects::{self, DIRECTORY_MARKER};
+use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
 use gabion_client::{
     At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
     FileReader, FsPath, Ino, Metadata, Precondition,
@@ -181,14 +181,25 @@ impl Object {
 
     /// Returns the object with all its attributes, or `None` if nothing or something else is at its path.
     pub(crate) async fn find(&self) -> S3Result<Option<Metadata>> {
-        Ok(self
-            .bucket
-            .lookup(&self.path)
-            .await?
-            .filter(|found| match self.is_directory() {
-                true => found.entry.is_directory() && found.attribute(DIRECTORY_MARKER).is_some(),
-                false => found.entry.is_file(),
-            }))
+        let Some(found) = self.bucket.lookup(&self.path).await? else {
+            return Ok(None);
+        };
+        let is_object = match self.is_directory() {
+            true => found.entry.is_directory() && found.attribute(DIRECTORY_MARKER).is_some(),
+            false => found.entry.is_file() && !self.is_special(&found).await?,
+        };
+        Ok(is_object.then_some(found))
+    }
+
+    /// Returns whether `file` is a FIFO, socket or device, which listings omit too. Only an empty file that was not written through
+    /// S3 needs a query for that.
+    async fn is_special(&self, file: &Metadata) -> S3Result<bool> {
+        if file.entry.length > 0 || file.attribute(ETAG).is_some() {
+            return Ok(false);
+        }
+        let found = self.bucket.names().stat(&self.path, AttributeFilter::for_stat()).await;
+        let posix = optional(found).map_err(from_cluster)?.and_then(|found| found.posix());
+        Ok(posix.is_some_and(|posix| posix.special.is_some()))
     }
 
     /// Returns the object with all its attributes. Fails with `NoSuchKey` or `NoSuchBucket`.
@@ -205,7 +216,7 @@ impl Object {
             return Ok((None, self.require().await?));
         }
         match optional(self.bucket.names().open(&self.path, AttributeFilter::All).await) {
-            Ok(Some((reader, found))) => Ok((Some(reader), found)),
+            Ok(Some((reader, found))) if !self.is_special(&found).await? => Ok((Some(reader), found)),
             Err(error) if error.code() != ErrorCode::IsDirectory => Err(from_cluster(error)),
             _ => Err(self.bucket.lacks(&self.key).await),
         }
