@@ -21,6 +21,7 @@ when any one of them fails. This package contains the servers and tools.
 mkdir -p "%{buildroot}/etc/gabion" "%{buildroot}/usr/sbin"
 cp -a "%{gabion_files}/." "%{buildroot}/usr"
 ln -s ../bin/gabion-mount "%{buildroot}/usr/sbin/mount.gabion"
+ln -s ../bin/gabion-mount "%{buildroot}/usr/sbin/mount.fuse.gabion"
 
 %pre
 getent passwd gabion >/dev/null ||
@@ -33,6 +34,7 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'gabion-*.tim
 %dir /etc/gabion
 /usr/bin/gabion*
 /usr/sbin/mount.gabion
+/usr/sbin/mount.fuse.gabion
 /usr/lib/systemd/system/gabion*
 /usr/lib/sysusers.d/gabion.conf
 /usr/share/doc/gabion
