@@ -24,7 +24,7 @@ pub(crate) struct MakeLinks {
     /// The targets, followed by the path of the symlink
     #[arg(value_name = "TARGET", num_args = 2.., required = true, hide = true)]
     pub(crate) paths: Vec<String>,
-    /// Create symlinks; this option is required, because Gabion has no hard links
+    /// Create symlinks; this option is required, because only a mount can create hard links
     #[arg(short, long)]
     pub(crate) symbolic: bool,
     /// Replace an existing file or symlink
