@@ -93,6 +93,9 @@ pub(crate) struct Arguments {
     /// See `gabion umount --help`
     #[arg(long, hide = true, requires = "unmount")]
     pub(crate) lazy: bool,
+    /// Change the flags of a running mount, like `mount -o remount`
+    #[arg(long, hide = true, conflicts_with = "unmount")]
+    pub(crate) remount: bool,
 }
 
 /// A flag of mount(8) that the kernel carries out.

@@ -1,13 +1,14 @@
 //! What `stat` shows of a file, and how the cluster's owners, which are names, map to the numbers of this machine.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use gabion_client::terminal::people::{Names, UserNames};
-use gabion_client::{AttributeChange, AttributeFilter, Attributes, Metadata};
-use gabion_protocol::messages::master::HOLES_ATTRIBUTE;
+use gabion_client::{AttributeChange, AttributeUpdate, Attributes, Metadata};
+use gabion_protocol::messages::master::{FileTime, MutationTimes, SpecialFile};
 use nix::unistd::{getegid, geteuid};
 
 use crate::nodes::Node;
+use crate::times::{Clock, Times};
 
 pub(crate) const SETUID: u32 = 0o4000;
 pub(crate) const SETGID: u32 = 0o2000;
@@ -22,8 +23,13 @@ pub(crate) struct Stat {
     pub(crate) metadata: Metadata,
     /// How long the kernel may use it.
     pub(crate) lifetime: Duration,
-    /// Whether it is a file that has lost its name.
-    pub(crate) is_removed: bool,
+    /// The link count. For a directory, 1 tells `find` that the number of subdirectories is unknown.
+    pub(crate) links: u64,
+    pub(crate) special: Option<SpecialFile>,
+    /// The times to show, which may be newer or more precise than those in `metadata`.
+    pub(crate) times: Times,
+    /// `None` if the cluster stores no access times.
+    pub(crate) accessed: Option<FileTime>,
     /// Bytes of a file that are known to be in holes.
     pub(crate) hole_bytes: u64,
 }
@@ -31,10 +37,14 @@ pub(crate) struct Stat {
 impl Stat {
     /// Returns the answer about a node that is not open.
     pub(crate) fn new(node: Node, metadata: Metadata, lifetime: Duration) -> Self {
+        let posix = metadata.posix();
         Self {
             node,
             lifetime,
-            is_removed: false,
+            links: posix.map_or(1, |posix| posix.links),
+            special: posix.and_then(|posix| posix.special),
+            times: Times::of(&metadata),
+            accessed: posix.map(|posix| posix.accessed),
             hole_bytes: metadata.hole_bytes(),
             metadata,
         }
@@ -49,9 +59,31 @@ impl Stat {
     }
 }
 
-/// Returns the filter for the attributes that a [`Stat`] needs.
-pub(crate) fn stat_filter() -> AttributeFilter {
-    AttributeFilter::Named(vec![HOLES_ATTRIBUTE.to_owned()])
+/// Attributes to set. What is not given stays as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Update {
+    pub(crate) mode: Option<u32>,
+    /// Changes of owner, group and extended attributes.
+    pub(crate) changes: Vec<AttributeChange>,
+    pub(crate) modified: Option<FileTime>,
+    pub(crate) accessed: Option<FileTime>,
+}
+
+impl Update {
+    /// Returns the update in the form in which it is sent at this moment. There are no times below feature level 3.
+    pub(crate) fn stamp(self, clock: &Clock) -> (AttributeUpdate, Option<MutationTimes>) {
+        let times = clock.is_exact().then(|| MutationTimes {
+            now: clock.now(),
+            modified: self.modified,
+            accessed: self.accessed,
+        });
+        let attributes = AttributeUpdate {
+            mode: self.mode,
+            modified_ms: self.modified.filter(|_| times.is_none()).map(FileTime::ms),
+            changes: self.changes,
+        };
+        (attributes, times)
+    }
 }
 
 /// Maps owners and groups.
@@ -123,35 +155,4 @@ pub(crate) fn without_privileges(mode: u32) -> Option<u32> {
         SETUID | SETGID
     };
     (mode & bits != 0).then_some(mode & !bits)
-}
-
-/// Returns `time` in milliseconds since 1970, rounded down.
-pub(crate) fn to_millis(time: SystemTime) -> i64 {
-    match time.duration_since(UNIX_EPOCH) {
-        Ok(after) => i64::try_from(after.as_millis()).unwrap_or(i64::MAX),
-        Err(before) => -i64::try_from(before.duration().as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX),
-    }
-}
-
-/// Returns the time that lies `millis` milliseconds after the beginning of 1970.
-pub(crate) fn from_millis(millis: i64) -> SystemTime {
-    let span = Duration::from_millis(millis.unsigned_abs());
-    if millis < 0 {
-        UNIX_EPOCH - span
-    } else {
-        UNIX_EPOCH + span
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_on_both_sides_of_1970_are_kept() {
-        for millis in [-i64::MAX, -1001, 0, 1, i64::MAX] {
-            assert_eq!(to_millis(from_millis(millis)), millis);
-        }
-        assert_eq!(to_millis(UNIX_EPOCH - Duration::from_nanos(1)), -1);
-    }
 }

@@ -39,6 +39,8 @@ pub(crate) struct Cache {
     /// The generation to which the kernel's pages of a closed file belong.
     pages: Mutex<LruCache<Node, u32>>,
     times: Mutex<LruCache<Node, SeenTimes>>,
+    /// The last answers about special files. The kernel opens those by itself, so any of them may be open after its removal.
+    special_files: Mutex<LruCache<Node, Metadata>>,
     changes: Mutex<Changes>,
 }
 
@@ -71,6 +73,7 @@ impl Cache {
             births: Mutex::new(table(FILES)),
             pages: Mutex::new(table(FILES)),
             times: Mutex::new(table(FILES)),
+            special_files: Mutex::new(table(FILES)),
             changes: Mutex::new(Changes {
                 times: vec![Instant::now(); STRIPES],
                 answers: table(FILES),
@@ -113,14 +116,43 @@ impl Cache {
         changes.answers.pop(&node);
     }
 
-    /// Records that this mount has made `child` in `directory`, at `time_ms` by the masters' clock.
-    pub(crate) fn created(&self, directory: Node, child: Node, time_ms: i64) {
-        self.births.lock().put(child, Instant::now());
+    /// Records that this mount has changed `node` with a command that was sent at `sent`, and keeps the command's answer.
+    /// Returns how long that answer counts.
+    pub(crate) fn answered(&self, node: Node, metadata: &Metadata, sent: Instant) -> Duration {
+        let mut changes = self.changes.lock();
+        let last_change = std::mem::replace(changes.time(node), Instant::now());
+        let last_question = changes.answers.pop(&node).map(|(_, asked)| asked);
+        // Of two requests that overlap, either may have been the later one. Below feature level 3, the answer to a command also
+        // lacks the computed attributes.
+        if last_change >= sent || last_question >= Some(sent) || metadata.posix().is_none() {
+            return Duration::ZERO;
+        }
+        changes.answers.put(node, (metadata.clone(), sent));
+        self.left(sent)
+    }
+
+    /// Records that this mount has added an entry to `directory`, at `time_ms` by the masters' clock. This is for clusters below
+    /// feature level 3, which do not return the directory.
+    pub(crate) fn added_entry(&self, directory: Node, time_ms: i64) {
         let mut changes = self.changes.lock();
         *changes.time(directory) = Instant::now();
         if let Some((known, _)) = changes.answers.get_mut(&directory) {
             (known.entry.modified_ms, known.changed_ms) = (time_ms, time_ms);
         }
+    }
+
+    /// Records that this mount has created `node`.
+    pub(crate) fn created(&self, node: Node) {
+        self.births.lock().put(node, Instant::now());
+    }
+
+    pub(crate) fn keep_special_file(&self, node: Node, metadata: &Metadata) {
+        self.special_files.lock().put(node, metadata.clone());
+    }
+
+    /// Returns the last answer about `node`, however old it is, if that is a special file.
+    pub(crate) fn special_file(&self, node: Node) -> Option<Metadata> {
+        self.special_files.lock().get(&node).cloned()
     }
 
     /// Whether this mount has made `node` a short while ago.
@@ -151,13 +183,10 @@ impl Cache {
         self.changes.lock().answers.pop(&node);
     }
 
-    /// Returns the times to show for `node`.
-    pub(crate) fn times(&self, node: Node, metadata: &Metadata) -> Times {
-        let actual = Times::of(metadata);
+    /// Returns the times to show for `node`, which has the given `generation` and the `actual` times.
+    pub(crate) fn times(&self, node: Node, generation: u32, actual: Times) -> Times {
         let mut times = self.times.lock();
-        times
-            .get(&node)
-            .map_or(actual, |seen| seen.shown(metadata.generation, actual))
+        times.get(&node).map_or(actual, |seen| seen.shown(generation, actual))
     }
 
     /// Sets or clears the times that programs saw of `node` before its last flush.
@@ -173,6 +202,11 @@ impl Cache {
     pub(crate) fn moved_from(&self, directory: Node, parent: Node, name: &str) -> Option<(Node, Box<str>)> {
         let previous = self.kernel_names.lock().put(directory, (parent, name.into()));
         previous.filter(|(other, _)| *other != parent)
+    }
+
+    /// Forgets the name under which the kernel knows `directory`, until the next lookup.
+    pub(crate) fn forget_kernel_name(&self, directory: Node) {
+        self.kernel_names.lock().pop(&directory);
     }
 
     /// Returns the names that lead from `top` to `directory` as the kernel last learnt them, each after a slash. Returns

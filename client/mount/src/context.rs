@@ -5,19 +5,47 @@ use std::time::Duration;
 
 use gabion_client::terminal::Failure;
 use gabion_client::{
-    At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata,
+    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::locks::LockScope;
+use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 use tokio::sync::Semaphore;
 
 use crate::args::Arguments;
-use crate::attributes::{Owners, stat_filter};
+use crate::attributes::{Owners, Update};
 use crate::cache::Cache;
 use crate::kernel::Kernel;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place};
 use crate::space::Space;
+use crate::times::Clock;
+
+/// A change of one place, which is sent as one command.
+#[derive(Debug)]
+pub(crate) struct Change {
+    pub(crate) action: EditAction,
+    /// Attributes for what is at the place afterwards.
+    pub(crate) update: Update,
+    pub(crate) precondition: Option<Precondition>,
+    /// Whether a file that loses its last path is kept open.
+    pub(crate) keep_open: bool,
+}
+
+impl Change {
+    pub(crate) fn new(action: EditAction) -> Self {
+        Self {
+            action,
+            update: Update::default(),
+            precondition: None,
+            keep_open: false,
+        }
+    }
+
+    pub(crate) fn with(self, update: Update) -> Self {
+        Self { update, ..self }
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Context {
@@ -35,6 +63,7 @@ pub(crate) struct Context {
     pub(crate) nodes: Nodes,
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
+    pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) locks: Arc<Locks>,
     pub(crate) space: Space,
@@ -77,7 +106,13 @@ impl Context {
             required.map_err(|error| error.context("cannot mount without --read-only"))?;
         }
         // Masters of the first release do not know this query, on which every request rests.
-        client.at(root.base).stat(&root.path, AttributeFilter::None).await?;
+        let clock = Clock::default();
+        clock.learn(
+            &client
+                .at(root.base)
+                .stat(&root.path, AttributeFilter::for_stat())
+                .await?,
+        );
         let scope = match arguments.local_locks {
             true => LockScope::Local,
             false => client.lock_scope().await?,
@@ -93,6 +128,7 @@ impl Context {
             nodes: Nodes::new(root),
             owners: Owners::new(arguments.uid, arguments.gid),
             cache: Cache::new(arguments.cache.0),
+            clock,
             kernel: Kernel::default(),
             space: Space::default(),
             write_memory: Arc::new(Semaphore::new(share(4))),
@@ -107,6 +143,11 @@ impl Context {
     pub(crate) fn probable_path(&self, ino: Ino) -> Option<FsPath> {
         let below = self.cache.path_from(crate::nodes::ROOT, self.nodes.live(ino))?;
         FsPath::parse(&format!("{}{below}", self.directory)).ok()
+    }
+
+    /// Returns whether the cluster has hard links, special files and the other features of level 3.
+    pub(crate) fn has_posix(&self) -> bool {
+        self.clock.is_exact()
     }
 
     /// Whether the process is about to end, and only stores what is buffered.
@@ -126,39 +167,31 @@ impl Context {
 
     /// Returns what the masters have at `place`. Fails as [`At::stat`] does.
     pub(crate) async fn stat(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
-        self.at(place).stat(&place.path, filter).await
+        let found = self.at(place).stat(&place.path, filter).await;
+        found.inspect(|found| self.clock.learn(found))
     }
 
     /// Opens the file at `place` for reading, and returns it with its metadata. Fails as [`At::open`] does.
     pub(crate) async fn open(&self, place: &Place) -> Result<(FileReader, Metadata), Error> {
-        self.at(place).open(&place.path, stat_filter()).await
+        let opened = self.at(place).open(&place.path, AttributeFilter::for_stat()).await;
+        opened.inspect(|(_, found)| self.clock.learn(found))
     }
 
-    /// Sets attributes of what is at `place`, and returns it. Fails as [`At::update`] does.
-    pub(crate) async fn update(
-        &self,
-        author: Author,
-        place: &Place,
-        attributes: AttributeUpdate,
-    ) -> Result<Metadata, Error> {
-        let options = ChangeOptions {
-            attributes,
-            ..ChangeOptions::default()
+    /// Makes `change` at `place` for `author`. It is repeated as [`Locks::change`] describes, and fails as [`Client::mutate`] does.
+    pub(crate) async fn change(&self, author: Author, place: &Place, change: Change) -> Result<Mutated, Error> {
+        let (attributes, times) = change.update.stamp(&self.clock);
+        let edit = &Edit {
+            base: place.base,
+            path: place.path.clone(),
+            action: change.action,
+            options: ChangeOptions {
+                precondition: change.precondition,
+                attributes,
+                keep_open: change.keep_open,
+                no_symlinks: false,
+            },
         };
-        let update = |at: At, options| async move { at.update(&place.path, options).await };
-        self.change(author, place, options, update).await
-    }
-
-    /// Changes a name or its attributes for `author`. `change` gets the calls whose paths begin where that of `place` does, and
-    /// `options`. It is repeated as [`Locks::change`] describes.
-    pub(crate) async fn change<T, F: Future<Output = Result<T, Error>>>(
-        &self,
-        author: Author,
-        place: &Place,
-        options: ChangeOptions,
-        change: impl Fn(At, ChangeOptions) -> F,
-    ) -> Result<T, Error> {
-        let attempt = |clients: Clients| change(clients.names.at(place.base), options.clone());
+        let attempt = |clients: Clients| async move { clients.names.mutate(edit.clone(), times).await };
         self.locks.change(&[author], attempt).await
     }
 }

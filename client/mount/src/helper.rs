@@ -10,6 +10,11 @@ use gabion_client::terminal::Failure;
 pub(crate) const FAILED: u8 = 32;
 
 const NAME: &str = "mount.gabion";
+/// The name that mount(8) looks for when it takes the type from the kernel's table, as it does for a remount.
+const KERNEL_TYPE_NAME: &str = "mount.fuse.gabion";
+
+/// Options from the kernel's table, which mount(8) repeats in a remount.
+const KERNEL_OPTIONS: &[&str] = &["default_permissions", "group_id", "user_id"];
 
 /// Options that are meant for mount(8) or systemd, or that ask for what holds anyway.
 const IGNORED: &[&str] = &[
@@ -63,7 +68,12 @@ struct Call {
 
 /// Whether the command line `words` calls this program by the name of the helper.
 pub(crate) fn is_called(words: &[OsString]) -> bool {
-    words.first().is_some_and(|program| Path::new(program).ends_with(NAME))
+    let is_helper = |program| {
+        [NAME, KERNEL_TYPE_NAME]
+            .iter()
+            .any(|name| Path::new(program).ends_with(name))
+    };
+    words.first().is_some_and(is_helper)
 }
 
 /// Returns the command line of `gabion-mount` that means the same as `words`, or `None` if nothing is to be mounted.
@@ -71,18 +81,20 @@ pub(crate) fn is_called(words: &[OsString]) -> bool {
 pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Failure> {
     let call = Call::parse_from(words);
     let mut own = vec![OsString::from("gabion-mount")];
+    let is_remount = call.options.iter().any(|option| option == "remount");
     for option in &call.options {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         let flag = name.replace('_', "-");
         let word = match (flag.as_str(), value) {
             ("ro", "") => "--read-only".to_owned(),
-            ("read-only" | "allow-other" | "now" | "local-locks", "") => format!("--{flag}"),
+            ("read-only" | "allow-other" | "now" | "local-locks" | "remount", "") => format!("--{flag}"),
             ("noexec" | "suid" | "sync", "") => format!("--flags={flag}"),
             // Commas separate options here.
             ("masters", _) => format!("--masters={}", value.replace('+', ",")),
             ("key-file" | "wait" | "tls" | "cache" | "memory" | "uid" | "gid" | "log", _) => {
                 format!("--{flag}={value}")
             }
+            _ if is_remount && KERNEL_OPTIONS.contains(&name) => continue,
             _ if call.sloppy || IGNORED.contains(&name) || name.starts_with("x-") => continue,
             _ => {
                 return Err(Failure::usage(
@@ -117,8 +129,15 @@ mod tests {
     }
 
     #[test]
+    fn a_remount_accepts_the_options_from_the_kernels_table() {
+        let line = "/sbin/mount.fuse.gabion gabion:/ /m -o ro,nosuid,noatime,remount,user_id=0,default_permissions";
+        let own = "gabion-mount --read-only --remount --quiet -- gabion:/ /m";
+        assert_eq!(translated(line).unwrap().unwrap(), own);
+    }
+
+    #[test]
     fn unknown_options_are_refused_unless_the_call_is_sloppy() {
-        for options in ["masters=a:1,b:2", "remount", "now=no"] {
+        for options in ["masters=a:1,b:2", "user_id=0", "now=no"] {
             assert!(translated(&format!("mount.gabion / /m -o {options}")).is_err());
             assert!(
                 translated(&format!("mount.gabion / /m -sf -o {options}"))

@@ -5,6 +5,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use fuser::{INodeNo, Notifier};
 
+use crate::name_encoding;
 use crate::nodes::Node;
 
 /// The major and minor version of the running kernel.
@@ -37,7 +38,7 @@ impl Kernel {
 
     /// Drops the name `name` in `directory`, with everything below it that is not in use. Blocks while the directory is locked.
     pub(crate) fn drop_name(&self, directory: Node, name: &str) {
-        self.notify(|kernel| kernel.inval_entry(INodeNo(directory.0), name.as_ref()));
+        self.notify(|kernel| kernel.inval_entry(INodeNo(directory.0), &name_encoding::decode(name)));
     }
 
     fn notify(&self, send: impl FnOnce(&Notifier) -> io::Result<()>) {

@@ -12,7 +12,8 @@
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
-//! | [`space`], [`times`] | whether a write may be buffered; times that do not move when it is flushed |
+//! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
+//! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
 //! * The masters resolve every component of a path that a program opens, enters or changes. Only `stat` uses cached names.
@@ -33,6 +34,7 @@ mod helper;
 mod kernel;
 mod locks;
 mod mount_table;
+mod name_encoding;
 mod nodes;
 mod serve;
 mod session;
@@ -70,6 +72,8 @@ fn run(words: &[OsString]) -> Result<u8, Failure> {
     let arguments = Arguments::parse_from(words);
     if arguments.unmount {
         mount_table::unmount(arguments.mountpoint(), arguments.lazy).map(|()| 0)
+    } else if arguments.remount {
+        mount_table::remount(arguments.mountpoint(), arguments.read_only, &arguments.flags).map(|()| 0)
     } else if arguments.foreground || background::is_child() {
         serve::run(&arguments).map(|()| 0)
     } else {

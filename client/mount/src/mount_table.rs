@@ -1,4 +1,4 @@
-//! The mounts of Gabion on this machine: claiming a mount point, and unmounting.
+//! The mounts of Gabion on this machine: claiming a mount point, remounting and unmounting.
 //!
 //! A mount whose process has ended is dead: every call in it fails with `ENOTCONN`. That protects programs, whose
 //! writes would otherwise succeed in the local directory beneath it.
@@ -20,9 +20,11 @@ use std::time::{Duration, Instant};
 use gabion_client::ErrorCode;
 use gabion_client::terminal::Failure;
 use nix::errno::Errno;
-use nix::mount::{MntFlags, umount2};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::args::KernelFlag;
 use entries::Entry;
 pub(crate) use replace::Options;
 
@@ -139,6 +141,34 @@ impl OwnMount {
         let mut device = [PollFd::new(&self.device, PollFlags::empty())];
         rustix::io::retry_on_intr(|| poll(&mut device, Some(&Timespec::default()))) == Ok(0)
     }
+}
+
+/// Changes the flags of the running mount at `mountpoint`. The kernel enforces them, so the mount's process takes no part. Fails
+/// if Gabion is not mounted there, or if the mount is to become read-only while a file is open for writing.
+pub(crate) fn remount(mountpoint: &Path, is_read_only: bool, flags: &[KernelFlag]) -> Result<(), Failure> {
+    let shown = mountpoint.display();
+    let cannot = |error: io::Error| Failure::local("remount", &shown, &error);
+    let path = resolve(mountpoint).map_err(cannot)?;
+    if gabion_on_top(&path).is_none() {
+        return Err(Failure::code(
+            ErrorCode::NotFound,
+            format!("cannot remount {shown}: Gabion is not mounted there"),
+            "leave out `remount` to mount it",
+        ));
+    }
+    // The process needs to know of `sync` too, because the kernel does not sync appends.
+    let current = statvfs(&path).map_err(|errno| cannot(errno.into()))?.flags();
+    let is_sync = current.contains(FsFlags::ST_SYNCHRONOUS);
+    if flags.contains(&KernelFlag::Sync) && !is_sync {
+        let message = format!("cannot remount {shown}: a running mount cannot switch to `sync`");
+        return Err(Failure::usage(message, "unmount it, and mount it again"));
+    }
+    let mut new = MsFlags::MS_REMOUNT | MsFlags::MS_NODEV | MsFlags::MS_NOATIME;
+    new.set(MsFlags::MS_RDONLY, is_read_only);
+    new.set(MsFlags::MS_NOEXEC, flags.contains(&KernelFlag::Noexec));
+    new.set(MsFlags::MS_NOSUID, !flags.contains(&KernelFlag::Suid));
+    new.set(MsFlags::MS_SYNCHRONOUS, is_sync);
+    mount(None::<&str>, &path, None::<&str>, new, None::<&str>).map_err(|errno| cannot(errno.into()))
 }
 
 /// Unmounts Gabion from `mountpoint`, and any dead mounts beneath it. Fails if it is not mounted there, or if it is in

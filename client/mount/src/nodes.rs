@@ -1,12 +1,14 @@
 //! The numbers by which the kernel names files.
 //!
 //! A live node's number is its inode number, so it needs no table. An inode in a snapshot has the number of the live
-//! one, which `find` would take for a loop: those get numbers of their own, for as long as the kernel remembers them.
+//! one, which `find` would take for a loop: those get numbers of their own, for as long as the kernel remembers them. The hard
+//! links of a file in one snapshot share a number, so that `cp -a` and `rsync -H` restore them as links.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use gabion_client::{FsPath, Ino, Metadata};
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use parking_lot::Mutex;
 
 use crate::errors::{Errno, Result};
@@ -66,6 +68,25 @@ impl Place {
         }
     }
 
+    /// Returns the inode and the generation that a node in a snapshot stands for.
+    pub(crate) fn expected(&self) -> Option<(Ino, u32)> {
+        self.expected
+    }
+
+    /// Returns the same place with its path cut off after the name of the snapshot.
+    fn snapshot(&self) -> Option<Self> {
+        let names = self.path.names().position(|name| name == SNAPSHOT_DIRECTORY)? + 2;
+        let path = self
+            .path
+            .names()
+            .take(names)
+            .try_fold(FsPath::root(), |path, name| path.join(name));
+        Some(Self {
+            path: path.ok()?,
+            ..self.clone()
+        })
+    }
+
     /// Fails with `ESTALE` if `found` is not what this place stood for.
     pub(crate) fn check(&self, found: &Metadata) -> Result<()> {
         match self.expected {
@@ -84,10 +105,20 @@ pub(crate) struct Nodes {
 
 #[derive(Debug, Default)]
 struct SnapshotNodes {
-    /// Each place with the number of lookups that the kernel has not forgotten.
-    places: HashMap<Node, (Arc<Place>, u64)>,
+    places: HashMap<Node, SnapshotNode>,
+    /// The nodes by their identity.
     nodes: HashMap<Arc<Place>, Node>,
     issued: u64,
+}
+
+#[derive(Debug)]
+struct SnapshotNode {
+    /// Where it was found last.
+    place: Arc<Place>,
+    /// The same as `place`, except that all hard links of a file have the place of their snapshot.
+    identity: Arc<Place>,
+    /// The number of lookups that the kernel has not forgotten.
+    lookups: u64,
 }
 
 impl Nodes {
@@ -104,7 +135,7 @@ impl Nodes {
             ROOT => Ok(self.root.clone()),
             Node(..SNAPSHOTS) => Ok(Place::new(Ino(node.0), FsPath::root())),
             _ => Ok(Place::clone(
-                &self.snapshots.lock().places.get(&node).ok_or(Errno::ESTALE)?.0,
+                &self.snapshots.lock().places.get(&node).ok_or(Errno::ESTALE)?.place,
             )),
         }
     }
@@ -123,22 +154,33 @@ impl Nodes {
             expected: Some((found.entry.ino, found.generation)),
             ..place.clone()
         });
+        let has_links = !found.entry.is_directory() && found.posix().is_some_and(|posix| posix.links > 1);
+        let identity = has_links.then(|| place.snapshot()).flatten();
+        let identity = identity.map_or_else(|| Arc::clone(&place), Arc::new);
         let table = &mut *self.snapshots.lock();
-        let node = *table.nodes.entry(Arc::clone(&place)).or_insert_with(|| {
+        let node = *table.nodes.entry(Arc::clone(&identity)).or_insert_with(|| {
             table.issued += 1;
             Node(SNAPSHOTS + table.issued)
         });
-        table.places.entry(node).or_insert((place, 0)).1 += 1;
+        let lookups = table.places.get(&node).map_or(0, |known| known.lookups) + 1;
+        table.places.insert(
+            node,
+            SnapshotNode {
+                place,
+                identity,
+                lookups,
+            },
+        );
         node
     }
 
     /// Takes back `lookups` lookups of `node`.
     pub(crate) fn forget(&self, node: Node, lookups: u64) {
         let table = &mut *self.snapshots.lock();
-        if let Some((place, left)) = table.places.get_mut(&node) {
-            *left = left.saturating_sub(lookups);
-            if *left == 0 {
-                table.nodes.remove(place);
+        if let Some(known) = table.places.get_mut(&node) {
+            known.lookups = known.lookups.saturating_sub(lookups);
+            if known.lookups == 0 {
+                table.nodes.remove(&known.identity);
                 table.places.remove(&node);
             }
         }

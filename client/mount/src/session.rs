@@ -1,5 +1,6 @@
 //! The requests of the kernel, translated for [`Filesystem`]. Each runs as a task of its own.
 
+use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,26 +13,29 @@ use fuser::asynchronous::{
     LockResponse, OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
 };
 use fuser::{
-    Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, InitFlags,
-    IoctlFlags, KernelConfig, LockOwner, LockType, Mode, MountOption, OpenFlags, Owner, RenameFlags, Session,
-    SessionACL, TimeOrNow, Whence, WriteFlags, XattrFlags,
+    Config, CopyFileRangeFlags, Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation,
+    INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, LockType, Mode, MountOption, OpenFlags, Owner,
+    RenameFlags, Session, SessionACL, TimeOrNow, Whence, WriteFlags, XattrFlags,
 };
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_client::{EntryKind, on_behalf_of};
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::locks::{LOCK_END, LockClass, LockRange, LockScope, LockTarget};
+use gabion_protocol::messages::master::{DeviceNumber, SpecialFile};
 use gabion_protocol::mounts::SOURCE_PREFIX;
 use nix::fcntl::OFlag;
+use nix::sys::stat::{major, makedev, minor};
 
 use crate::args::{Arguments, KernelFlag};
-use crate::attributes::{Stat, from_millis, to_millis};
+use crate::attributes::Stat;
 use crate::caller::Callers;
 use crate::file::{Edit, Handle};
-use crate::filesystem::{EditOptions, Filesystem, Found, NewAttributes, NewEntry, XattrMode};
+use crate::filesystem::{EditOptions, Filesystem, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
 use crate::locks::{LockCall, Locker};
 use crate::nodes::Node;
-use crate::{errors, waiting};
+use crate::times::to_system_time;
+use crate::{errors, name_encoding, waiting};
 
 /// The unit in which free space is shown, and the size of a directory.
 const BLOCK_BYTES: u64 = 4096;
@@ -101,9 +105,25 @@ fn errno(errno: errors::Errno) -> Errno {
     Errno::from_i32(errno as i32)
 }
 
-/// Returns a name as the cluster has it, or `EILSEQ` if it is not UTF-8.
+/// Returns a file's name, or a symlink's target, as the cluster stores it.
+fn stored(name: &OsStr) -> Result<Cow<'_, str>> {
+    name_encoding::encode(name).map_err(errno)
+}
+
+/// Returns the name of an extended attribute, or `EILSEQ` if it is not UTF-8.
 fn text(name: &OsStr) -> Result<&str> {
     name.to_str().ok_or(Errno::EILSEQ)
+}
+
+/// Returns the type and the device number of a special file.
+fn special_type(kind: SpecialFile) -> (FileType, u32) {
+    let number = |device: DeviceNumber| makedev(device.major.into(), device.minor.into()) as u32;
+    match kind {
+        SpecialFile::Fifo => (FileType::NamedPipe, 0),
+        SpecialFile::Socket => (FileType::Socket, 0),
+        SpecialFile::CharacterDevice(device) => (FileType::CharDevice, number(device)),
+        SpecialFile::BlockDevice(device) => (FileType::BlockDevice, number(device)),
+    }
 }
 
 fn open_flags(flags: OpenFlags) -> OFlag {
@@ -210,29 +230,34 @@ impl Requests {
 
     fn attributes(&self, stat: &Stat) -> FileAttr {
         let entry = &stat.metadata.entry;
-        let (kind, size, stored) = match entry.kind {
+        let (kind, size, stored) = match &entry.kind {
             EntryKind::File => (FileType::RegularFile, entry.length, stat.allocated_bytes()),
             EntryKind::Directory => (FileType::Directory, BLOCK_BYTES, 0),
-            EntryKind::Link { .. } => (FileType::Symlink, entry.length, 0),
+            EntryKind::Link { target } => (FileType::Symlink, name_encoding::decode(target).len() as u64, 0),
         };
+        let (kind, rdev) = stat.special.map_or((kind, 0), special_type);
         let (uid, gid) = self.fs.context.owners.of(&stat.metadata);
-        let times = self.fs.context.cache.times(stat.node, &stat.metadata);
-        let mtime = from_millis(times.modified_ms);
+        let times = self
+            .fs
+            .context
+            .cache
+            .times(stat.node, stat.metadata.generation, stat.times);
+        let mtime = to_system_time(times.modified);
         FileAttr {
             ino: INodeNo(stat.node.0),
             size,
             blocks: stored.div_ceil(512),
-            atime: mtime,
+            atime: stat.accessed.map_or(mtime, to_system_time),
             mtime,
-            ctime: from_millis(times.changed_ms),
+            ctime: to_system_time(times.changed),
             crtime: mtime,
             kind,
             perm: (entry.mode & 0o7777) as u16,
-            // Of a directory, 1 tells `find` that the number of those below it is unknown.
-            nlink: (!stat.is_removed).into(),
+            // 1 also stands for more subdirectories than can be counted, as on ext4.
+            nlink: stat.links.try_into().unwrap_or(1),
             uid,
             gid,
-            rdev: 0,
+            rdev,
             blksize: SMALL_CHUNK_BYTES as u32,
             flags: 0,
         }
@@ -266,9 +291,10 @@ impl Requests {
         new: NewEntry<'_>,
         by: Owner,
     ) -> Result<Found> {
+        let name = stored(name)?;
         let making = self
             .fs
-            .make(Node(parent.0), text(name)?, new, (by.uid, by.gid), user(request));
+            .make(Node(parent.0), &name, new, (by.uid, by.gid), user(request));
         self.serve(request, making).await
     }
 }
@@ -297,7 +323,7 @@ impl AsyncFilesystem for Requests {
             .expect("a megabyte is allowed");
         config.set_max_background(64).expect("any number but 0 is allowed");
         config
-            .set_time_granularity(Duration::from_millis(1))
+            .set_time_granularity(Duration::from_nanos(1))
             .expect("a power of ten is allowed");
         // If this process hangs, the kernel aborts the mount. Kernels before 6.14 refuse that, and need `umount -f`.
         // The kernel makes no exception for a wait for a lock, which may rightly take for ever.
@@ -310,7 +336,8 @@ impl AsyncFilesystem for Requests {
 
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
         let may_be_outdated = self.callers.only_reads_attributes(request.pid());
-        let looking = self.fs.look_up(Node(parent.0), text(name)?, may_be_outdated);
+        let name = stored(name)?;
+        let looking = self.fs.look_up(Node(parent.0), &name, may_be_outdated);
         Ok(self.entry(&self.serve(request, looking).await?))
     }
 
@@ -335,15 +362,18 @@ impl AsyncFilesystem for Requests {
         handle: Option<FileHandle>,
         drops_privileges: bool,
     ) -> Result<AttrResponse> {
+        let now = SystemTime::now();
+        let resolve = |time| match time {
+            TimeOrNow::SpecificTime(time) => time,
+            TimeOrNow::Now => now,
+        };
         let new = NewAttributes {
             length: set.size,
             mode: set.mode.map(|mode| mode.bits().into()),
             uid: set.uid,
             gid: set.gid,
-            modified_ms: set.mtime.map(|time| match time {
-                TimeOrNow::SpecificTime(time) => to_millis(time),
-                TimeOrNow::Now => to_millis(SystemTime::now()),
-            }),
+            modified: set.mtime.map(resolve),
+            accessed: set.atime.map(resolve),
             drops_privileges,
         };
         let handle = handle.map(|handle| handle.0);
@@ -358,7 +388,8 @@ impl AsyncFilesystem for Requests {
 
     async fn readlink(&self, request: &Request, node: INodeNo) -> Result<PathBuf> {
         let stat = self.serve(request, self.fs.stat(Node(node.0))).await?;
-        stat.metadata.entry.target().map(PathBuf::from).ok_or(Errno::EINVAL)
+        let target = stat.metadata.entry.target().ok_or(Errno::EINVAL)?;
+        Ok(name_encoding::decode(target).into_owned().into())
     }
 
     async fn mknod(
@@ -369,14 +400,24 @@ impl AsyncFilesystem for Requests {
         kind: FileType,
         mode: Mode,
         _: Mode,
-        _: u32,
+        device: u32,
         owner: Owner,
     ) -> Result<EntryResponse> {
-        if kind != FileType::RegularFile {
-            return Err(Errno::EPERM);
-        }
+        let device = DeviceNumber {
+            major: major(device.into()) as u32,
+            minor: minor(device.into()) as u32,
+        };
         let mode = mode.bits().into();
-        Ok(self.entry(&self.make(request, parent, name, NewEntry::File { mode }, owner).await?))
+        let special = |kind| NewEntry::Special { kind, mode };
+        let new = match kind {
+            FileType::RegularFile => NewEntry::File { mode },
+            FileType::NamedPipe => special(SpecialFile::Fifo),
+            FileType::Socket => special(SpecialFile::Socket),
+            FileType::CharDevice => special(SpecialFile::CharacterDevice(device)),
+            FileType::BlockDevice => special(SpecialFile::BlockDevice(device)),
+            FileType::Directory | FileType::Symlink => return Err(Errno::EINVAL),
+        };
+        Ok(self.entry(&self.make(request, parent, name, new, owner).await?))
     }
 
     async fn mkdir(
@@ -401,13 +442,40 @@ impl AsyncFilesystem for Requests {
         target: &Path,
         owner: Owner,
     ) -> Result<EntryResponse> {
-        let target = text(target.as_os_str())?;
+        let target = &stored(target.as_os_str())?;
         let new = NewEntry::Symlink { target };
         Ok(self.entry(&self.make(request, parent, name, new, owner).await?))
     }
 
-    async fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr) -> Result<EntryResponse> {
-        Err(Errno::EPERM)
+    async fn link(&self, request: &Request, node: INodeNo, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
+        let name = stored(name)?;
+        let linking = self.fs.link(Node(node.0), Node(parent.0), &name, user(request));
+        Ok(self.entry(&self.serve(request, linking).await?))
+    }
+
+    async fn tmpfile(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
+        _: bool,
+        owner: Owner,
+    ) -> Result<(EntryResponse, OpenResponse)> {
+        let making = self.fs.make_unnamed(
+            Node(parent.0),
+            mode.bits().into(),
+            (owner.uid, owner.gid),
+            user(request),
+        );
+        let made = self.serve(request, making).await?;
+        let handle = self
+            .fs
+            .open_new(&made.stat, open_flags(flags), user(request))
+            .map_err(errno)?;
+        handle.file.keep();
+        Ok((self.entry(&made), self.opened(handle)))
     }
 
     async fn create(
@@ -434,7 +502,7 @@ impl AsyncFilesystem for Requests {
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
         self.serve_for_user(
             request,
-            self.fs.remove(Node(parent.0), text(name)?, false, user(request)),
+            self.fs.remove(Node(parent.0), &stored(name)?, false, user(request)),
         )
         .await
     }
@@ -442,7 +510,7 @@ impl AsyncFilesystem for Requests {
     async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
         self.serve_for_user(
             request,
-            self.fs.remove(Node(parent.0), text(name)?, true, user(request)),
+            self.fs.remove(Node(parent.0), &stored(name)?, true, user(request)),
         )
         .await
     }
@@ -457,10 +525,16 @@ impl AsyncFilesystem for Requests {
         flags: RenameFlags,
         _: Option<Owner>,
     ) -> Result<()> {
+        let (name, new_name) = (stored(name)?, stored(new_name)?);
+        let (from, to) = ((Node(parent.0), &*name), (Node(new_parent.0), &*new_name));
+        if flags == RenameFlags::RENAME_EXCHANGE {
+            return self
+                .serve_for_user(request, self.fs.exchange(from, to, user(request)))
+                .await;
+        }
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
             return Err(Errno::EINVAL);
         }
-        let (from, to) = ((Node(parent.0), text(name)?), (Node(new_parent.0), text(new_name)?));
         self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty(), user(request)))
             .await
     }
@@ -630,6 +704,29 @@ impl AsyncFilesystem for Requests {
         self.serve(request, allocating).await
     }
 
+    async fn copy_file_range(
+        &self,
+        request: &Request,
+        _: INodeNo,
+        source: FileHandle,
+        source_offset: u64,
+        _: INodeNo,
+        target: FileHandle,
+        offset: u64,
+        length: u64,
+        _: CopyFileRangeFlags,
+    ) -> Result<u64> {
+        self.fs.context.locks.check_handle(source.0).map_err(errno)?;
+        let (source, target) = (self.handle(source)?, self.handle(target)?);
+        let copy = RangeCopy {
+            source_offset,
+            offset,
+            length,
+            user: user(request),
+        };
+        killable(request, self.fs.copy_range(&source, &target, copy).boxed()).await
+    }
+
     async fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, to: Whence) -> Result<u64> {
         let handle = self.handle(handle)?;
         self.serve(request, self.fs.seek(&handle, offset, to == Whence::Data))
@@ -663,7 +760,11 @@ impl AsyncFilesystem for Requests {
         position: u64,
         mut entries: DirEntPlusListBuilder,
     ) -> Result<DirEntPlusList> {
-        let add = |next, name: &str, found: &Found| entries.add(next, name, &self.entry(found)).is_ok();
+        let add = |next, name: &str, found: &Found| {
+            entries
+                .add(next, name_encoding::decode(name), &self.entry(found))
+                .is_ok()
+        };
         self.serve(request, self.fs.list(Node(node.0), handle.0, position, add))
             .await?;
         Ok(entries.build())

@@ -1,23 +1,88 @@
-//! Keeps the times of a file from moving when its buffered writes are flushed.
+//! The times of files.
 //!
-//! The masters stamp a file when a flush arrives, which is what other machines need. On this machine, a program such as
-//! `tar` may have seen the time of the write itself, and would take the later stamp for another change.
+//! From feature level 3 on, the cluster stores times to the nanosecond, and the mount stamps its changes with its own clock. Below
+//! that level, times are rounded down to the millisecond, and the masters stamp the changes.
+//!
+//! In both cases a file is stamped when a flush is stored, which is what other machines need. On this machine, a program such as
+//! `tar` may have seen the time of the write itself, and would take the later stamp for another change. [`SeenTimes`] hides it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gabion_client::Metadata;
+use gabion_protocol::messages::master::FileTime;
 
-/// The modification time and the change time of a file, in milliseconds since 1970.
+const NANOS_PER_MS: i128 = 1_000_000;
+
+/// Turns the times of this machine into those that the cluster can store.
+#[derive(Debug, Default)]
+pub(crate) struct Clock {
+    is_exact: AtomicBool,
+}
+
+impl Clock {
+    /// Notices whether `answer` comes from a cluster at feature level 3. The kernel looks a file up before it changes it, so the
+    /// mount knows of an upgrade in time.
+    pub(crate) fn learn(&self, answer: &Metadata) {
+        if !self.is_exact() && answer.posix().is_some() {
+            self.is_exact.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the cluster is known to be at feature level 3.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.is_exact.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn now(&self) -> FileTime {
+        self.storable(SystemTime::now())
+    }
+
+    /// Returns `time` as precisely as the cluster stores it.
+    pub(crate) fn storable(&self, time: SystemTime) -> FileTime {
+        let nanos = match time.duration_since(UNIX_EPOCH) {
+            Ok(after) => after.as_nanos().cast_signed(),
+            Err(before) => -before.duration().as_nanos().cast_signed(),
+        };
+        let ms = nanos
+            .div_euclid(NANOS_PER_MS)
+            .clamp((-i64::MAX).into(), i64::MAX.into()) as i64;
+        match self.is_exact() {
+            true => FileTime::new(ms, nanos.rem_euclid(NANOS_PER_MS) as u32),
+            false => FileTime::from_ms(ms),
+        }
+    }
+}
+
+pub(crate) fn to_system_time(time: FileTime) -> SystemTime {
+    let (span, rest) = (
+        Duration::from_millis(time.ms().unsigned_abs()),
+        Duration::from_nanos(time.nanos().into()),
+    );
+    if time.ms() < 0 {
+        UNIX_EPOCH - span + rest
+    } else {
+        UNIX_EPOCH + span + rest
+    }
+}
+
+/// The modification time and the change time of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Times {
-    pub(crate) modified_ms: i64,
-    pub(crate) changed_ms: i64,
+    pub(crate) modified: FileTime,
+    pub(crate) changed: FileTime,
 }
 
 impl Times {
     pub(crate) fn of(metadata: &Metadata) -> Self {
-        Self {
-            modified_ms: metadata.entry.modified_ms,
-            changed_ms: metadata.changed_ms,
-        }
+        let (modified, changed) = match metadata.posix() {
+            Some(posix) => (posix.modified, posix.changed),
+            None => (
+                FileTime::from_ms(metadata.entry.modified_ms),
+                FileTime::from_ms(metadata.changed_ms),
+            ),
+        };
+        Self { modified, changed }
     }
 }
 
@@ -34,13 +99,13 @@ pub(crate) struct SeenTimes {
 impl SeenTimes {
     /// Returns the times to show for a file that has the given `generation` and the `actual` times.
     pub(crate) fn shown(&self, generation: u32, actual: Times) -> Times {
-        if generation != self.generation || actual.modified_ms != self.stored.modified_ms {
+        if generation != self.generation || actual.modified != self.stored.modified {
             actual
-        } else if actual.changed_ms == self.stored.changed_ms {
+        } else if actual.changed == self.stored.changed {
             self.seen
         } else {
             Times {
-                modified_ms: self.seen.modified_ms,
+                modified: self.seen.modified,
                 ..actual
             }
         }
@@ -52,10 +117,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn times_on_both_sides_of_1970_are_kept() {
+        let (exact, rounding) = (Clock { is_exact: true.into() }, Clock::default());
+        for ms in [-i64::MAX, -1001, -1, 0, 1, i64::MAX] {
+            for time in [0, 1, 999_999].map(|nanos| FileTime::new(ms, nanos)) {
+                assert_eq!(exact.storable(to_system_time(time)), time);
+                assert_eq!(rounding.storable(to_system_time(time)), FileTime::from_ms(ms));
+            }
+        }
+    }
+
+    #[test]
     fn only_the_flush_itself_is_hidden() {
-        let times = |modified_ms, changed_ms| Times {
-            modified_ms,
-            changed_ms,
+        let times = |modified, changed| Times {
+            modified: FileTime::from_ms(modified),
+            changed: FileTime::from_ms(changed),
         };
         let appended = SeenTimes {
             seen: times(10, 10),

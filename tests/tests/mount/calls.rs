@@ -92,9 +92,9 @@ fn extended_attributes_and_what_is_refused() {
         ("setxattr('f', 'user.b', bytes(65536))", "ENOSPC"),
         ("setxattr('f', 'trusted.a', b'')", "ENOTSUP"),
         ("removexattr('f', 'user.a'); getxattr('f', 'user.a')", "ENODATA"),
-        ("link('f', 'g')", "EPERM"),
-        ("mkfifo('g')", "EPERM"),
-        ("mkdir(b'\\xff')", "EILSEQ"),
+        ("link('d', 'g')", "EPERM"),
+        ("mkdir('\\ufdd0\\xff'.encode())", "EILSEQ"),
+        ("mkdir(127 * b'\\xff')", "ENAMETOOLONG"),
         ("mkdir(256 * 'a')", "ENAMETOOLONG"),
         ("mkdir('.snapshot')", "EEXIST"),
         ("rmdir('d')", "ENOTEMPTY"),
@@ -152,7 +152,7 @@ fn times_do_not_move_when_buffered_writes_are_flushed() {
             "f = open('{name}', O_CREAT | O_WRONLY | {flags}); write(f, b'line')"
         ));
         let seen = program.run(&times);
-        // Starting a program takes more than the millisecond in which times are stored.
+        // Starting a program takes more than the millisecond to which the time of an append is rounded.
         mount.run("gabion ls /");
         program.run("fsync(f)");
         assert_eq!(program.run(&times), seen, "{name}");

@@ -16,6 +16,7 @@ import mmap
 import os
 import random
 import shutil
+import stat
 import subprocess
 import sys
 import time
@@ -24,6 +25,8 @@ import zlib
 LENGTH_MAX = 400_000
 DESCRIPTORS_MAX = 4
 KEEP_SIZE, PUNCH_HOLE = 1, 2
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+NOT_UTF8 = os.fsdecode(b"caf\xe9")
 libc = ctypes.CDLL(None, use_errno=True)
 libc.fallocate.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
 
@@ -74,6 +77,56 @@ def copy_without_holes(path):
         return bytes(copy)
 
 
+def copy_range(source, target, source_offset, offset):
+    with open(source, "rb") as old, open(os.open(target, os.O_WRONLY | os.O_CREAT, 0o644), "wb") as new:
+        done = 0
+        # A file that is copied onto its own end would never stop growing.
+        if os.path.sameopenfile(old.fileno(), new.fileno()):
+            return os.copy_file_range(old.fileno(), new.fileno(), min(offset - source_offset, 4096), source_offset, offset)
+        while copied := os.copy_file_range(old.fileno(), new.fileno(), 1 << 30, source_offset + done, offset + done):
+            done += copied
+        return done
+
+
+def exchange(one, other):
+    if libc.renameat2(AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE):
+        raise OSError(ctypes.get_errno(), "renameat2")
+
+
+def publish(directory, path, data):
+    """Writes a file without a name, and then gives it one."""
+    fd = os.open(directory, os.O_TMPFILE | os.O_WRONLY, 0o644)
+    try:
+        os.write(fd, data)
+        # Python follows the symlink in /proc only if it is given a descriptor.
+        os.link(f"/proc/self/fd/{fd}", path, src_dir_fd=fd, follow_symlinks=True)
+    finally:
+        os.close(fd)
+
+
+def current_stat(path):
+    """Returns the attributes that the cluster has at this moment. Those of stat may be outdated."""
+    fd = os.open(path, os.O_PATH)
+    try:
+        return os.fstat(fd)
+    finally:
+        os.close(fd)
+
+
+def set_times(path, times):
+    os.utime(path, ns=times)
+    found = current_stat(path)
+    return found.st_atime_ns, found.st_mtime_ns
+
+
+def count_links(path, is_local):
+    found = current_stat(path)
+    if is_local and stat.S_ISDIR(found.st_mode):
+        # Not every local file system counts the links of a directory.
+        return 2 + sum(entry.is_dir(follow_symlinks=False) for entry in os.scandir(path))
+    return found.st_nlink
+
+
 def write_after_chdir(directory, name, data):
     try:
         os.chdir(directory)
@@ -105,8 +158,11 @@ def tree(top):
         elif entry.is_dir():
             found[entry.name] = "directory"
             found.update((f"{entry.name}/{path}", kind) for path, kind in tree(entry.path).items())
-        else:
+        elif entry.is_file():
             found[entry.name] = "file"
+        else:
+            node = current_stat(entry.path)
+            found[entry.name] = f"special {stat.S_IFMT(node.st_mode):o} {node.st_rdev}"
     return dict(sorted(found.items()))
 
 
@@ -201,6 +257,8 @@ class Run:
         self.random, self.history, self.pairs = random.Random(seed), [], []
         # The paths that were renamed last, of a file and of a directory. Other clients may still have them cached.
         self.renamed = {False: "f", True: "d"}
+        # The names in a tree that was removed as a whole count as links until it is reclaimed.
+        self.are_links_exact = True
         self.key = f"/shared/{seed}"
         self.tops = {name: f"{mount}/s3{self.key}" for name, mount in zip("AB", mounts)}
         self.model = f"{local}/{seed}"
@@ -226,7 +284,29 @@ class Run:
         path, other, data = self.path(), self.path(), self.data()
         directory, other_directory = self.path(True), self.path(True)
         offset, mode = self.random.randrange(LENGTH_MAX), self.random.choice([0o644, 0o744])
+        times = tuple(self.random.randrange(-(10**18), 2 * 10**18) for _ in range(2))
+        offsets = self.random.choice([(0, 0), (0, 0), (offset // 4, offset)])
+        # No other call uses the names p and q, because opening a FIFO would block.
+        special, other_special = (f"{os.path.dirname(one)}/{self.random.choice('pq')}" for one in (path, other))
+        kind = self.random.choice([stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK])
+        device = os.makedev(self.random.randrange(1, 4096), self.random.randrange(1 << 20))
+        counted, swapped = self.random.choice([path, directory]), self.random.choice([other, other_directory])
         calls = [
+            (4, f"link {path} {other}", lambda top: os.link(f"{top}/{path}", f"{top}/{other}", follow_symlinks=False)),
+            (2, f"rename_exchange {path} {swapped}", lambda top: exchange(f"{top}/{path}", f"{top}/{swapped}")),
+            (2, f"publish {directory} {path}", lambda top: publish(f"{top}/{directory}", f"{top}/{path}", data)),
+            (3, f"copy {path} {other} {offsets}", lambda top: copy_range(f"{top}/{path}", f"{top}/{other}", *offsets)),
+            (1, f"utime {counted}", lambda top: set_times(f"{top}/{counted}", times)),
+            (
+                3 * self.are_links_exact,
+                f"count_links {counted}",
+                lambda top: count_links(f"{top}/{counted}", top == self.model),
+            ),
+            (1, f"mknod {special}", lambda top: os.mknod(f"{top}/{special}", kind | 0o644, device)),
+            (1, f"link {special} {other_special}", lambda top: os.link(f"{top}/{special}", f"{top}/{other_special}")),
+            (1, f"unlink {special}", lambda top: os.unlink(f"{top}/{special}")),
+            (1, f"link_not_utf8 {path}", lambda top: os.link(f"{top}/{path}", f"{top}/{NOT_UTF8}", follow_symlinks=False)),
+            (1, "unlink_not_utf8", lambda top: os.unlink(f"{top}/{NOT_UTF8}")),
             (4, f"overwrite {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_TRUNC, data)),
             (4, f"append {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_APPEND, data)),
             (1, f"create {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_EXCL, data)),
@@ -329,6 +409,7 @@ class Run:
             self.history.append(f"gabion: rm -r {path}")
             gabion("rm", "-qr", f"/s3{key}")
             shutil.rmtree(local)
+            self.are_links_exact = False
 
     def turn(self, client, steps):
         """Lets one client make some calls, and then takes from the others' descriptors what they can no longer do."""

@@ -66,47 +66,29 @@ fn fsx_while_leaders_are_killed() {
 }
 
 #[test]
-fn pjdfstest_fails_only_where_the_manual_says_so() {
+fn pjdfstest_passes() {
     if !long() {
         return gabion_tests::skip::skip("pjdfstest in a mount", "part of ops/test --long");
     }
     needs!("pjdfstest");
     let cluster = Cluster::borrowed();
+    // Its remounts go to our helper, which mount(8) would look for in /sbin. They need a process of their own, because another case
+    // leaves a file open, and then no file system can become read-only.
     let report = Mount::start(&cluster, &["--allow-other"]).run(
-        r#"chmod 755 ..; cat > $L/settings.toml <<< "
-            features = { posix_fallocate = {}, rename_ctime = {}, utime_now = {}, utimensat = {} }
-            settings.naptime = 0.01
-            dummy_auth.entries = [['nobody', '$(id -gn nobody)'], ['daemon', '$(id -gn daemon)']]"
-        NO_COLOR=1 RUST_BACKTRACE=0 pjdfstest -c $L/settings.toml -p $M -s $L || true"#,
+        r#"chmod 755 ..; ln -s $(command -v gabion-mount) $L/mount.fuse.gabion
+        cat > $L/mount <<< "#!/bin/sh
+            case \$2 in remount,*) exec $L/mount.fuse.gabion gabion:/ \$3 -o \$2;; esac; exec $(command -v mount) \"\$@\""
+        chmod +x $L/mount
+        run() {
+            cat > $L/settings.toml <<< "
+                features = { posix_fallocate = {}, rename_ctime = {}, utime_now = {}, utimensat = {} }
+                settings = { naptime = 0.01, allow_remount = $1 }
+                dummy_auth.entries = [['nobody', '$(id -gn nobody)'], ['daemon', '$(id -gn daemon)'], ['bin', '$(id -gn bin)']]"
+            PATH=$L:$PATH NO_COLOR=1 RUST_BACKTRACE=0 pjdfstest -c $L/settings.toml -p $M -s $L $2 || true
+        }
+        run false ''; run true erofs"#,
     );
-    let needs_what_is_missing = |case: &str| {
-        let words = ["link", "mkfifo", "mknod", "fifo", "block", "char", "socket"];
-        let others = [
-            "socket_error",
-            "fifo_nonblock_wronly",
-            "to_multiply_linked",
-            "rename::preserve_metadata",
-            "unlink::unchanged_ctime_failed",
-            "unlink::update_ctime_success",
-        ];
-        case.split("::").any(|part| words.contains(&part)) || others.iter().any(|other| case.contains(other))
-    };
-    let cases = |outcome: &'static str| {
-        report
-            .lines()
-            .filter_map(move |line| Some(line.strip_suffix(outcome)?.trim()))
-    };
-    let passed = cases(" ok").filter(|case| !needs_what_is_missing(case)).count();
-    let mut failed: Vec<_> = cases(" FAILED").filter(|case| !needs_what_is_missing(case)).collect();
-    eprintln!(
-        "pjdfstest: {passed} passed, {} failed of the cases that apply",
-        failed.len()
-    );
-    assert!(passed >= 19 * failed.len(), "less than 95 % pass\n{report}");
-    let manual = std::fs::read_to_string("../docs/mount.md").unwrap();
-    failed.retain(|case| !manual.contains(&format!("`{case}`")));
-    assert!(
-        report.contains("Summary") && passed > 100 && failed.is_empty(),
-        "{failed:?}\n{report}"
-    );
+    // One of the 398 cases skips itself, because the C library does not know the most links that a FUSE file system allows.
+    let count = |outcome| report.lines().filter(|line| line.ends_with(outcome)).count();
+    assert_eq!((count(" FAILED"), count(" ok")), (0, 397), "{report}");
 }

@@ -19,6 +19,7 @@ mod faults;
 mod locks;
 mod mounting;
 mod paths;
+mod posix;
 mod programs;
 mod restarts;
 mod sharing;

@@ -33,6 +33,10 @@ fn the_helper_takes_the_arguments_of_mount() {
         status=0; ./mount.gabion gabion:/none $M -o $options || status=$?; [ $status = 32 ]
         env -i ./mount.gabion gabion:/d $M -o $options
         findmnt -t fuse.gabion -O noexec,nosuid,allow_other -S gabion:/d -M $M
+        ln -s mount.gabion mount.fuse.gabion; remount() { ./mount.fuse.gabion gabion:/d $M -o remount,user_id=0,$1; }
+        exec 3> $M/f; fails busy remount ro; exec 3>&-
+        remount ro; fails Read-only touch $M/f; fails sync remount rw,sync
+        remount rw; findmnt -O rw,nosuid,nodev,allow_other -M $M; fails 'not mounted' ./mount.gabion / $L -o remount
         echo x > $M/f; umount $M; [ $(gabion cat /d/f) = x ]",
     );
 }

@@ -12,13 +12,6 @@ const FOLDERS: [&str; 6] = ["master", "chunkserver", "client", "protocol", "ops"
 const FOREIGN: &[&str] = &[
     // An argument of Terraform's AWS provider.
     "transition_default_minimum_object_size",
-    // Tests of pjdfstest.
-    "changes_timestamps",
-    "follow_symlink",
-    "subsecond",
-    "updates_link_parent",
-    "utime_omit",
-    "y2038",
     // Settings of FUSE and of Kubernetes.
     "user_allow_other",
     "publishNotReadyAddresses",

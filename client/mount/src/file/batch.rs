@@ -6,10 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Metadata, Precondition, RangeWrite};
+use gabion_protocol::messages::master::{FileTime, MutationTimes};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::write_buffer::WriteBuffer;
+use crate::attributes::Update;
 use crate::locks::{Author, Clients, Locks};
+use crate::times::Clock;
 
 /// How long writes wait for more.
 const WRITE_DELAY: Duration = Duration::from_secs(5);
@@ -61,7 +64,7 @@ pub(super) struct Batch {
     appended: Vec<u8>,
     pub(super) ranges: WriteBuffer,
     /// Set in the same step as `ranges`.
-    pub(super) attributes: AttributeUpdate,
+    pub(super) attributes: Update,
     /// Whether a program was told that one of its edits has succeeded.
     pub(super) is_acknowledged: bool,
     /// The authors of the edits. If one of them loses a lock, the batch is discarded.
@@ -84,7 +87,7 @@ impl Batch {
         Self {
             appended: Vec::new(),
             ranges: WriteBuffer::default(),
-            attributes: AttributeUpdate::default(),
+            attributes: Update::default(),
             is_acknowledged: false,
             authors: Vec::new(),
             bytes: 0,
@@ -102,12 +105,22 @@ impl Batch {
         self.is_append() == matches!(edit, Edit::Append(_)) && self.bytes + edit.data_bytes() as u64 <= bytes_max
     }
 
-    /// Adds an edit that `author` made at `now_ms`, with the memory that was set aside for it.
-    pub(super) fn add(&mut self, edit: Edit, author: Author, now_ms: i64, memory: OwnedSemaphorePermit) {
+    /// Adds attributes that `author` sets after the edits so far.
+    pub(super) fn update(&mut self, update: Update, author: Author) {
+        author.join(&mut self.authors);
+        let own = &mut self.attributes;
+        own.mode = update.mode.or(own.mode);
+        own.modified = update.modified.or(own.modified);
+        own.accessed = update.accessed.or(own.accessed);
+        own.changes.extend(update.changes);
+    }
+
+    /// Adds an edit that `author` made at `now`, with the memory that was set aside for it.
+    pub(super) fn add(&mut self, edit: Edit, author: Author, now: FileTime, memory: OwnedSemaphorePermit) {
         author.join(&mut self.authors);
         self.bytes += edit.data_bytes() as u64;
-        // With the masters' time, the file would seem to change once more when it is flushed.
-        self.attributes.modified_ms = Some(now_ms);
+        // With a later time, the file would seem to change once more when it is flushed.
+        self.attributes.modified = Some(now);
         match edit {
             Edit::Write { offset, bytes } => self.ranges.write(offset..offset + bytes.len() as u64, Some(bytes)),
             Edit::Append(bytes) => self.appended.extend_from_slice(&bytes),
@@ -130,17 +143,20 @@ impl Batch {
     pub(super) async fn store(
         self,
         locks: &Locks,
+        clock: &Clock,
         file: impl Fn(&Clients) -> File,
         turn: impl Future<Output = Result<(), Error>> + Send,
     ) -> Result<Stored, Error> {
         let (cut, turn) = (self.ranges.cut_at(), turn.shared());
         let (ranges, length) = self.ranges.into_ranges();
+        let (attributes, times) = self.attributes.stamp(clock);
         let changes = Changes {
             appended: self.appended.into(),
             cut,
             ranges,
             length,
-            attributes: self.attributes,
+            attributes,
+            times,
         };
         let attempt = |clients: Clients| changes.store(file(&clients), turn.clone());
         locks.change(&self.authors, attempt).await
@@ -156,6 +172,7 @@ struct Changes {
     ranges: Vec<RangeWrite>,
     length: Option<u64>,
     attributes: AttributeUpdate,
+    times: Option<MutationTimes>,
 }
 
 impl Changes {
@@ -180,7 +197,7 @@ impl Changes {
                 ..options.clone()
             };
             match file
-                .write_ranges_after(self.ranges.clone(), self.length, atomic, turn.clone())
+                .mutate_ranges(self.ranges.clone(), self.length, atomic, self.times, turn.clone())
                 .await
             {
                 Err(error) if error.code() == ErrorCode::LimitExceeded => {}
@@ -190,7 +207,7 @@ impl Changes {
             turn.clone().await?;
             file.truncate(cut).await?;
         }
-        file.write_ranges_after(self.ranges.clone(), self.length, options, turn)
+        file.mutate_ranges(self.ranges.clone(), self.length, options, self.times, turn)
             .await
             .map(Stored::Ranges)
     }

@@ -3,11 +3,14 @@
 //! The kernel's pages get the edits of this machine by themselves. They are stale if anybody else has changed the file,
 //! which shows in a generation that is higher than the own batches explain.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gabion_client::{Entry, Metadata};
+use gabion_protocol::messages::master::FileTime;
 
 use super::batch::{Edit, Stored};
+use crate::attributes::{Stat, Update};
+use crate::nodes::Node;
 use crate::times::Times;
 
 /// The most changes by which an answer can be behind another when it arrives.
@@ -52,6 +55,8 @@ struct Unstored {
     /// The generation from whose length `length` was computed.
     base: u32,
     times: Times,
+    /// The access time, if one was set.
+    accessed: Option<FileTime>,
     /// Whether a program may have seen these times.
     is_seen: bool,
     /// Whether the length was set, so that the masters' length says nothing.
@@ -131,15 +136,15 @@ impl View {
         self.asked.max(self.changed)
     }
 
-    /// Returns the metadata that programs see.
-    pub(super) fn shown(&mut self) -> Metadata {
-        let mut shown = self.known.clone();
-        shown.entry.length = self.length();
+    /// Returns what programs see of the file, which is `node`.
+    pub(super) fn shown(&mut self, node: Node, lifetime: Duration) -> Stat {
+        let mut shown = Stat::new(node, self.known.clone(), lifetime);
+        (shown.metadata.entry.length, shown.hole_bytes) = (self.length(), self.hole_bytes);
         if let Some(unstored) = &mut self.unstored {
             unstored.is_seen = true;
-            (shown.entry.modified_ms, shown.changed_ms) = (unstored.times.modified_ms, unstored.times.changed_ms);
+            (shown.times, shown.accessed) = (unstored.times, unstored.accessed.or(shown.accessed));
             // Nobody knows yet how many chunks it will have.
-            shown.entry.children = u64::MAX;
+            shown.metadata.entry.children = u64::MAX;
         }
         shown
     }
@@ -188,12 +193,16 @@ impl View {
         self.expire();
         if !is_older(answer.generation, self.known.generation) {
             self.asked = is_latest.then_some(sent);
+            // Only the answer to a mutation counts the holes.
+            if self.unstored.is_none() && answer.posix().is_some() {
+                self.hole_bytes = answer.hole_bytes();
+            }
             self.keeping_pages_true(|view| view.known = answer);
         }
     }
 
-    /// Records an edit that was made at `now_ms`.
-    pub(super) fn edit(&mut self, edit: &Edit, now_ms: i64) {
+    /// Records an edit that was made at `now`.
+    pub(super) fn edit(&mut self, edit: &Edit, now: FileTime) {
         let before = self.length();
         self.untold = None;
         let length = edit.length_after(before);
@@ -208,22 +217,24 @@ impl View {
         self.unstored = Some(Unstored {
             length,
             times: Times {
-                modified_ms: now_ms,
-                changed_ms: now_ms,
+                modified: now,
+                changed: now,
             },
+            accessed: self.unstored.and_then(|old| old.accessed),
             base: self.unstored.map_or(self.known.generation, |old| old.base),
             is_seen: false,
             is_truncated,
         });
     }
 
-    /// Records that attributes were set at `now_ms`, which will be stored with the edits.
-    pub(super) fn set_attributes(&mut self, modified_ms: Option<i64>, now_ms: i64) {
+    /// Records that attributes were set at `now`, which will be stored with the edits.
+    pub(super) fn set_attributes(&mut self, update: &Update, now: FileTime) {
         if let Some(unstored) = &mut self.unstored {
             unstored.times = Times {
-                modified_ms: modified_ms.unwrap_or(unstored.times.modified_ms),
-                changed_ms: now_ms,
+                modified: update.modified.unwrap_or(unstored.times.modified),
+                changed: now,
             };
+            unstored.accessed = update.accessed.or(unstored.accessed);
             unstored.is_seen = false;
         }
     }
@@ -331,7 +342,7 @@ mod tests {
     /// Returns the view of a file of generation 5 and 10 bytes, with `edit` on its way.
     fn sending(edit: &Edit) -> View {
         let mut view = View::new(file(5, 10), Instant::now(), Some(5));
-        view.edit(edit, 7);
+        view.edit(edit, FileTime::from_ms(7));
         view.sent();
         view
     }
@@ -386,7 +397,8 @@ mod tests {
     fn a_truncation_shows_until_it_is_lost() {
         let mut view = sending(&Edit::Truncate(3));
         view.learn(&file(5, 10), Instant::now());
-        assert_eq!((view.shown().entry.length, view.shown().entry.modified_ms), (3, 7));
+        let shown = view.shown(Node(2), Duration::ZERO);
+        assert_eq!((shown.metadata.entry.length, shown.times.modified.ms()), (3, 7));
         view.lost();
         assert_eq!((view.length(), view.stale_from), (10, Some(0)));
     }

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use gabion_client::{AttributeUpdate, Right};
+use gabion_client::{AttributeFilter, Right};
 use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
-use crate::attributes::{Stat, stat_filter, without_privileges};
+use crate::attributes::{Stat, Update, without_privileges};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, Handle, OpenFile};
+use crate::locks::Author;
 use crate::nodes::Node;
 use crate::space;
 
@@ -76,7 +77,7 @@ impl Filesystem {
         let asked = Instant::now();
         let finding = async {
             if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-                return Ok((None, self.context.stat(&place, stat_filter()).await?));
+                return Ok((None, self.context.stat(&place, AttributeFilter::for_stat()).await?));
             }
             let (reader, found) = self.context.open(&place).await?;
             Ok((Some(reader), found))
@@ -140,20 +141,8 @@ impl Filesystem {
     pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, options: EditOptions) -> Result<()> {
         let users = [handle.user, options.writer.unwrap_or(handle.user)];
         let author = self.context.locks.admit_both(users).await?;
-        if options.drops_privileges
-            && let Some(mode) = without_privileges(handle.file.stat().metadata.entry.mode)
-        {
-            handle
-                .file
-                .update(
-                    author,
-                    AttributeUpdate {
-                        mode: Some(mode),
-                        ..AttributeUpdate::default()
-                    },
-                )
-                .await?;
-            self.context.kernel.drop_attributes(handle.file.node);
+        if options.drops_privileges {
+            self.drop_privileges(&handle.file, author).await?;
         }
         let is_durable = options.is_durable || !self.may_buffer(&handle.file, &edit).await;
         let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
@@ -164,6 +153,23 @@ impl Filesystem {
             }
         };
         handle.edit(edit, author, memory, is_durable).await
+    }
+
+    /// Clears setuid and setgid, as a change of content by an unprivileged user must.
+    pub(super) async fn drop_privileges(&self, file: &Arc<OpenFile>, author: Author) -> Result<()> {
+        let mode = without_privileges(file.stat().metadata.entry.mode);
+        if mode.is_some() {
+            file.update(
+                author,
+                Update {
+                    mode,
+                    ..Update::default()
+                },
+            )
+            .await?;
+            self.context.kernel.drop_attributes(file.node);
+        }
+        Ok(())
     }
 
     /// Returns whether an edit will probably be accepted. If not, its error must not wait for `close`, which many programs ignore.

@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::MetadataPage;
+use gabion_client::{AttributeFilter, MetadataPage};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::names::Found;
 use super::tables::{Filesystem, Listing};
-use crate::attributes::{Stat, stat_filter};
+use crate::attributes::Stat;
 use crate::errors::{Result, by_inode};
 use crate::nodes::{Node, Place};
 
@@ -87,10 +87,11 @@ impl Filesystem {
             let (at, asked) = (self.context.at(place), Instant::now());
             // The C library takes `ENOENT` for the end of the listing, so a directory that is out of reach would look empty.
             let page = at
-                .list(&place.path, after, LIST_PAGE_MAX as u32, stat_filter())
+                .list(&place.path, after, LIST_PAGE_MAX as u32, AttributeFilter::for_stat())
                 .await
                 .map_err(by_inode)?;
             if let Some(last) = page.entries.last() {
+                self.context.clock.learn(last);
                 listing
                     .cursors
                     .insert(start + page.entries.len() as u64, last.entry.name.clone());

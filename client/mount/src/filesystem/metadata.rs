@@ -1,13 +1,15 @@
 //! Attributes, extended attributes and free space.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate, Health, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, Health, Metadata};
+use gabion_protocol::messages::master::EditAction;
 use nix::fcntl::OFlag;
 
 use super::content::EditOptions;
 use super::tables::Filesystem;
-use crate::attributes::{Stat, stat_filter, without_privileges};
+use crate::attributes::{Stat, Update, without_privileges};
+use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::Edit;
 use crate::locks::Author;
@@ -25,7 +27,8 @@ pub(crate) struct NewAttributes {
     pub(crate) mode: Option<u32>,
     pub(crate) uid: Option<u32>,
     pub(crate) gid: Option<u32>,
-    pub(crate) modified_ms: Option<i64>,
+    pub(crate) modified: Option<SystemTime>,
+    pub(crate) accessed: Option<SystemTime>,
     /// Whether the file loses setuid and setgid.
     pub(crate) drops_privileges: bool,
 }
@@ -72,8 +75,16 @@ impl Filesystem {
             return Ok(known);
         }
         let asked = Instant::now();
-        match (self.ask(node, stat_filter()).await, file) {
+        match (self.ask(node, AttributeFilter::for_stat()).await, file) {
             (Err(Errno::ESTALE), Some(file)) => file.outlive_removal(asked).await.map(|_| file.stat()),
+            (Err(Errno::ESTALE), None) => {
+                // Scripts open a FIFO, remove it, and go on using it.
+                let last = self.context.cache.special_file(node).ok_or(Errno::ESTALE)?;
+                Ok(Stat {
+                    links: 0,
+                    ..Stat::new(node, last, Duration::ZERO)
+                })
+            }
             (found, _) => Ok(self.learn(node, found?, asked)),
         }
     }
@@ -103,7 +114,29 @@ impl Filesystem {
             return file.stat();
         }
         self.context.cache.keep_answer(node, &metadata, asked);
-        Stat::new(node, metadata, self.context.cache.left_of(node, asked))
+        self.closed(node, metadata, self.context.cache.left_of(node, asked))
+    }
+
+    /// Takes the answer to a command that was sent at `sent` and has changed the inode, and returns what programs see.
+    pub(super) fn answered(&self, metadata: Metadata, sent: Instant) -> Stat {
+        let node = self.context.nodes.live(metadata.entry.ino);
+        let lifetime = self.context.cache.answered(node, &metadata, sent);
+        match self.files.get(node) {
+            Some(file) => {
+                file.answered(metadata, sent);
+                file.stat()
+            }
+            None => self.closed(node, metadata, lifetime),
+        }
+    }
+
+    /// Returns what programs see of a node that is not open.
+    fn closed(&self, node: Node, metadata: Metadata, lifetime: Duration) -> Stat {
+        let stat = Stat::new(node, metadata, lifetime);
+        if stat.special.is_some() {
+            self.context.cache.keep_special_file(node, &stat.metadata);
+        }
+        stat
     }
 
     /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other
@@ -126,9 +159,11 @@ impl Filesystem {
                 .await?;
             handle.sync().await?;
         }
-        let mut update = AttributeUpdate {
+        let storable = |time| self.context.clock.storable(time);
+        let mut update = Update {
             mode: new.mode,
-            modified_ms: new.modified_ms,
+            modified: new.modified.map(storable),
+            accessed: new.accessed.filter(|_| self.context.has_posix()).map(storable),
             changes: Vec::new(),
         };
         if new.drops_privileges && new.mode.is_none() {
@@ -137,7 +172,7 @@ impl Filesystem {
         if new.uid.is_some() || new.gid.is_some() {
             update.changes.push(self.context.owners.change(new.uid, new.gid));
         }
-        if update == AttributeUpdate::default() {
+        if update == Update::default() {
             return self.stat(node).await;
         }
         self.context.nodes.place(node)?.writable()?;
@@ -148,19 +183,18 @@ impl Filesystem {
                 ..file.stat()
             });
         }
-        // The answer to a command does not count the holes, so the kernel must not keep it.
-        Ok(Stat::new(
-            node,
-            self.update(author, node, update).await?,
-            Duration::ZERO,
-        ))
+        // The file may have been opened meanwhile, so the same applies.
+        let stat = self.update(author, node, update).await?;
+        let lifetime = self.files.get(node).map_or(stat.lifetime, |_| Duration::ZERO);
+        Ok(Stat { lifetime, ..stat })
     }
 
-    async fn update(&self, author: Author, node: Node, attributes: AttributeUpdate) -> Result<Metadata> {
+    async fn update(&self, author: Author, node: Node, update: Update) -> Result<Stat> {
         let place = self.context.nodes.place(node)?.writable()?;
-        let answer = self.context.update(author, &place, attributes).await;
-        self.changed(node);
-        answer.map_err(by_inode)
+        let (change, sent) = (Change::new(EditAction::Update).with(update), Instant::now());
+        let answer = self.context.change(author, &place, change).await;
+        let mutated = answer.map_err(by_inode).inspect_err(|_| self.changed(node))?;
+        Ok(self.answered(mutated.entry.ok_or(Errno::EIO)?, sent))
     }
 
     /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
@@ -216,7 +250,7 @@ impl Filesystem {
     /// Never goes with buffered edits, which a refusal would take along.
     async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
         let author = self.context.locks.admit(user).await?;
-        let mut update = AttributeUpdate::default();
+        let mut update = Update::default();
         update.changes.push(change);
         self.update(author, node, update).await.map(drop)
     }

@@ -4,22 +4,27 @@
 //! |---|---|
 //! | [`tables`] | none: what is open |
 //! | [`metadata`] | attributes, extended attributes, free space |
-//! | [`names`] | looking up, making, removing and renaming |
+//! | [`names`] | looking up, creating, linking and removing |
+//! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
 //! | [`content`] | opening, reading and changing files |
+//! | [`copying`] | copying a range by sharing its chunks |
 //! | [`locks`] | locking, unlocking and closing files |
 //!
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
 //! write can be written through its first handle.
 
 mod content;
+mod copying;
 mod listing;
 mod locks;
 mod metadata;
 mod names;
+mod renaming;
 mod tables;
 
 pub(crate) use content::EditOptions;
+pub(crate) use copying::RangeCopy;
 pub(crate) use metadata::{NewAttributes, XattrMode};
 pub(crate) use names::{Found, NewEntry};
 pub(crate) use tables::Filesystem;

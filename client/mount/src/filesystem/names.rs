@@ -1,18 +1,20 @@
-//! Looking up, making, removing and renaming. Each change is one command, and durable when it is answered.
+//! Looking up, creating, linking and removing. Each change is one command, and durable when it is answered.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{At, ChangeOptions, CreateOptions, DirOptions, Ino, Metadata, Precondition};
+use gabion_client::{AttributeFilter, CreateOptions, Ino, Metadata, Precondition};
+use gabion_protocol::messages::master::{EditAction, Mutated, SpecialFile};
 
 use super::tables::Filesystem;
-use crate::attributes::{SETGID, Stat, stat_filter};
+use crate::attributes::{SETGID, Stat, Update};
+use crate::context::Change;
 use crate::errors::{Errno, Result, by_name};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
 /// How often a removal begins again because other clients have put something else under the name.
-const ATTEMPTS: usize = 64;
+pub(super) const ATTEMPTS: usize = 64;
 
 /// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
 const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
@@ -32,15 +34,19 @@ pub(crate) enum NewEntry<'a> {
     File { mode: u32 },
     Directory { mode: u32 },
     Symlink { target: &'a str },
+    Special { kind: SpecialFile, mode: u32 },
 }
 
 impl Filesystem {
-    fn child(&self, directory: Node, name: &str) -> Result<Place> {
+    pub(super) fn child(&self, directory: Node, name: &str) -> Result<Place> {
         self.context.nodes.place(directory)?.child(name)
     }
 
-    async fn find(&self, place: &Place) -> Result<Metadata> {
-        self.context.stat(place, stat_filter()).await.map_err(by_name)
+    pub(super) async fn find(&self, place: &Place) -> Result<Metadata> {
+        self.context
+            .stat(place, AttributeFilter::for_stat())
+            .await
+            .map_err(by_name)
     }
 
     /// Looks a name up. The cache answers only if it can and `may_be_outdated` says so.
@@ -117,6 +123,45 @@ impl Filesystem {
             .await
     }
 
+    /// Makes `change` at `place`, which changes the entries of `directories`.
+    pub(super) async fn change_entries(
+        &self,
+        author: Author,
+        directories: &[Node],
+        place: &Place,
+        change: Change,
+    ) -> Result<Mutated> {
+        let sent = Instant::now();
+        let result = self.context.change(author, place, change).await;
+        self.entries_changed(directories, result.as_ref().ok(), sent);
+        result.map_err(by_name)
+    }
+
+    /// Records that a command, which was sent at `sent`, may have changed the entries of `directories`.
+    fn entries_changed(&self, directories: &[Node], answer: Option<&Mutated>, sent: Instant) {
+        let (cache, nodes) = (&self.context.cache, &self.context.nodes);
+        // A rename may name the same directory twice.
+        for directory in directories.chunk_by(Node::eq).map(|same| same[0]) {
+            let mut returned = answer.iter().flat_map(|answer| &answer.directories);
+            match returned.find(|metadata| nodes.live(metadata.entry.ino) == directory) {
+                Some(metadata) => {
+                    cache.answered(directory, metadata, sent);
+                }
+                None => cache.changed(directory),
+            }
+        }
+    }
+
+    /// Returns the attributes of a new file in `directory` for the user and group `owner`, and the directory's setgid bit.
+    async fn inherited(&self, directory: Node, owner: (u32, u32)) -> Result<(Update, u32)> {
+        let above = self.stat(directory).await?.metadata;
+        let update = Update {
+            changes: vec![self.context.owners.for_new(owner, &above)],
+            ..Update::default()
+        };
+        Ok((update, above.entry.mode & SETGID))
+    }
+
     /// Makes an entry for the user and group `owner`. It exists at once, so that `O_EXCL` holds among all clients.
     pub(crate) async fn make(
         &self,
@@ -128,32 +173,88 @@ impl Filesystem {
     ) -> Result<Found> {
         let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
-        let above = self.stat(directory).await?.metadata;
-        let mut options = ChangeOptions::default();
-        options
-            .attributes
-            .changes
-            .push(self.context.owners.for_new(owner, &above));
-        let (path, setgid, sent) = (&place.path, above.entry.mode & SETGID, Instant::now());
-        let make = |at: At, options| async move {
-            match new {
-                NewEntry::File { mode } => {
-                    at.create_empty(path, CreateOptions::default().mode(mode), options)
-                        .await
-                }
-                NewEntry::Directory { mode } => {
-                    at.create_dir(path, DirOptions::default().mode(mode | setgid), options)
-                        .await
-                }
-                NewEntry::Symlink { target } => at.symlink(path, target, options).await,
-            }
+        let (update, setgid) = self.inherited(directory, owner).await?;
+        let action = match new {
+            NewEntry::File { mode } => EditAction::CreateFile {
+                options: CreateOptions::default().mode(mode).into(),
+                chunk: None,
+            },
+            NewEntry::Directory { mode } => EditAction::Mkdir {
+                parents: false,
+                mode: mode | setgid,
+            },
+            NewEntry::Symlink { target } => EditAction::Symlink { target: target.into() },
+            NewEntry::Special { .. } if !self.context.has_posix() => return Err(Errno::EPERM),
+            NewEntry::Special { kind, mode } => EditAction::CreateSpecial { kind, mode },
         };
-        let made = self.context.change(author, &place, options, make).await;
-        let found = self.found(directory, &place, made.map_err(by_name)?, sent).await;
-        self.context
-            .cache
-            .created(directory, found.stat.node, found.stat.metadata.changed_ms);
+        let (change, sent) = (Change::new(action).with(update), Instant::now());
+        let mut made = self.context.change(author, &place, change).await.map_err(by_name)?;
+        let entry = made.entry.take().ok_or(Errno::EIO)?;
+        match entry.posix() {
+            Some(_) => self.entries_changed(&[directory], Some(&made), sent),
+            None => self.context.cache.added_entry(directory, entry.changed_ms),
+        }
+        let found = self.found(directory, &place, entry, sent).await;
+        self.context.cache.created(found.stat.node);
         Ok(found)
+    }
+
+    /// Creates a file without a name, as `O_TMPFILE` does. The caller must open it and keep it.
+    pub(crate) async fn make_unnamed(&self, directory: Node, mode: u32, owner: (u32, u32), user: u32) -> Result<Found> {
+        if !self.context.has_posix() {
+            return Err(Errno::EOPNOTSUPP);
+        }
+        let author = self.context.locks.admit(user).await?;
+        let place = self.context.nodes.place(directory)?.writable()?;
+        let (update, _) = self.inherited(directory, owner).await?;
+        let (change, sent) = (
+            Change::new(EditAction::CreateUnnamed { mode }).with(update),
+            Instant::now(),
+        );
+        let made = self.context.change(author, &place, change).await.map_err(by_name)?;
+        let stat = self.answered(made.entry.ok_or(Errno::EIO)?, sent);
+        self.context.cache.created(stat.node);
+        Ok(Found {
+            stat,
+            lifetime: Duration::ZERO,
+        })
+    }
+
+    /// Gives `node` the further name `name` in `directory`.
+    pub(crate) async fn link(&self, node: Node, directory: Node, name: &str, user: u32) -> Result<Found> {
+        if !self.context.has_posix() {
+            return Err(Errno::EPERM);
+        }
+        let author = self.context.locks.admit(user).await?;
+        let (source, place) = (
+            self.context.nodes.place(node)?,
+            self.child(directory, name)?.writable()?,
+        );
+        if source.is_in_snapshot() {
+            // Programs copy the file after this error.
+            return Err(Errno::EXDEV);
+        }
+        let file = self.files.get(node);
+        // Programs publish a file by linking it, and must do so before they close it if it has no name.
+        if let Some(file) = &file {
+            file.flush().await?;
+        }
+        let stat = {
+            let _not_removed = self.removal(node).read().await;
+            let (change, sent) = (Change::new(EditAction::HardLink { file: source.base }), Instant::now());
+            let linked = self.change_entries(author, &[directory], &place, change).await;
+            let linked = linked
+                .inspect_err(|_| self.changed(node))
+                .map_err(|errno| match errno {
+                    Errno::EFBIG => Errno::EMLINK,
+                    Errno::EISDIR => Errno::EEXIST,
+                    other => other,
+                })?;
+            file.inspect(|file| file.stop_keeping());
+            self.answered(linked.entry.ok_or(Errno::EIO)?, sent)
+        };
+        self.context.cache.keep_name(directory, name, &stat.metadata.entry);
+        Ok(self.for_kernel(directory, stat, Duration::ZERO).await)
     }
 
     /// Removes a file or symlink, or with `is_directory` an empty directory.
@@ -170,8 +271,7 @@ impl Filesystem {
                     _ => return Err(Errno::EISDIR),
                 },
             };
-            let removed = self.remove_inode(author, &place, ino, is_directory).await;
-            self.changed(directory);
+            let removed = self.remove_inode(author, (directory, &place), ino, is_directory).await;
             if removed != Err(Errno::ESTALE) {
                 return removed;
             }
@@ -179,8 +279,14 @@ impl Filesystem {
         Err(Errno::EBUSY)
     }
 
-    /// Removes `ino` from `place`. Fails with `ESTALE` if it is not there.
-    async fn remove_inode(&self, author: Author, place: &Place, ino: Ino, is_directory: bool) -> Result<()> {
+    /// Removes `ino` from `place` in `directory`. Fails with `ESTALE` if it is not there.
+    async fn remove_inode(
+        &self,
+        author: Author,
+        (directory, place): (Node, &Place),
+        ino: Ino,
+        is_directory: bool,
+    ) -> Result<()> {
         let node = self.context.nodes.live(ino);
         let _not_opened = self.removal(node).write().await;
         let file = self.files.get(node);
@@ -189,117 +295,26 @@ impl Filesystem {
         if !is_for_good && let Some(file) = &file {
             is_for_good = file.handles.is_open_for_writing().await;
         }
-        let options = ChangeOptions {
+        if !is_for_good && let Some(file) = &file {
+            file.flush().await?;
+        }
+        let change = Change {
             precondition: Some(Precondition::Inode(ino)),
             keep_open: is_for_good && file.is_some(),
-            ..ChangeOptions::default()
+            ..Change::new(if is_for_good {
+                EditAction::Remove
+            } else {
+                EditAction::MoveToTrash
+            })
         };
-        if is_for_good {
-            let delete = |at: At, options| async move { at.delete(&place.path, options).await };
-            self.context
-                .change(author, place, options, delete)
-                .await
-                .map_err(by_name)?;
+        if self
+            .change_entries(author, &[directory], place, change)
+            .await?
+            .is_kept_open
+        {
             file.inspect(|file| file.keep());
-        } else {
-            if let Some(file) = file {
-                file.flush().await?;
-            }
-            let discard = |at: At, options| async move { at.move_to_trash(&place.path, options).await };
-            self.context
-                .change(author, place, options, discard)
-                .await
-                .map_err(by_name)?;
         }
         self.changed(node);
         Ok(())
-    }
-
-    /// Gives an entry another directory and name.
-    pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool, user: u32) -> Result<()> {
-        let author = self.context.locks.admit(user).await?;
-        let (source, target) = (
-            self.child(from.0, from.1)?.writable()?,
-            self.child(to.0, to.1)?.writable()?,
-        );
-        let (cache, nodes) = (&self.context.cache, &self.context.nodes);
-        let ino = match cache.take_name(from.0, from.1) {
-            Some(guess) => guess.ino,
-            None => self.find(&source).await?.entry.ino,
-        };
-        // Programs publish a file by renaming it, some of them before they close it.
-        if let Some(file) = self.files.get(nodes.live(ino)) {
-            file.flush().await?;
-        }
-        let moved = match replaces {
-            true => {
-                self.move_over(
-                    author,
-                    &source,
-                    &target,
-                    cache.take_name(to.0, to.1).map(|guess| guess.ino),
-                )
-                .await
-            }
-            false => {
-                let (source, target) = (&source, &target);
-                let rename =
-                    |at: At, options| async move { at.move_to(&source.path, target.base, &target.path, options).await };
-                self.context
-                    .change(author, source, ChangeOptions::default(), rename)
-                    .await
-                    .map_err(by_name)
-            }
-        };
-        self.changed(from.0);
-        self.changed(to.0);
-        let entry = moved?.entry;
-        self.changed(nodes.live(entry.ino));
-        cache.keep_name(to.0, to.1, &entry);
-        if entry.is_directory() {
-            // The kernel moves its own entry.
-            cache.moved_from(nodes.live(entry.ino), to.0, to.1);
-        }
-        Ok(())
-    }
-
-    /// Moves `source` over `target`, which is probably `replaced`. If that is open, it is kept.
-    async fn move_over(
-        &self,
-        author: Author,
-        source: &Place,
-        target: &Place,
-        mut replaced: Option<Ino>,
-    ) -> Result<Metadata> {
-        for _ in 0..ATTEMPTS {
-            let node = replaced.map(|ino| self.context.nodes.live(ino));
-            let _not_opened = match node {
-                Some(node) => Some(self.removal(node).write().await),
-                None => None,
-            };
-            let file = node.and_then(|node| self.files.get(node));
-            let options = ChangeOptions {
-                precondition: Some(replaced.map_or(Precondition::Absent, Precondition::Inode)),
-                keep_open: file.is_some(),
-                ..ChangeOptions::default()
-            };
-            let replace =
-                |at: At, options| async move { at.move_over(&source.path, target.base, &target.path, options).await };
-            let moved = self.context.change(author, source, options, replace).await;
-            match moved.map_err(by_name) {
-                Ok(moved) => {
-                    file.inspect(|file| file.keep());
-                    node.inspect(|node| self.changed(*node));
-                    return Ok(moved);
-                }
-                Err(Errno::ESTALE) => {}
-                Err(errno) => return Err(errno),
-            }
-            replaced = match self.find(target).await {
-                Err(Errno::ENOENT) => None,
-                found => Some(found?.entry.ino),
-            };
-        }
-        Err(Errno::EBUSY)
     }
 }

@@ -84,8 +84,8 @@ impl Filesystem {
         }
     }
 
-    /// Returns the lock that is shared to open `node`, and exclusive to remove it: a removal must know whether the file
-    /// is open.
+    /// Returns the lock that is shared to open or link `node`, and exclusive to remove it: a removal must know whether the
+    /// file is open, and whether it is kept.
     pub(super) fn removal(&self, node: Node) -> &RwLock<()> {
         &self.removals[node.0 as usize % STRIPES]
     }

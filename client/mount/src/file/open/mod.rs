@@ -12,19 +12,20 @@ mod writing;
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, Shared};
-use gabion_client::{AttributeUpdate, File, FileReader, HolderId, KeptOpen, Metadata};
+use gabion_client::{File, FileReader, HolderId, KeptOpen, Metadata};
+use gabion_protocol::messages::master::EditAction;
 use parking_lot::Mutex;
 
 use super::batch::Batch;
 use super::handle_counts::HandleCounts;
 use super::read_ahead::Reader;
 use super::view::View;
-use crate::attributes::{Stat, to_millis};
-use crate::context::Context;
+use crate::attributes::{Stat, Update};
+use crate::context::{Change, Context};
 use crate::errors::{Errno, Result, by_inode};
 use crate::kernel;
 use crate::locks::Author;
@@ -40,7 +41,7 @@ pub(crate) struct OpenFile {
     pub(super) context: Arc<Context>,
     table: Arc<OpenFiles>,
     pub(crate) node: Node,
-    place: Place,
+    pub(crate) place: Place,
     /// `None` in a snapshot.
     writer: Option<File>,
     /// The same for the time in which the mount is this holder of file locks.
@@ -55,8 +56,8 @@ pub(crate) struct OpenFile {
     dropping: Arc<tokio::sync::Mutex<()>>,
     /// The generation of which the kernel was told when a lock last came from the masters. It is held while that happens.
     pub(crate) announced: tokio::sync::Mutex<Option<u32>>,
-    /// Keeps the file after this mount has removed it.
-    kept: OnceLock<KeptOpen>,
+    /// Keeps the file while it has no name, if this mount has removed it or created it that way.
+    kept: Mutex<Option<KeptOpen>>,
 }
 
 #[derive(Debug)]
@@ -140,7 +141,7 @@ impl OpenFiles {
             locating: tokio::sync::Mutex::default(),
             dropping: Arc::default(),
             announced: tokio::sync::Mutex::default(),
-            kept: OnceLock::new(),
+            kept: Mutex::default(),
         });
         table.insert(node, Arc::downgrade(&file));
         Ok(file)
@@ -171,15 +172,15 @@ impl OpenFile {
         // A memory map may hold bytes that we have not seen, and `tar` skips a file that has no blocks.
         let unseen = u64::from(self.handles.may_be_mapped());
         let view = &mut self.state.lock().view;
-        Stat {
-            hole_bytes: view.hole_bytes.min(view.length().saturating_sub(unseen)),
-            node: self.node,
-            metadata: view.shown(),
-            lifetime: view
-                .asked
-                .map_or(Duration::ZERO, |asked| self.context.cache.left(asked)),
-            is_removed: view.known.parent.is_none() && self.writer.is_some(),
+        let lifetime = view
+            .asked
+            .map_or(Duration::ZERO, |asked| self.context.cache.left(asked));
+        let mut stat = view.shown(self.node, lifetime);
+        stat.hole_bytes = stat.hole_bytes.min(view.length().saturating_sub(unseen));
+        if view.known.parent.is_none() && self.writer.is_some() {
+            stat.links = 0;
         }
+        stat
     }
 
     /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
@@ -219,6 +220,13 @@ impl OpenFile {
             state.reader.clone_from(&reader);
         }
         reader
+    }
+
+    /// Takes the answer to a command about the file that was sent at `sent`.
+    pub(crate) fn answered(&self, answer: Metadata, sent: Instant) {
+        let state = &mut *self.state.lock();
+        state.view.answered(answer, sent);
+        state.reader = None;
     }
 
     /// Returns whether this mount has heard nothing about the file for the cache time.
@@ -302,28 +310,34 @@ impl OpenFile {
         is_possible
     }
 
-    /// Keeps the file, which has lost its name, until it is closed.
+    /// Keeps the file, which has no name, until it is closed.
     pub(crate) fn keep(&self) {
         if let Some(writer) = &self.writer {
-            self.kept.get_or_init(|| writer.keep_open());
+            self.kept.lock().get_or_insert_with(|| writer.keep_open());
+        }
+    }
+
+    /// Records that the file has got a name, and needs no keeping.
+    pub(crate) fn stop_keeping(&self) {
+        if let Some(kept) = self.kept.lock().take() {
+            kept.cancel();
         }
     }
 
     pub(crate) fn is_kept(&self) -> bool {
-        self.kept.get().is_some()
+        self.kept.lock().is_some()
     }
 
-    /// Sets attributes after the edits that were made so far, in the same step if possible. A time alone waits for
-    /// their flush.
-    pub(crate) async fn update(self: &Arc<Self>, author: Author, update: AttributeUpdate) -> Result<()> {
+    /// Sets attributes after the edits that were made so far, in the same step if possible. Times alone wait for their flush.
+    pub(crate) async fn update(self: &Arc<Self>, author: Author, update: Update) -> Result<()> {
         let (flushed, left) = {
             let state = &mut *self.state.lock();
             let left = match state.batch.as_mut().filter(|batch| !batch.is_append()) {
                 Some(batch) => {
-                    let modified_ms = update.modified_ms.or(batch.attributes.modified_ms);
-                    batch.attributes = AttributeUpdate { modified_ms, ..update };
-                    state.view.set_attributes(modified_ms, to_millis(SystemTime::now()));
-                    if batch.attributes.mode.is_none() && batch.attributes.changes.is_empty() {
+                    let can_wait = update.mode.is_none() && update.changes.is_empty();
+                    state.view.set_attributes(&update, self.context.clock.now());
+                    batch.update(update, author);
+                    if can_wait {
                         return Ok(());
                     }
                     None
@@ -333,15 +347,13 @@ impl OpenFile {
             (self.send(state), left)
         };
         outcome(flushed).await?;
-        let Some(attributes) = left else {
+        let Some(update) = left else {
             return Ok(());
         };
-        let sent = Instant::now();
-        let answer = self.context.update(author, &self.place, attributes).await;
+        let (change, sent) = (Change::new(EditAction::Update).with(update), Instant::now());
+        let answer = self.context.change(author, &self.place, change).await;
         self.context.cache.changed(self.node);
-        let state = &mut *self.state.lock();
-        state.view.answered(answer.map_err(by_inode)?, sent);
-        state.reader = None;
+        self.answered(answer.map_err(by_inode)?.entry.ok_or(Errno::EIO)?, sent);
         Ok(())
     }
 }

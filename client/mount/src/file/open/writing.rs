@@ -1,7 +1,7 @@
 //! Writing an open file: its queue of batches, and what is lost if one of them fails.
 
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use futures_util::future::try_join;
 use futures_util::{FutureExt as _, TryFutureExt as _};
@@ -9,7 +9,6 @@ use gabion_client::{AttributeFilter, Error, File, Metadata};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Done, Flight, OpenFile, State, outcome};
-use crate::attributes::to_millis;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::{Batch, Edit, Stored};
 use crate::locks::{Author, Clients};
@@ -83,11 +82,11 @@ impl OpenFile {
                     if !fits {
                         self.send(state);
                     }
-                    let now_ms = to_millis(SystemTime::now());
-                    state.view.edit(&edit, now_ms);
+                    let now = self.context.clock.now();
+                    state.view.edit(&edit, now);
                     self.context.cache.set_seen_times(self.node, None);
                     let batch = state.batch.get_or_insert_with(Batch::new);
-                    batch.add(edit, author, now_ms, memory);
+                    batch.add(edit, author, now, memory);
                     batch.is_acknowledged |= !is_durable;
                     break if is_durable { self.send(state) } else { None };
                 }
@@ -147,7 +146,8 @@ impl OpenFile {
         let turn = outcome(previous.clone()).map_err(|_| Error::interrupted("write"));
         let sent = Instant::now();
         // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
-        let storing = Box::pin(batch.store(&self.context.locks, |clients| self.writer_for(clients), turn));
+        let (locks, clock) = (&self.context.locks, &self.context.clock);
+        let storing = Box::pin(batch.store(locks, clock, |clients| self.writer_for(clients), turn));
         let ((), stored) = try_join(outcome(previous), storing.map(Ok)).await?;
         let stored = stored.map_err(by_inode);
         let result = match &stored {
@@ -164,7 +164,7 @@ impl OpenFile {
             Stored::Ranges(file) => Some(of(file)),
             Stored::Appended(range) => {
                 self.state.lock().view.seen_times()?;
-                let file = self.context.stat(&self.place, AttributeFilter::None).await.ok()?;
+                let file = self.context.stat(&self.place, AttributeFilter::for_stat()).await.ok()?;
                 (file.entry.length == range.end).then(|| of(&file))
             }
         }

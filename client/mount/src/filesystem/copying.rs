@@ -1,0 +1,73 @@
+//! `copy_file_range`, with which `cp` copies a file. The target shares the source's chunks, so no data moves.
+//!
+//! After `EOPNOTSUPP` the kernel copies the range itself, by reading and writing. That is the answer whenever sharing is
+//! impossible or would not pay.
+
+use std::time::Instant;
+
+use gabion_client::ErrorCode;
+use gabion_protocol::messages::master::{EditAction, FileHandle, SharedRange};
+
+use super::tables::Filesystem;
+use crate::context::Change;
+use crate::errors::{Errno, Result, by_inode};
+use crate::file::Handle;
+
+/// A shorter range is shared only if it is a whole file. Otherwise it would fragment the target, and cost a command that a
+/// buffered write saves.
+const SHARED_BYTES_MIN: u64 = 1 << 20;
+
+/// What a program asks to copy.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RangeCopy {
+    pub(crate) source_offset: u64,
+    pub(crate) offset: u64,
+    pub(crate) length: u64,
+    /// The user who copies. That need not be the user who has opened the target.
+    pub(crate) user: u32,
+}
+
+impl Filesystem {
+    /// Copies the range, or its beginning, and returns how many bytes that was. They are durable then.
+    pub(crate) async fn copy_range(&self, source: &Handle, target: &Handle, copy: RangeCopy) -> Result<u64> {
+        let entry = source.file.stat().metadata.entry;
+        let is_long = copy.length.min(entry.length.saturating_sub(copy.source_offset)) >= SHARED_BYTES_MIN;
+        let is_whole = (copy.source_offset, copy.offset) == (0, 0) && copy.length >= entry.length;
+        // A buffered write is stored together with the truncation before it, so other machines never see a small file empty.
+        let pays = is_long || (is_whole && !target.file.has_buffered_truncation());
+        if !self.context.has_posix() || !pays {
+            return Err(Errno::EOPNOTSUPP);
+        }
+        let author = self.context.locks.admit_both([target.user, copy.user]).await?;
+        // The kernel does not say whether the caller may keep setuid and setgid.
+        if copy.user != 0 {
+            self.drop_privileges(&target.file, author).await?;
+        }
+        tokio::try_join!(source.file.flush(), target.sync())?;
+        let from = &source.file.place;
+        let change = Change::new(EditAction::Share(SharedRange {
+            source: FileHandle {
+                base: from.base,
+                path: from.path.clone(),
+            },
+            expected: (entry.ino, from.expected().map(|(_, generation)| generation)),
+            source_offset: copy.source_offset,
+            offset: copy.offset,
+            length: copy.length,
+        }));
+        let sent = Instant::now();
+        let shared = self.context.change(author, &target.file.place, change).await;
+        let shared = shared
+            .inspect_err(|_| self.changed(target.file.node))
+            .map_err(|error| match error.code() {
+                // The files differ in their replicas, the target is too fragmented, or the source was removed. If the cause prevents
+                // a plain copy too, that reports it.
+                ErrorCode::InvalidArgument | ErrorCode::LimitExceeded | ErrorCode::NotFound | ErrorCode::Conflict => {
+                    Errno::EOPNOTSUPP
+                }
+                _ => by_inode(error),
+            })?;
+        self.answered(shared.entry.ok_or(Errno::EIO)?, sent);
+        Ok(shared.shared_bytes)
+    }
+}

@@ -1,0 +1,134 @@
+//! Renaming and exchanging. Each change is one command, and durable when it is answered.
+
+use std::time::Instant;
+
+use gabion_client::{Ino, Metadata, Precondition};
+use gabion_protocol::messages::master::EditAction;
+
+use super::names::ATTEMPTS;
+use super::tables::Filesystem;
+use crate::context::Change;
+use crate::errors::{Errno, Result};
+use crate::locks::Author;
+use crate::nodes::{Node, Place};
+
+impl Filesystem {
+    /// Gives an entry another directory and name.
+    pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool, user: u32) -> Result<()> {
+        let author = self.context.locks.admit(user).await?;
+        let (source, target) = (
+            self.child(from.0, from.1)?.writable()?,
+            self.child(to.0, to.1)?.writable()?,
+        );
+        self.prepare_move(from, &source).await?;
+        let action = EditAction::Rename {
+            from_base: source.base,
+            from: source.path,
+            replace: replaces,
+        };
+        let (directories, sent) = ([from.0, to.0], Instant::now());
+        let moved = match replaces {
+            true => {
+                let replaced = self.context.cache.take_name(to.0, to.1).map(|guess| guess.ino);
+                self.move_over(author, &directories, &action, &target, replaced).await?
+            }
+            false => {
+                self.change_entries(author, &directories, &target, Change::new(action))
+                    .await?
+                    .entry
+            }
+        };
+        self.arrived(to, moved.ok_or(Errno::EIO)?, sent);
+        Ok(())
+    }
+
+    /// Swaps two entries.
+    pub(crate) async fn exchange(&self, one: (Node, &str), other: (Node, &str), user: u32) -> Result<()> {
+        if !self.context.has_posix() {
+            return Err(Errno::EINVAL);
+        }
+        let author = self.context.locks.admit(user).await?;
+        let (first, second) = (
+            self.child(one.0, one.1)?.writable()?,
+            self.child(other.0, other.1)?.writable()?,
+        );
+        let leaving = self.prepare_move(one, &first).await?;
+        self.prepare_move(other, &second).await?;
+        let change = Change::new(EditAction::Exchange {
+            other_base: second.base,
+            other: second.path,
+        });
+        let sent = Instant::now();
+        let exchanged = self.change_entries(author, &[one.0, other.0], &first, change).await?;
+        self.arrived(one, exchanged.entry.ok_or(Errno::EIO)?, sent);
+        // The answer describes only one of the two. If the other is a directory, the kernel has moved its entry too.
+        self.changed(leaving);
+        self.context.cache.forget_kernel_name(leaving);
+        Ok(())
+    }
+
+    /// Stores the buffered writes of what is about to leave `place`, and returns its node. Programs publish a file by renaming
+    /// it, some of them before they close it.
+    async fn prepare_move(&self, (directory, name): (Node, &str), place: &Place) -> Result<Node> {
+        let node = self
+            .context
+            .nodes
+            .live(match self.context.cache.take_name(directory, name) {
+                Some(guess) => guess.ino,
+                None => self.find(place).await?.entry.ino,
+            });
+        if let Some(file) = self.files.get(node) {
+            file.flush().await?;
+        }
+        Ok(node)
+    }
+
+    /// Records that a command, which was sent at `sent`, has given `moved` the name `name` in `directory`.
+    fn arrived(&self, (directory, name): (Node, &str), moved: Metadata, sent: Instant) {
+        let (cache, node) = (&self.context.cache, self.context.nodes.live(moved.entry.ino));
+        cache.keep_name(directory, name, &moved.entry);
+        if moved.entry.is_directory() {
+            // The kernel moves its own entry.
+            cache.moved_from(node, directory, name);
+        }
+        self.answered(moved, sent);
+    }
+
+    /// Carries out the rename `action` over `target`, which is probably `replaced`. If that is open, it is kept.
+    async fn move_over(
+        &self,
+        author: Author,
+        directories: &[Node],
+        action: &EditAction,
+        target: &Place,
+        mut replaced: Option<Ino>,
+    ) -> Result<Option<Metadata>> {
+        for _ in 0..ATTEMPTS {
+            let node = replaced.map(|ino| self.context.nodes.live(ino));
+            let _not_opened = match node {
+                Some(node) => Some(self.removal(node).write().await),
+                None => None,
+            };
+            let file = node.and_then(|node| self.files.get(node));
+            let change = Change {
+                precondition: Some(replaced.map_or(Precondition::Absent, Precondition::Inode)),
+                keep_open: file.is_some(),
+                ..Change::new(action.clone())
+            };
+            match self.change_entries(author, directories, target, change).await {
+                Ok(moved) => {
+                    file.filter(|_| moved.is_kept_open).inspect(|file| file.keep());
+                    node.inspect(|node| self.changed(*node));
+                    return Ok(moved.entry);
+                }
+                Err(Errno::ESTALE) => {}
+                Err(errno) => return Err(errno),
+            }
+            replaced = match self.find(target).await {
+                Err(Errno::ENOENT) => None,
+                found => Some(found?.entry.ino),
+            };
+        }
+        Err(Errno::EBUSY)
+    }
+}
