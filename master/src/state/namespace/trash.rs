@@ -63,7 +63,7 @@ pub(in crate::state) fn put(
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
     if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
-        return names::remove(tx, path, recursive);
+        return hard_links::remove_past_trash(tx, ino, path);
     }
     let kept = TrashRecord {
         path: path.clone(),

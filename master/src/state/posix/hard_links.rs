@@ -38,9 +38,19 @@ pub(in crate::state) fn create(tx: &mut Tx<'_>, file: Ino, path: &FsPath, wall_m
 }
 
 /// Returns whether a name of `inode` can go to the trash. That fails only if it needs a copy that is too large for one command.
-/// Nothing is lost then, because the other names still have the content.
 pub(in crate::state) fn fits_trash(inode: &Inode) -> bool {
     !inode.has_several_names() || inode.file().is_none_or(|file| file.extents <= COPY_EXTENTS_MAX as u64)
+}
+
+/// Removes the name `path` of the file `ino`, which does not fit the trash. This is refused unless another name keeps the content
+/// safe, which a name in a removed directory does not.
+pub(in crate::state) fn remove_past_trash(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<Outcome, ApplyError> {
+    let removed = names::remove(tx, path, false)?;
+    if !names::hangs_under_root(tx.rows(), &tx.require(&InodeKey(ino))?)? {
+        let limit = COPY_EXTENTS_MAX as u64;
+        return Err(Refusal::TooManyPieces { limit }.into());
+    }
+    Ok(removed)
 }
 
 /// Copies the file or symlink `ino` by reference, after it has lost the name `path`. Returns the number and the inode of the

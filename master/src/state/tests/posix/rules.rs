@@ -182,6 +182,17 @@ fn a_name_bypasses_the_trash_if_its_copy_would_be_too_large() {
 }
 
 #[test]
+fn the_last_name_with_a_path_never_bypasses_the_trash() {
+    let mut world = World::new();
+    let file = world.fragmented("/f", COPY_EXTENTS_MAX as u64 + 1);
+    world.make("/old", create_directory());
+    world.make("/old/g", link(file));
+    world.run(remove("/old", true)).unwrap();
+    assert!(matches!(world.run(discard("/f")), Err(Refusal::TooManyPieces { .. })));
+    world.machine.check();
+}
+
+#[test]
 fn removing_a_tree_and_taking_a_snapshot_do_not_touch_the_links_below() {
     let mut world = World::new();
     let file = world.make("/f", create_file());
