@@ -5,7 +5,7 @@
 
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
-use gabion_protocol::limits::{MUTATED_ROWS_MAX, MUTATIONS_MAX};
+use gabion_protocol::limits::{HARD_LINKS_MAX, MUTATED_ROWS_MAX, MUTATIONS_MAX};
 use gabion_protocol::messages::master::{AttributeFilter, Edit, EditAction, Mutated, Mutation, MutationTimes};
 
 use crate::state::access::inodes;
@@ -25,9 +25,13 @@ pub(in crate::state) fn run(
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     at_most(mutations.len(), MUTATIONS_MAX)?;
-    let mut last = None;
+    let (mut last, mut other_names) = (None, 0);
     for Mutation { edit, times } in mutations {
         at_most(tx.changes().len(), MUTATED_ROWS_MAX)?;
+        // Finding a file by its number may climb from each of its names.
+        let base = tx.get(&InodeKey(edit.base))?;
+        other_names += base.map_or(0, |inode| inode.posix.other_names.len());
+        at_most(other_names, HARD_LINKS_MAX)?;
         let creates = creates_inode(&edit.action)?;
         tx.mutation_time = Some(times.now);
         let applied = edits::apply(tx, session, edit, wall_ms)?;
