@@ -20,7 +20,9 @@ use super::uploads::{self, Owner};
 use crate::state::access::keys;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::history::preserve;
-use crate::state::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
+use crate::state::key::{
+    self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, InodeKey, Revision, SnapshotRef,
+};
 use crate::state::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::state::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::state::namespace::targets;
@@ -117,7 +119,13 @@ pub(in crate::state) fn copy(tx: &mut Tx<'_>, copy: &CopyFiles, wall_ms: i64) ->
     }
     // It is not known if that of one source is not.
     content.crc = checksum::joined(found.iter().map(|source| (source.content.crc, source.content.length)));
-    targets::publish_file(tx, to, &options, ino, content, wall_ms)
+    let published = targets::publish_file(tx, to, &options, ino, content, wall_ms)?;
+    if let Some(kind) = first.inode.posix.special.filter(|_| found.len() == 1) {
+        let mut inode = tx.require(&InodeKey(ino))?;
+        inode.posix.special = Some(kind);
+        tx.put(&InodeKey(ino), &inode);
+    }
+    Ok(published)
 }
 
 /// Creates the file `to` with a range of another, in place of an older file.

@@ -309,6 +309,15 @@ fn copies_keep_special_files_and_separate_hard_links() {
     };
     world.run(ClientCommand::CopyTree(step)).unwrap();
     assert_eq!(world.posix("/e/fifo").special, Some(SpecialFile::Fifo));
+    let single = CopyFiles {
+        sources: vec![path("/e/fifo")],
+        to: path("/single"),
+        replace: false,
+        parents: false,
+        keep_time: false,
+    };
+    world.run(ClientCommand::Copy(single)).unwrap();
+    assert_eq!(world.posix("/single").special, Some(SpecialFile::Fifo));
     assert_eq!(
         (world.posix("/e/g").links, world.posix("/e/g").modified),
         (1, some_time())
