@@ -724,7 +724,8 @@ impl AsyncFilesystem for Requests {
             length,
             user: user(request),
         };
-        killable(request, self.fs.copy_range(&source, &target, copy).boxed()).await
+        // This is not killable, or the copy could land after the program's locks have been released.
+        self.fs.copy_range(&source, &target, copy).boxed().await.map_err(errno)
     }
 
     async fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, to: Whence) -> Result<u64> {
