@@ -16,7 +16,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
     const USAGE: &str = "gabion ln -s TARGET… PATH";
     if !links.symbolic {
         return Err(Failure::usage(
-            "Gabion supports only symlinks, not hard links",
+            "this command creates only symlinks; hard links need a mount",
             format!("add -s to create a symlink: {USAGE}"),
         ));
     }
