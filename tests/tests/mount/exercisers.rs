@@ -75,7 +75,7 @@ fn pjdfstest_passes() {
     // Its remounts go to our helper, which mount(8) would look for in /sbin. They need a process of their own, because another case
     // leaves a file open, and then no file system can become read-only.
     let report = Mount::start(&cluster, &["--allow-other"]).run(
-        r#"chmod 755 ..; ln -s $(command -v gabion-mount) $L/mount.fuse.gabion
+        r##"chmod 755 ..; ln -s $(command -v gabion-mount) $L/mount.fuse.gabion
         cat > $L/mount <<< "#!/bin/sh
             case \$2 in remount,*) exec $L/mount.fuse.gabion gabion:/ \$3 -o \$2;; esac; exec $(command -v mount) \"\$@\""
         chmod +x $L/mount
@@ -86,7 +86,7 @@ fn pjdfstest_passes() {
                 dummy_auth.entries = [['nobody', '$(id -gn nobody)'], ['daemon', '$(id -gn daemon)'], ['bin', '$(id -gn bin)']]"
             PATH=$L:$PATH NO_COLOR=1 RUST_BACKTRACE=0 pjdfstest -c $L/settings.toml -p $M -s $L $2 || true
         }
-        run false ''; run true erofs"#,
+        run false ''; run true erofs"##,
     );
     // One of the 398 cases skips itself, because the C library does not know the most links that a FUSE file system allows.
     let count = |outcome| report.lines().filter(|line| line.ends_with(outcome)).count();
