@@ -71,7 +71,7 @@ mod tests {
 
         #[test]
         fn every_accepted_name_comes_back(
-            parts in prop::collection::vec(prop::sample::select(&[&b"a"[..], b"/", b"\xc3", b"\xa9", b"\xef\xb7\x90"][..]), 0..7),
+            parts in prop::collection::vec(prop::sample::select(vec![&b"a"[..], b"/", b"\xc3", b"\xa9", b"\xef\xb7\x90"]), 0..7),
         ) {
             let name = OsString::from_vec(parts.concat());
             if let Ok(stored) = encode(&name) {
