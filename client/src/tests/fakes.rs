@@ -651,6 +651,7 @@ impl State {
             | Op::Edit(_)
             | Op::Mutate(_)
             | Op::Salvage(_)
+            | Op::Holder(_)
             | Op::Link(_) => panic!("no test needs it"),
         }
     }
