@@ -69,7 +69,9 @@ impl Master {
     async fn listen(&self, term: u64, key: &Identity, holder: HolderId, waits: bool) -> Result<Vec<Recall>, WireError> {
         self.check_holder(key, holder).await?;
         match self.with_holders(term, |memory| memory.hear(holder))? {
-            Some(news) if waits => drop(self.stopping.run_until_cancelled(timeout(POLL, news.notified())).await),
+            Some(news) if waits => {
+                self.stopping.run_until_cancelled(timeout(POLL, news.notified())).await;
+            }
             Some(_) => {}
             // The attempt to log the eviction may have failed.
             None => self.evict(term, holder, None).await?,
