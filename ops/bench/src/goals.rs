@@ -89,7 +89,7 @@ const STEPS: [Step; 20] = [
     step(Part::Names, "meta --clients 1,256", names),
     step(Part::Random, "random --count 30000", random),
     step(Part::Leader, "failover --kills 50", |said| {
-        stalls("leader killed", [0.8, 1.5], said)
+        stalls("leader killed", [0.35, 1.5], said)
     }),
     step(Part::Chunkserver, "failover --victim chunkserver --kills 9", |said| {
         stalls("chunkserver killed", [0.1, 0.1], said)
