@@ -30,7 +30,7 @@
 //! * replicas of garbage stay until the last token for it has expired, unless chunkservers lack space;
 //! * a snapshot shows what its directory held when it was created; history holds what snapshots see, and nothing else
 //!   except what is being pruned;
-//! * every inode has a name, except for the root, uploads, copies under way and unlinked inodes; a directory has only one;
+//! * every inode has a name, except for the root, uploads, unfinished copies and unlinked inodes; a directory has only one;
 //!   totals equal a walk, in which a file counts once for each of its names;
 //! * a directory with a quota grows only up to it, counting what writes under way have reserved.
 

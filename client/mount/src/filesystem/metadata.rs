@@ -78,7 +78,7 @@ impl Filesystem {
         match (self.ask(node, AttributeFilter::for_stat()).await, file) {
             (Err(Errno::ESTALE), Some(file)) => file.outlive_removal(asked).await.map(|_| file.stat()),
             (Err(Errno::ESTALE), None) => {
-                // Scripts open a FIFO, remove it, and go on using it.
+                // Scripts open a FIFO, remove it, and continue to use it.
                 let last = self.context.cache.special_file(node).ok_or(Errno::ESTALE)?;
                 Ok(Stat {
                     links: 0,

@@ -7,14 +7,14 @@ use gabion_protocol::keys::Role;
 use gabion_protocol::limits::HOLDERS_MAX;
 use tokio::sync::Semaphore;
 
-/// Most requests of all clients under way at one time: this bounds their memory to some hundred MiB at worst.
+/// The maximum number of concurrent requests of all clients: this bounds their memory to some hundred MiB at worst.
 const CLIENT_REQUESTS_MAX: usize = 4096;
-/// Most requests of all chunkservers under way at one time.
+/// The maximum number of concurrent requests of all chunkservers.
 const SERVER_REQUESTS_MAX: usize = 4096;
-/// Most requests about file locks under way at one time. Each holder always has one.
+/// The maximum number of concurrent requests about file locks. Each holder always has one.
 const LOCK_REQUESTS_MAX: usize = 4 * HOLDERS_MAX;
 
-/// How many more requests may be under way, for clients, for chunkservers and for file locks.
+/// How many more requests may be in progress, for clients, for chunkservers and for file locks.
 #[derive(Debug)]
 pub(crate) struct RequestLimits {
     clients: Arc<Semaphore>,

@@ -87,7 +87,7 @@ impl Total {
 }
 
 /// Each value is written in the oldest version that can hold it: version 1 while there are no snapshots, version 2
-/// where no write under way reserves entries against a quota, version 3 without a modification time, version 4 without
+/// where no write in progress reserves entries against a quota, version 3 without a modification time, version 4 without
 /// nanoseconds and a count of subdirectories.
 impl Value for Total {
     const VERSION: u8 = 5;
