@@ -23,8 +23,7 @@ use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTION
 use gabion_protocol::messages::master::Seal;
 
 use crate::state::commands::reply::{Outcome, Refusal};
-use crate::state::history::preserve;
-use crate::state::history::read::SnapshotScope;
+use crate::state::history::{SnapshotScope, preserve};
 use crate::state::key::{
     self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, Gathered,
     InodeKey, InputExtent, Key as _, Revision,

@@ -6,6 +6,6 @@
 //! | `read` | finds the value as of a revision |
 
 pub(super) mod preserve;
-pub(super) mod read;
+mod read;
 
 pub(super) use read::{SnapshotScope, get, require, scan, scan_some};
