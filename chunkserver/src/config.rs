@@ -3,6 +3,7 @@
 //! Checked once, at start: [`Config::check`] refuses what could only fail later, and says which key is wrong.
 
 use std::net::{IpAddr, ToSocketAddrs as _};
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size, Span};
@@ -59,12 +60,15 @@ pub struct Config {
     /// the disk, whichever is less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserve: Option<Size>,
+    /// The most connections of clients that it accepts. By default this follows the machine's memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_connections: Option<NonZeroU32>,
     /// Whether chunks are written past the page cache where the file system lets us.
     #[serde(default = "default_direct_io")]
     pub direct_io: bool,
-    /// Bytes of packets in memory for all write streams together.
-    #[serde(default = "default_windows")]
-    pub write_memory: Size,
+    /// Bytes of packets in memory for all write streams together. See [`Self::write_memory`] for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub write_memory: Option<Size>,
     /// Within this time every replica is re-read from its disk and compared with its checksums.
     #[serde(default = "default_scrub_period")]
     pub scrub_period: Span,
@@ -87,8 +91,10 @@ fn default_scrub_rate() -> Size {
     Size(32 << 20)
 }
 
-fn default_windows() -> Size {
-    Size(64 << 20)
+/// Returns 32 MiB for each of the `disks`, but at least 64 MiB, and at most an eighth of the machine's `memory_bytes`.
+fn default_write_memory(disks: usize, memory_bytes: u64) -> Size {
+    let for_disks = (disks as u64).saturating_mul(32 << 20);
+    Size(for_disks.min(memory_bytes / 8).clamp(64 << 20, 16 << 30))
 }
 
 /// Why a chunkserver cannot start with these settings.
@@ -119,9 +125,17 @@ impl Config {
     pub fn load(file: Option<&Path>, flags: &[Override]) -> Result<Self, SettingsError> {
         let mut overrides = config::from_environment(ENVIRONMENT_PREFIX, std::env::vars());
         overrides.extend_from_slice(flags);
-        let config: Self = config::load(file, &overrides)?;
+        let mut config: Self = config::load(file, &overrides)?;
+        config.write_memory = Some(config.write_memory());
         config.check()?;
         Ok(config)
+    }
+
+    /// Returns the memory for write streams. By default it grows with the number of disks, which all write at the same time.
+    #[must_use]
+    pub fn write_memory(&self) -> Size {
+        let default = || default_write_memory(self.dirs.len(), gabion_protocol::machine::memory_bytes());
+        self.write_memory.unwrap_or_else(default)
     }
 
     /// Who this server is.
@@ -208,7 +222,7 @@ impl Config {
             (None, true) | (Some(_), false) => {}
         }
         self.check_addresses()?;
-        if self.write_memory.0 < 4 << 20 || self.write_memory.0 > 16 << 30 {
+        if !(4 << 20..=16 << 30).contains(&self.write_memory().0) {
             return wrong("write_memory", "must be between 4MiB and 16GiB");
         }
         if !(1_000..=400 * 24 * 3600 * 1000).contains(&self.scrub_period.millis()) {
@@ -331,11 +345,21 @@ mod tests {
             masters: vec!["127.0.0.1:7001".into()],
             rack: String::new(),
             reserve: None,
+            client_connections: None,
             direct_io: true,
-            write_memory: default_windows(),
+            write_memory: None,
             scrub_period: default_scrub_period(),
             scrub_rate: default_scrub_rate(),
         }
+    }
+
+    #[test]
+    fn write_memory_follows_the_disks_and_the_machine() {
+        let mib = |(disks, machine_mib): (usize, u64)| default_write_memory(disks, machine_mib << 20).0 >> 20;
+        assert_eq!(
+            [(1, 8192), (2, 8192), (12, 8192), (12, 1024), (12, 128)].map(mib),
+            [64, 64, 384, 128, 64]
+        );
     }
 
     #[test]

@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
+use gabion_protocol::erasure::PROXY;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::counters::Operation;
+use crate::erasure::{Proxy, Purpose};
 use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Sender, Writer, stopping};
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
@@ -38,6 +40,7 @@ pub(crate) async fn serve(
     let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
     let mut session = ConnectionHandler {
         share: pipeline.share(),
+        proxy: Proxy::new(pipeline.stripes.clone()),
         pipeline,
         connection: connection.clone(),
         streams: HashMap::new(),
@@ -69,6 +72,7 @@ pub(crate) async fn serve(
 struct ConnectionHandler {
     pipeline: Pipeline,
     share: MemoryShare,
+    proxy: Proxy,
     connection: Connection,
     streams: HashMap<u64, Inbox>,
     room: Arc<Semaphore>,
@@ -193,38 +197,24 @@ impl ConnectionHandler {
                 );
             }
             Request::Read { token, offset, length } => {
-                let connection = self.connection.clone();
                 // Chunkservers read to create replicas; all other readers are clients.
-                let is_repair = matches!(sender, Sender::Chunkserver);
-                let working = (!is_repair).then(|| pipeline.clients.begin());
-                self.tasks.spawn(async move {
-                    let _room = room;
-                    let _working = working;
-                    // The reading server knows how urgent the replica is, and limits how often it asks.
-                    let _turn = if is_repair {
-                        pipeline.sending.turn(Priority::LastReplica).await
-                    } else {
-                        None
-                    };
-                    let (counters, began) = (&pipeline.counters, Instant::now());
-                    let bytes = if is_repair {
-                        &counters.replication_bytes
-                    } else {
-                        &counters.client_bytes
-                    };
-                    let answer = Box::pin(read(&pipeline, &token, offset, length, stream, bytes)).await;
-                    counters.record(Operation::Read, began, &answer);
-                    let sent = match answer {
-                        Ok(outgoing) => connection.send(outgoing).await,
-                        Err(error) => reply(&connection, stream, &Err(error)).await,
-                    };
-                    ignore_lost(sent);
-                });
+                let purpose = match sender {
+                    Sender::Chunkserver => Purpose::Background,
+                    Sender::Client => Purpose::Client,
+                };
+                self.spawn_read(room, stream, (token, offset, length), purpose);
+            }
+            Request::ReadForClient { token, offset, length } => {
+                self.spawn_read(room, stream, (token, offset, length), Purpose::Client);
             }
             Request::Verify { token } => {
+                let proxy = self.proxy.clone();
                 self.spawn(Operation::Other, room, stream, async move {
                     let grant = reading(&pipeline, &token)?;
-                    let verdict = pipeline.store.verify(grant.chunk, grant.replica).await?;
+                    let verdict = match grant.replica {
+                        PROXY => Box::pin(proxy.verify(grant.chunk)).await?,
+                        replica => pipeline.store.verify(grant.chunk, replica).await?,
+                    };
                     Ok(Response::Verified(verdict))
                 });
             }
@@ -279,6 +269,31 @@ impl ConnectionHandler {
         Ok(())
     }
 
+    /// Runs a read, and holds `held` until its reply is sent.
+    fn spawn_read(&self, held: impl Send + 'static, stream: u64, wanted: (Token, u64, u32), purpose: Purpose) {
+        let (pipeline, proxy, connection) = (self.pipeline.clone(), self.proxy.clone(), self.connection.clone());
+        let working = (purpose == Purpose::Client).then(|| pipeline.clients.begin());
+        self.tasks.spawn(async move {
+            let _held = (held, working);
+            // The reading server knows how urgent the replica is, and limits how often it asks. A proxy must not take the turn,
+            // because it needs one to read its own shard.
+            let _turn = if purpose == Purpose::Background && wanted.0.grant.replica != PROXY {
+                let throttle = pipeline.sending.for_chunk(wanted.0.grant.chunk);
+                throttle.turn(Priority::LastReplica).await
+            } else {
+                None
+            };
+            let began = Instant::now();
+            let answer = Box::pin(read(&pipeline, &proxy, wanted, purpose, stream)).await;
+            pipeline.counters.record(Operation::Read, began, &answer);
+            let sent = match answer {
+                Ok(outgoing) => connection.send(outgoing).await,
+                Err(error) => reply(&connection, stream, &Err(error)).await,
+            };
+            ignore_lost(sent);
+        });
+    }
+
     /// Checks that the connection's ticket has not expired. A request without a token needs this, or a revoked key could repeat
     /// it for as long as its connection stays open. Any other key simply connects again.
     fn check_ticket(&self) -> Result<(), WireError> {
@@ -308,21 +323,26 @@ impl ConnectionHandler {
     }
 }
 
-/// Returns the reply to a read, and adds its bytes to `bytes_read`. They come straight from the page cache if they are in a file.
+/// Returns the reply to a read, and counts its bytes. They come straight from the page cache if they are in a file.
 async fn read(
     pipeline: &Pipeline,
-    token: &Token,
-    offset: u64,
-    length: u32,
+    proxy: &Proxy,
+    (token, offset, length): (Token, u64, u32),
+    purpose: Purpose,
     stream: u64,
-    bytes_read: &AtomicU64,
 ) -> Result<Outgoing, WireError> {
-    let grant = reading(pipeline, token)?;
-    let blocks = pipeline
-        .store
-        .read(grant.chunk, grant.replica, offset, length)
-        .await
-        .map_err(|error| refusal(pipeline, &grant, &error))?;
+    let grant = reading(pipeline, &token)?;
+    let blocks = match grant.replica {
+        PROXY => Box::pin(proxy.read(grant.chunk, offset, length, purpose)).await?,
+        replica => {
+            let blocks = pipeline.store.read(grant.chunk, replica, offset, length).await;
+            blocks.map_err(|error| refusal(pipeline, &grant, &error))?
+        }
+    };
+    let bytes_read = match purpose {
+        Purpose::Client => &pipeline.counters.client_bytes,
+        Purpose::Background => &pipeline.counters.replication_bytes,
+    };
     let message = encode(&Answer::Ok(Response::Blocks {
         offset: blocks.offset,
         crcs: blocks.crcs,

@@ -9,6 +9,8 @@
 //! | [`masters`] | registration, heartbeats, orders, state time |
 //! | [`peers`] | connections to other chunkservers |
 //! | `repair` | creates replicas that the masters order, from those on other chunkservers |
+//! | `sources` | reads from other chunkservers, and checks what they send |
+//! | `erasure` | decodes erasure-coded chunks from their shards, for clients and for repair |
 //! | `http`, `counters` | what the HTTP port shows, and what is counted for it |
 //! | [`server`] | the server, which puts the others together |
 //! | [`offline`] | checking the directory of a stopped server |
@@ -21,6 +23,7 @@
 pub mod config;
 mod connection;
 mod counters;
+mod erasure;
 mod foreground;
 mod http;
 pub mod masters;
@@ -31,5 +34,6 @@ pub mod program;
 mod repair;
 mod scrub;
 pub mod server;
+mod sources;
 pub mod storage;
 mod throttle;

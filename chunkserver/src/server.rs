@@ -37,6 +37,7 @@ pub struct Server {
     http: HttpPort,
     pipeline: Pipeline,
     acceptor: Acceptor,
+    connection_limits: ConnectionLimits,
     scrub: Limits,
 }
 
@@ -122,12 +123,13 @@ impl Server {
             check: None,
             tls,
         };
-        let pipeline = Pipeline::new(store, masters, config.write_memory.0, streams);
+        let pipeline = Pipeline::new(store, masters, config.write_memory().0, streams);
         Ok(Self {
             listener,
             http,
             pipeline,
             acceptor,
+            connection_limits: ConnectionLimits::with_clients(config.client_connections),
             scrub: Limits {
                 period_ms: config.scrub_period.millis(),
                 rate_max: config.scrub_rate.0,
@@ -186,7 +188,13 @@ impl Server {
             }
             result
         });
-        let context = RepairContext::new(store.clone(), self.pipeline.peers.clone(), throttle());
+        let (peers, stripes) = (self.pipeline.peers.clone(), self.pipeline.stripes.clone());
+        let context = RepairContext::new(
+            store.clone(),
+            peers,
+            stripes,
+            throttle().with_lanes(store.disks().len()),
+        );
         let repairing = repair::run(masters.repair_orders(), context);
         let repairing = tokio::spawn(stop.clone().run_until_cancelled_owned(repairing));
         let scrubbing = scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone());
@@ -213,7 +221,7 @@ impl Server {
 
     /// Accepts connections until `stop`, and serves each in a task that ends with `connections`.
     async fn listen(&self, stop: &CancellationToken, connections: &CancellationToken, tasks: &TaskTracker) {
-        let seats = ConnectionLimiter::new(ConnectionLimits::of_this_process());
+        let seats = ConnectionLimiter::new(self.connection_limits);
         self.http.show(ChunkserverSource {
             pipeline: self.pipeline.clone(),
             connections: seats.clone(),

@@ -6,11 +6,15 @@
 //! client's request waits for little when it meets one. There is a minimum speed, because a repair that never ends protects no
 //! data.
 //!
-//! Invariant: while clients are served one piece moves at a time, counting those of all replicas together.
+//! A server has one lane for each disk, so more disks repair more. A replica always uses the same lane, and so takes no more than
+//! that fraction of its disk's time.
+//!
+//! Invariant: while clients are served, one piece moves at a time in each lane.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::ChunkId;
 use gabion_protocol::limits::PACKET_BYTES;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep_until};
@@ -29,6 +33,8 @@ pub(crate) enum Priority {
     Normal,
     /// Half: only one replica is left, and losing it is worse than slowing clients down.
     LastReplica,
+    /// As little as the longest pause allows: encoding only saves space, and occupies many servers at the same time.
+    Encoding,
 }
 
 impl Priority {
@@ -37,6 +43,7 @@ impl Priority {
         let times = match self {
             Self::Normal => 7,
             Self::LastReplica => 1,
+            Self::Encoding => return REST_MAX,
         };
         (took * times).max(least).min(REST_MAX)
     }
@@ -46,8 +53,10 @@ impl Priority {
 #[derive(Debug, Clone)]
 pub(crate) struct Throttle {
     clients: Arc<Foreground>,
-    /// The earliest time for the next piece.
-    next: Arc<Mutex<Instant>>,
+    /// For each lane, the earliest time for its next piece.
+    lanes: Arc<[Arc<Mutex<Instant>>]>,
+    /// The lane that this clone uses.
+    lane: usize,
     /// Shortest pause.
     least: Duration,
 }
@@ -74,8 +83,26 @@ impl Throttle {
     pub(crate) fn new(clients: &Arc<Foreground>, least: Duration) -> Self {
         Self {
             clients: Arc::clone(clients),
-            next: Arc::new(Mutex::new(Instant::now())),
+            lanes: Arc::new([Arc::new(Mutex::new(Instant::now()))]),
+            lane: 0,
             least,
+        }
+    }
+
+    /// Returns this throttle with one lane for each of so many `disks`.
+    pub(crate) fn with_lanes(self, disks: usize) -> Self {
+        let lanes = (0..disks.max(1)).map(|_| Arc::new(Mutex::new(Instant::now())));
+        Self {
+            lanes: lanes.collect(),
+            ..self
+        }
+    }
+
+    /// Returns a clone that uses the lane of `chunk`.
+    pub(crate) fn for_chunk(&self, chunk: ChunkId) -> Self {
+        Self {
+            lane: (chunk.counter % self.lanes.len() as u64) as usize,
+            ..self.clone()
         }
     }
 
@@ -94,7 +121,7 @@ impl Throttle {
             return None;
         }
         // The lock is fair: callers are served in the order in which they came.
-        let next = Arc::clone(&self.next).lock_owned().await;
+        let next = Arc::clone(&self.lanes[self.lane]).lock_owned().await;
         tokio::select! {
             () = self.clients.until_idle() => None,
             () = sleep_until(*next) => Some(ThrottlePermit {
@@ -110,6 +137,7 @@ impl Throttle {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::testing::chunk;
 
     const NONE: Duration = Duration::ZERO;
 
@@ -128,6 +156,7 @@ mod tests {
         assert_eq!(Priority::LastReplica.rest(ms(2), NONE), ms(2));
         assert_eq!(Priority::Normal.rest(ms(500), NONE), REST_MAX);
         assert_eq!(Priority::Normal.rest(NONE, ms(2)), ms(2));
+        assert_eq!(Priority::Encoding.rest(NONE, NONE), REST_MAX);
     }
 
     /// Moves `count` pieces of some milliseconds in each of four replicas at once; when each began and ended.
@@ -170,6 +199,18 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[tokio::test]
+    async fn one_piece_moves_for_each_disk() {
+        let clients = Arc::new(Foreground::default());
+        let (throttle, _working) = (Throttle::new(&clients, NONE).with_lanes(3), clients.begin());
+        let turn = async |counter| throttle.for_chunk(chunk(counter)).turn(Priority::Normal).await;
+        let moving = [turn(1).await, turn(2).await, turn(3).await];
+        assert!(moving.iter().all(Option::is_some));
+        assert!(tokio::time::timeout(ms(20), turn(4)).await.is_err());
+        drop(moving);
+        assert!(turn(4).await.is_some());
     }
 
     #[tokio::test]

@@ -1,5 +1,6 @@
 //! One peer's connection, which is dialed once for all callers.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -16,7 +17,11 @@ type Dialed = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
 
 /// A connection that is made when it is first needed, and again when it has ended or is retired.
 #[derive(Debug, Default)]
-pub(crate) struct CachedConnection(Mutex<Option<Dialed>>);
+pub(crate) struct CachedConnection {
+    dialed: Mutex<Option<Dialed>>,
+    /// Number of calls of [`Self::close_if_idle`] since the connection was last used.
+    idle_checks: AtomicU32,
+}
 
 impl CachedConnection {
     /// Returns the connection, and dials `address` if there is none.
@@ -26,7 +31,8 @@ impl CachedConnection {
         dialer: impl FnOnce() -> Dialer,
     ) -> Result<Connection, WireError> {
         let dialed = {
-            let mut link = self.0.lock();
+            let mut link = self.dialed.lock();
+            self.idle_checks.store(0, Ordering::Relaxed);
             match link.as_ref().filter(|dialed| is_useful(dialed)) {
                 Some(dialed) => dialed.clone(),
                 None => link.insert(start(address.to_owned(), dialer())).clone(),
@@ -35,9 +41,23 @@ impl CachedConnection {
         dialed.await
     }
 
+    /// Gives the connection up if it has not been used during the last `checks` intervals between calls of this function.
+    pub(crate) fn close_if_idle(&self, checks: u32) {
+        let mut link = self.dialed.lock();
+        let Some(dialed) = link.as_ref().and_then(Shared::peek) else {
+            return;
+        };
+        if dialed.as_ref().is_ok_and(Connection::is_shared) {
+            self.idle_checks.store(0, Ordering::Relaxed);
+        } else if self.idle_checks.fetch_add(1, Ordering::Relaxed) >= checks {
+            // The connection ends with its last clone.
+            *link = None;
+        }
+    }
+
     /// Closes the connection, if there is one.
     pub(crate) fn close(&self) {
-        if let Some(Ok(connection)) = self.0.lock().take().and_then(|dialed| dialed.peek().cloned()) {
+        if let Some(Ok(connection)) = self.dialed.lock().take().and_then(|dialed| dialed.peek().cloned()) {
             connection.close();
         }
     }
@@ -63,4 +83,59 @@ fn start(address: String, dialer: Dialer) -> Dialed {
     }
     .boxed()
     .shared()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use gabion_protocol::hello::Target;
+    use gabion_protocol::keys::{Identity, Key, Role};
+    use gabion_protocol::net::{Acceptor, TlsPolicy, accept};
+    use gabion_protocol::{ClusterId, Incarnation};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_idle_connection_is_closed_and_the_next_use_opens_another() {
+        let (cluster, key, role) = (ClusterId([1; 16]), Key::random(), Role::Chunkserver);
+        let identity = |role| Identity { role, id: "x".into() };
+        let dialer = Dialer {
+            cluster,
+            identity: identity(Role::Client),
+            boot: 0,
+            incarnation: Incarnation::random(),
+            key: key.clone(),
+            ticket: None,
+            target: Target { role, id: None },
+            tls: TlsPolicy::default(),
+        };
+        let acceptor = Acceptor {
+            cluster,
+            identity: identity(role),
+            boot: 1,
+            incarnation: Incarnation::random(),
+            admit: Arc::new(move |_| Ok(key.clone())),
+            check: None,
+            tls: TlsPolicy::default(),
+        };
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, link) = (listener.local_addr().unwrap().to_string(), CachedConnection::default());
+        let connect = async || link.connection(&address, || dialer.clone()).await.unwrap();
+        let serve = async || accept(listener.accept().await.unwrap().0, &acceptor).await.unwrap();
+        let is_kept_after = |checks| {
+            (0..checks).for_each(|_| link.close_if_idle(2));
+            link.dialed.lock().is_some()
+        };
+        let (in_use, (served, _incoming)) = tokio::join!(connect(), serve());
+        assert!(is_kept_after(10), "a long transfer uses it");
+        drop(in_use);
+        assert!(is_kept_after(2));
+        drop(connect().await);
+        assert!(is_kept_after(2), "it was used in between");
+        assert!(!is_kept_after(1));
+        served.closed().await;
+        let (again, _served) = tokio::join!(connect(), serve());
+        assert!(!again.is_closed());
+    }
 }

@@ -129,7 +129,7 @@ mod tree;
 mod walk;
 mod write;
 
-pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport};
+pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport, StoredExtent};
 pub use at::At;
 pub use builder::ClientBuilder;
 pub use client::{Client, Removed};

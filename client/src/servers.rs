@@ -31,6 +31,9 @@ const AVOID_FOR: Duration = Duration::from_secs(10);
 /// 1.5 s.
 pub(crate) const PROBE: Duration = Duration::from_millis(700);
 
+/// Number of intervals between calls of [`Servers::close_idle`] after which an unused connection is closed: a minute.
+const IDLE_CHECKS: u32 = 4;
+
 /// All chunkservers that the masters have told this client about.
 #[derive(Debug)]
 pub(crate) struct Servers {
@@ -151,6 +154,14 @@ impl Servers {
             ..self.dialer.clone()
         };
         server.link.connection(&access.address, dialer).await
+    }
+
+    /// Closes the connections that have not been used for a while. Otherwise every client of a large cluster would end up
+    /// connected to every chunkserver. Call this every 15 seconds.
+    pub(crate) fn close_idle(&self) {
+        for server in self.known.lock().values() {
+            server.link.close_if_idle(IDLE_CHECKS);
+        }
     }
 
     /// Asks the masters again how to reach a chunkserver: it may have restarted at another address.

@@ -7,6 +7,7 @@ mod check;
 mod tables;
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size};
@@ -73,6 +74,9 @@ pub struct Config {
     /// is less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserve: Option<Size>,
+    /// The most connections of clients that it accepts. By default this follows the machine's memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_connections: Option<NonZeroU32>,
     /// Whether this is a new master that waits to be added to a running cluster.
     #[serde(default)]
     pub join: bool,
@@ -201,6 +205,33 @@ impl Config {
     pub fn client_address(&self) -> &str {
         let listed = self.listed().map(|member| &member.client);
         self.client_advertise.as_ref().or(listed).unwrap_or(&self.client_listen)
+    }
+
+    /// Returns whether the repair budget of each chunkserver grows with its disks. Budgets that are set never change.
+    pub(crate) fn repair_follows_disks(&self) -> bool {
+        let (repair, default) = (&self.repair, RepairSettings::default());
+        let is_given = self.given.contains("repair.source") || self.given.contains("repair.target");
+        !is_given && (repair.source, repair.target) == (default.source, default.target)
+    }
+
+    /// Returns the repair budget of the whole cluster. Unless it is set, a large cluster is limited only by its servers' budgets.
+    pub(crate) fn repair_budget(&self, is_large: bool) -> u64 {
+        let is_set = self.given.contains("repair.cluster") || self.repair.cluster != RepairSettings::default().cluster;
+        if is_large && !is_set {
+            u64::MAX
+        } else {
+            self.repair.cluster.0
+        }
+    }
+
+    /// Returns the size up to which the block cache grows on a machine with `memory_bytes`. A size that is set never changes.
+    pub(crate) fn cache_max(&self, memory_bytes: u64) -> Size {
+        let is_set = self.given.contains("memory.cache") || self.memory.cache != MemorySettings::default().cache;
+        if is_set {
+            self.memory.cache
+        } else {
+            Size(memory_bytes / 4)
+        }
     }
 
     /// Returns the settings with which a new cluster begins.

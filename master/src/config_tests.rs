@@ -66,6 +66,31 @@ fn who_chooses_how_many_entries_stay_gets_no_more() {
 }
 
 #[test]
+fn the_cache_grows_only_if_its_size_is_not_set() {
+    let mut config = load(EXAMPLE, &[]).unwrap();
+    assert_eq!(config.cache_max(16 << 30).0, 4 << 30);
+    config.given.insert("memory.cache".to_owned());
+    assert_eq!(config.cache_max(16 << 30).0, 32 << 20);
+}
+
+#[test]
+fn repair_budgets_follow_the_cluster_only_if_they_are_not_set() {
+    let mut config = load(EXAMPLE, &[]).unwrap();
+    assert_eq!(
+        [false, true].map(|is_large| config.repair_budget(is_large)),
+        [8 << 30, u64::MAX]
+    );
+    assert!(config.repair_follows_disks());
+    config
+        .given
+        .extend(["repair.cluster", "repair.target"].map(str::to_owned));
+    assert_eq!(
+        (config.repair_budget(true), config.repair_follows_disks()),
+        (8 << 30, false)
+    );
+}
+
+#[test]
 fn mistakes_name_their_key() {
     for (flags, named) in [
         (&["id=0"][..], "id must be"),

@@ -1,7 +1,8 @@
 //! A copy in memory of the few rows that granting a chunk needs: settings, feature level, state time and chunkservers.
 //!
 //! State time changes once a second and the others seldom, while a busy leader opens hundreds of chunk pools a second. Each view
-//! that it took for one would have the newest changes written to RocksDB first, and then search it.
+//! that it took for one would have the newest changes written to RocksDB first, and then search it. The chunkservers
+//! ([`ServerRows`]) are copied again only if they have changed.
 //!
 //! Invariant: a copy is returned only while no applied entry has changed one of its rows.
 
@@ -11,11 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use gabion_protocol::ids::ChunkId;
 use parking_lot::Mutex;
 
+use crate::server_rows::{KINDS as WHOLE_KINDS, ServerRows};
 use crate::state::key::{self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, prefix_end};
 use crate::state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
 
-/// The kinds of which all rows are copied.
-const WHOLE_KINDS: [u8; 3] = [Kind::Server as u8, Kind::Condition as u8, Kind::ServerRoot as u8];
 /// A chunk that is given up gets a row of one of these kinds.
 const GIVEN_UP_KINDS: [u8; 2] = [Kind::Garbage as u8, Kind::Dropping as u8];
 
@@ -39,7 +39,9 @@ fn is_copied(key: &[u8]) -> bool {
 /// The copy. To read any other row of it is an error.
 #[derive(Debug)]
 pub(crate) struct GrantRows {
+    /// The single rows.
     rows: MemoryRows,
+    pub(crate) servers: Arc<ServerRows>,
     /// The log index up to which the original was applied.
     index: u64,
     /// The counter of the first chunk that was not allocated then.
@@ -47,18 +49,18 @@ pub(crate) struct GrantRows {
 }
 
 impl GrantRows {
-    /// Copies from `original`, to which the log is applied up to `index`. Fails if it cannot be read.
-    pub(crate) fn copy(original: &dyn Rows, index: u64) -> Result<Self, RowsError> {
+    /// Copies from `original`, to which the log is applied up to `index`. `servers` are those of an earlier copy, if they were
+    /// still current after `original` was taken. Fails if it cannot be read.
+    pub(crate) fn copy(original: &dyn Rows, index: u64, servers: Option<Arc<ServerRows>>) -> Result<Self, RowsError> {
         let mut rows = MemoryRows::default();
         for key in single_keys() {
             rows.0.extend(original.get(&key)?.map(|value| (key.to_vec(), value)));
         }
-        for kind in WHOLE_KINDS {
-            rows.0.extend(original.scan(&[kind], &prefix_end(&[kind]), usize::MAX)?);
-        }
+        let servers = servers.map_or_else(|| ServerRows::copy(original, index).map(Arc::new), Ok)?;
         let next_chunk = key::get(original, &CountersKey)?.map_or(u64::MAX, |counters| counters.chunk);
         Ok(Self {
             rows,
+            servers,
             index,
             next_chunk,
         })
@@ -68,6 +70,7 @@ impl GrantRows {
 impl Rows for GrantRows {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
         match is_copied(key) {
+            true if is_of(WHOLE_KINDS, key) => self.servers.rows.get(key),
             true => self.rows.get(key),
             false => Err(RowsError::NotCached),
         }
@@ -75,7 +78,7 @@ impl Rows for GrantRows {
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
         match is_of(WHOLE_KINDS, from) && *to <= *prefix_end(&from[..1]) {
-            true => self.rows.scan(from, to, limit),
+            true => self.servers.rows.scan(from, to, limit),
             false => Err(RowsError::NotCached),
         }
     }
@@ -87,6 +90,10 @@ pub(crate) struct GrantRowsCache {
     copy: Mutex<Option<Arc<GrantRows>>>,
     /// Copies from before this log index are outdated.
     outdated_at: AtomicU64,
+    /// The chunkservers of copies from before this log index are outdated.
+    servers_outdated_at: AtomicU64,
+    /// Held while a copy is made, so that the requests that wait for it share one.
+    pub(crate) copying: tokio::sync::Mutex<()>,
     /// No chunk was given up after this log index.
     given_up_at: AtomicU64,
 }
@@ -96,6 +103,12 @@ impl GrantRowsCache {
     pub(crate) fn current(&self) -> Option<Arc<GrantRows>> {
         let copy = self.copy.lock().clone()?;
         (copy.index >= self.outdated_at.load(Ordering::SeqCst)).then_some(copy)
+    }
+
+    /// Returns the chunkservers of the copy, unless there is none or they are outdated.
+    pub(crate) fn current_servers(&self) -> Option<Arc<ServerRows>> {
+        let servers = Arc::clone(&self.copy.lock().as_ref()?.servers);
+        (servers.index >= self.servers_outdated_at.load(Ordering::SeqCst)).then_some(servers)
     }
 
     /// Returns the current copy if all of `chunks` are certainly in use: they were allocated after it was made, and none has been
@@ -113,7 +126,12 @@ impl GrantRowsCache {
 
     /// Takes note of the `changes` of the log entry `index`. Must be called before that entry is answered.
     pub(crate) fn observe(&self, changes: &Changes, index: u64) {
-        if changes.keys().any(|key| is_copied(key)) {
+        let is_forgotten = self.servers_outdated_at.load(Ordering::SeqCst) == u64::MAX;
+        if is_forgotten || changes.keys().any(|key| is_copied(key)) {
+            let is_about_servers = |key: &RowKey| is_of(WHOLE_KINDS, key) || *key == LevelKey.row_key();
+            if is_forgotten || changes.keys().any(is_about_servers) {
+                self.servers_outdated_at.store(index, Ordering::SeqCst);
+            }
             self.outdated_at.store(index, Ordering::SeqCst);
         }
         if changes.keys().any(|key| is_of(GIVEN_UP_KINDS, key)) {
@@ -121,8 +139,9 @@ impl GrantRowsCache {
         }
     }
 
-    /// Outdates all copies, because the rows were replaced as a whole. Copies count again from the next tick on.
+    /// Outdates all copies, because the rows were replaced as a whole. Copies count again from the next command on.
     pub(crate) fn forget(&self) {
+        self.servers_outdated_at.store(u64::MAX, Ordering::SeqCst);
         self.outdated_at.store(u64::MAX, Ordering::SeqCst);
     }
 }
@@ -177,13 +196,20 @@ mod tests {
             format!("{cluster:?} {:?} {:?}", read::servers(rows), conditions::all(rows))
         };
         let (cache, mut rows, mut vouched_for) = (GrantRowsCache::default(), MemoryRows::default(), 0);
+        let mut tables = std::collections::BTreeSet::new();
         for (index, command) in (1..).zip(log()) {
             let (mut batch, term, leader) = (Batch::new(&rows), 1, MasterId(1));
             state::apply(&mut batch, LogAt { index, term, leader }, &command).unwrap();
             cache.observe(batch.changes(), index);
             rows.store(batch.into_changes());
             let copy = cache.current();
-            let copy = copy.unwrap_or_else(|| cache.keep(GrantRows::copy(&rows, index).unwrap()));
+            let copy =
+                copy.unwrap_or_else(|| cache.keep(GrantRows::copy(&rows, index, cache.current_servers()).unwrap()));
+            let servers = cache.current_servers().unwrap();
+            assert_eq!(servers.list, read::servers(&rows).unwrap(), "after {command:?}");
+            assert_eq!(servers.conditions, conditions::all(&rows).unwrap(), "after {command:?}");
+            assert_eq!(servers.level, read::level(&rows).unwrap(), "after {command:?}");
+            tables.insert(servers.index);
             assert_eq!(facts(&*copy), facts(&rows), "after {command:?}");
             let chunks = read::chunks(&rows, None, 100).unwrap();
             let is_vouched_for = |id: ChunkId| cache.current_for([id].into_iter()).is_some();
@@ -193,9 +219,14 @@ mod tests {
             }
         }
         assert!(vouched_for >= 10, "only {vouched_for} times was a copy of use");
+        assert_eq!(
+            tables.len(),
+            8,
+            "the first, five registrations, the level and the drain"
+        );
         let copy = cache.current().unwrap();
         assert!(key::get(&*copy, &CountersKey).is_err() && read::chunks(&*copy, None, 1).is_err());
         cache.forget();
-        assert!(cache.current().is_none());
+        assert!(cache.current().is_none() && cache.current_servers().is_none());
     }
 }

@@ -15,6 +15,7 @@ pub mod recovery;
 mod replica_digests;
 pub mod roots;
 pub mod server;
+mod server_rows;
 mod settings;
 pub mod space;
 pub mod state;

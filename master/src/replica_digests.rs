@@ -2,8 +2,8 @@
 //! of rows. Also tracks which of these replicas each server was found to hold ([`verification`]).
 //!
 //! A server's digests are first computed by a scan of its rows, when this master needs them as the leader. From then on every
-//! write updates them, whichever master leads; a master that never led has none. So neither a start nor a change of leaders
-//! waits for them, and a write on a follower costs nothing.
+//! write updates them, whichever master leads. So neither a start nor a change of leaders waits for them. In a small cluster,
+//! a master that never led has none, and its writes cost nothing. In a large one, followers compute them in advance.
 //!
 //! Invariants: digests are ready only if they include every row change up to the newest write; when a snapshot replaces all
 //! rows, all digests are dropped. They decide nothing by themselves: where they differ from what a server reports, the rows
@@ -134,30 +134,34 @@ impl ReplicaDigests {
         self.0.lock().servers.get(&server)?.known(bucket)
     }
 
-    /// Compares the digests `told` that a server has reported in the server session `stay` with those of the rows. `next` is
-    /// the next replica number to be issued, read after the session began. Returns whether more replicas are verified than
-    /// before.
-    pub(crate) fn compare(
-        &self,
-        server: ServerId,
-        stay: ServerSession,
-        next: ReplicaNumber,
-        told: &BTreeMap<Bucket, u64>,
-    ) -> bool {
+    /// Returns whether the verification of `server` in the server session `stay` has begun.
+    pub(crate) fn has_session(&self, server: ServerId, stay: ServerSession) -> bool {
+        let inner = self.0.lock();
+        inner
+            .verifications
+            .get(&server)
+            .is_some_and(|audit| audit.session == stay)
+    }
+
+    /// Begins the verification of `server` in the server session `stay`, unless it has begun. `next` is the next replica number
+    /// to be issued, read after the session began.
+    pub(crate) fn begin_session(&self, server: ServerId, stay: ServerSession, next: ReplicaNumber) {
+        let audits = &mut self.0.lock().verifications;
+        if audits.get(&server).is_none_or(|audit| audit.session != stay) {
+            audits.insert(server, VerificationState::new(stay, next));
+        }
+    }
+
+    /// Compares the digests `told` that a server has reported in the server session `stay` with those of the rows. Returns
+    /// whether more replicas are verified than before.
+    pub(crate) fn compare(&self, server: ServerId, stay: ServerSession, told: &BTreeMap<Bucket, u64>) -> bool {
         let mut inner = self.0.lock();
         let Inner {
-            servers,
-            verifications: audits,
-            ..
+            servers, verifications, ..
         } = &mut *inner;
-        let audit = audits
-            .entry(server)
-            .or_insert_with(|| VerificationState::new(stay, next));
-        if audit.session != stay {
-            *audit = VerificationState::new(stay, next);
-        }
-        let account = servers.get(&server);
-        audit.compare(told, |bucket| account?.known(bucket))
+        let (account, audit) = (servers.get(&server), verifications.get_mut(&server));
+        let audit = audit.filter(|audit| audit.session == stay);
+        audit.is_some_and(|audit| audit.compare(told, |bucket| account?.known(bucket)))
     }
 
     /// Records that a server's list of the replicas in `bucket` was requested at `asked` or later and compared with the rows,

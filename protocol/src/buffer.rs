@@ -44,6 +44,12 @@ impl Pool {
         }))
     }
 
+    /// Returns how much memory a buffer of `len` bytes takes.
+    #[must_use]
+    pub fn capacity_for(len: usize) -> usize {
+        SIZES.into_iter().find(|size| *size >= len).unwrap_or(len)
+    }
+
     /// Returns a buffer of `len` bytes with arbitrary content.
     ///
     /// # Panics

@@ -67,6 +67,9 @@ pub const LEVEL_HINTS: u32 = 3;
 /// The first feature level at which connections can use TLS.
 pub const LEVEL_TLS: u32 = 3;
 
+/// The first feature level at which masters list disks in pages, and estimate what a chunkserver holds.
+pub const LEVEL_LARGE_FLEETS: u32 = 3;
+
 /// The feature level from which on chunkservers take several small chunks in one request, and masters several commands.
 pub const LEVEL_BATCHES: u32 = 2;
 

@@ -8,6 +8,7 @@
 //! | [`limits`] | every maximum, each with its reason |
 //! | [`path`] | the one path parser, for authorisation and for storage |
 //! | [`checksum`] | CRC-32 per 64 KiB block, combined to chunk and file |
+//! | [`erasure`] | how a chunk is cut into shards, and how their parity is computed |
 //! | [`error`] | errors that tell the caller what to do, and the exit-code table |
 //! | [`frame`] | the one frame on every connection, as a codec |
 //! | [`hello`], [`keys`], [`token`] | how peers prove their identity, and what each may do |
@@ -32,6 +33,7 @@ pub mod backup;
 pub mod batcher;
 pub mod buffer;
 pub mod checksum;
+pub mod erasure;
 pub mod error;
 pub mod frame;
 pub mod health;
@@ -52,6 +54,8 @@ pub mod tls;
 pub mod token;
 
 pub use error::{Action, ErrorCode, WireError};
-pub use host::{config, http_port, https, mounts, output, process, reserve, service, setup, text_file, wal_tail};
+pub use host::{
+    config, http_port, https, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,
+};
 pub use ids::*;
 pub use path::FsPath;

@@ -93,6 +93,16 @@ pub const MERGE_SOURCES_MAX: usize = 2;
 pub const COMPACTIONS_MAX: usize = 16;
 /// Replicas of such chunks that one server makes at one time, and orders for them in one heartbeat's answer.
 pub const COMPACTIONS_PER_SERVER_MAX: usize = 2;
+/// Data shards of a stripe **[format]**: rebuilding one shard reads this many others.
+pub const DATA_SHARDS_MAX: u8 = 16;
+/// Parity shards of a stripe **[format]**.
+pub const PARITY_SHARDS_MAX: u8 = 4;
+/// Chunks that are being encoded at one time in the whole cluster: each of the leader's rounds looks at all of them.
+pub const ENCODINGS_MAX: usize = 1024;
+/// Directories with an erasure-coding policy **[format]**: the leader scans each of them in turn.
+pub const ERASURE_POLICIES_MAX: usize = 1000;
+/// Stripes that one command of salvage adopts: with twenty shards each, they fit a message.
+pub const SALVAGED_STRIPES_MAX: usize = 100;
 /// Digests in one inventory report, except for the first one to a leader, which has all: together with the heartbeat
 /// before it they stay below 1 KiB, so that a thousand idle servers cost a master 2 MB a second.
 pub const INVENTORY_DIGESTS: usize = 64;
@@ -117,7 +127,7 @@ pub const KEEP_ALIVE_MS: u64 = 15_000;
 pub const IDLE_MS_MAX: u64 = 60_000;
 /// Milliseconds that sent bytes may stay unacknowledged by the peer's kernel before the connection is closed.
 pub const UNACKNOWLEDGED_MS_MAX: u32 = 10_000;
-/// Connections of clients that one server accepts.
+/// Connections of clients that a server accepts by default on a small machine. It accepts more on a larger one.
 pub const CLIENT_CONNECTIONS_MAX: usize = 8192;
 /// Connections of operators that one server accepts.
 pub const OPERATOR_CONNECTIONS_MAX: usize = 256;
@@ -125,7 +135,7 @@ pub const OPERATOR_CONNECTIONS_MAX: usize = 256;
 pub const CHUNKSERVER_CONNECTIONS_MAX: usize = 4096;
 /// Connections of masters that one server accepts: each master has a handful.
 pub const MASTER_CONNECTIONS_MAX: usize = 256;
-/// Connections that may be in their handshake at one time.
+/// Connections that may be in their handshake at one time, besides those that use the free places of clients.
 pub const HANDSHAKES_MAX: usize = 256;
 /// Streams one connection carries at one time.
 pub const STREAMS_PER_CONNECTION_MAX: usize = 1024;

@@ -1,7 +1,5 @@
 //! Reports this server's configured addresses to the leader, and learns whether the leader can connect to it.
 
-use std::time::Duration;
-
 use gabion_protocol::hello::LEVEL_ADDRESSES;
 use gabion_protocol::messages::master::{AddressReport, Request, Response};
 use gabion_protocol::net::Connection;
@@ -9,9 +7,7 @@ use gabion_protocol::{Action, ErrorCode, ServerId, WireError};
 use tokio::time::Instant;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
-
-/// Time between two reports.
-const PERIOD: Duration = Duration::from_secs(2);
+use super::pace::Pace;
 
 impl Masters {
     /// Sends a report, unless the `last` one is recent.
@@ -25,7 +21,7 @@ impl Masters {
             self.record_reachability(None);
             return Ok(());
         }
-        if last.is_some_and(|last| last.elapsed() < PERIOD) {
+        if last.is_some_and(|last| last.elapsed() < Pace::of(server).addresses) {
             return Ok(());
         }
         *last = Some(Instant::now());

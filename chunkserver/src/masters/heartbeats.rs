@@ -17,6 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
+use crate::repair::StripeOrder;
 use crate::storage::DiskError;
 use crate::throttle::{Priority, Throttle};
 
@@ -267,7 +268,7 @@ impl Masters {
     /// Passes the orders of a reply on to those that execute them; drop orders go to `dropping`.
     fn take_orders(&self, orders: Vec<Order>, dropping: &mpsc::Sender<Orders>) {
         let (mut drops, mut verifications) = (Vec::new(), Vec::new());
-        let (mut replications, mut compactions) = (Vec::new(), Vec::new());
+        let (mut replications, mut compactions, mut stripes) = (Vec::new(), Vec::new(), Vec::new());
         for order in orders {
             match order {
                 Order::Drop { chunk, replica } if drops.len() < BATCH_ROWS_MAX => drops.push((chunk, replica)),
@@ -276,9 +277,11 @@ impl Masters {
                 Order::Compact(order) => compactions.push(order),
                 Order::CompactWithHint(order, hint) => compactions.push(CompactOrder { hint, ..order }),
                 Order::Verify { chunk, replica } => verifications.push((chunk, replica)),
+                Order::Encode(order) => stripes.push(StripeOrder::Encode(order)),
+                Order::CheckStripe(stripe) => stripes.push(StripeOrder::Check(stripe)),
             }
         }
-        self.0.repairs.replace(replications, compactions);
+        self.0.repairs.replace(replications, compactions, stripes);
         if self.0.rechecks.add(&verifications) {
             self.0.recheck_ordered.notify_one();
         }

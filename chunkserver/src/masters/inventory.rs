@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use gabion_protocol::inventory::{BUCKETS, Bucket};
-use gabion_protocol::limits::{INVENTORY_DIGESTS, INVENTORY_PAGE};
+use gabion_protocol::limits::INVENTORY_PAGE;
 use gabion_protocol::messages::master::{BucketPage, BucketRequest, InventoryReport, Request, Response};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
+use super::pace::Pace;
 
 /// Timeout for the leader's reply to a list.
 const LISTED: Duration = Duration::from_secs(10);
@@ -23,6 +24,8 @@ pub(super) struct Round {
     /// The next bucket whose digest is due; `None` before the first report, which has all of them: until a leader has compared
     /// them, it relies on few of this server's replicas.
     next: Option<u16>,
+    /// When the leader last had nothing more to ask; `None` while it has.
+    finished: Option<Instant>,
     /// Which disks are in service, and since when these; `None` before the first report.
     serving: Option<(Vec<bool>, Instant)>,
 }
@@ -46,7 +49,15 @@ impl Masters {
         server: ServerId,
         round: &mut Round,
     ) -> Result<(), WireError> {
-        let (mut digests, mut listed) = (self.digests(round), None);
+        let pace = Pace::of(server);
+        if round
+            .finished
+            .is_some_and(|finished| finished.elapsed() < pace.inventory)
+        {
+            return Ok(());
+        }
+        let (mut digests, mut listed) = (self.digests(round, pace.digests), None);
+        round.finished = None;
         for _ in 0..=LISTS_PER_HEARTBEAT {
             let report = self.inventory_report(server, std::mem::take(&mut digests), listed.take(), round)?;
             let request = Request::Inventory(Box::new(report));
@@ -54,6 +65,7 @@ impl Masters {
                 return Err(unexpected(connection));
             };
             let (Some(epoch), Some(ask)) = (epoch, list) else {
+                round.finished = Some(Instant::now());
                 break;
             };
             if !self.accept(epoch).await? {
@@ -64,19 +76,18 @@ impl Masters {
         Ok(())
     }
 
-    /// Returns the digests that are due, with the number of the first bucket.
-    fn digests(&self, round: &mut Round) -> (u16, Vec<[u8; 8]>) {
-        let is_first = round.next.is_none();
-        let most = if is_first {
-            usize::from(BUCKETS)
-        } else {
-            INVENTORY_DIGESTS
-        };
+    /// Returns the next `count` digests, or all of them the first time, with the number of the first bucket.
+    fn digests(&self, round: &mut Round, count: usize) -> (u16, Vec<[u8; 8]>) {
+        let most = if round.next.is_some() { count } else { BUCKETS.into() };
         let first = round.next.unwrap_or(0);
         let buckets = (first..BUCKETS).take(most).filter_map(Bucket::new);
         let digests: Vec<_> = buckets
             .map(|bucket| self.0.store.digest(bucket).to_be_bytes())
             .collect();
+        // Asked afterwards, because an unchecked disk that was hanging may have come back meanwhile.
+        if !self.0.store.may_report_digests() {
+            return (0, Vec::new());
+        }
         // At most BUCKETS.
         round.next = Some((first + digests.len() as u16) % BUCKETS);
         (first, digests)
@@ -113,7 +124,7 @@ impl Masters {
         })
     }
 
-    /// Returns the page of replicas that `ask` requests; `None` if there is no such bucket.
+    /// Returns the page of replicas that `ask` requests; `None` if there is no such bucket, or the files are not checked yet.
     async fn list(&self, ask: &BucketRequest, round: &Round) -> Result<Option<BucketPage>, WireError> {
         let Some(bucket) = Bucket::new(ask.bucket) else {
             return Ok(None);
@@ -125,6 +136,9 @@ impl Masters {
         let quiet = self.0.store.quiet(bucket).min(since);
         let listing = self.0.store.list_bucket(bucket, ask.after, INVENTORY_PAGE);
         let (replicas, more) = listing.await?;
+        if !self.0.store.may_report_digests() {
+            return Ok(None);
+        }
         Ok(Some(BucketPage {
             ask: *ask,
             quiet_ms: u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX),

@@ -17,12 +17,14 @@ mod disks;
 mod handle;
 mod heartbeats;
 mod inventory;
+mod pace;
 mod pending;
 mod program;
 mod recheck;
 mod reports;
 mod restored;
 mod scrub;
+mod stripes;
 mod tls;
 mod traffic;
 

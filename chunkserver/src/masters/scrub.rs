@@ -1,18 +1,14 @@
 //! The messages of the scrub: its progress is reported to the leader, and an operator's request comes with the
 //! reply.
 
-use std::time::Duration;
-
 use gabion_protocol::messages::master::{Request, Response, ScrubReport};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 use tokio::time::Instant;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
+use super::pace::Pace;
 use crate::scrub::ScrubTracker;
-
-/// Time between two reports to the leader.
-const REPORT: Duration = Duration::from_secs(1);
 
 impl Masters {
     /// Returns the tracker through which the scrub reports progress and gets requests.
@@ -28,7 +24,7 @@ impl Masters {
         server: ServerId,
         last: &mut Option<Instant>,
     ) -> Result<(), WireError> {
-        if last.is_some_and(|last| last.elapsed() < REPORT) {
+        if last.is_some_and(|last| last.elapsed() < Pace::of(server).scrub) {
             return Ok(());
         }
         let Some((obeyed, progress)) = self.0.scrub.report() else {
@@ -48,6 +44,8 @@ impl Masters {
             && self.accept(epoch).await?
         {
             self.0.scrub.ask(request);
+            // The operator waits to hear that it has begun.
+            *last = None;
         }
         Ok(())
     }

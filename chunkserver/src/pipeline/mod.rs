@@ -30,6 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::TaskTracker;
 
 use crate::counters::RequestCounters;
+use crate::erasure::Stripes;
 use crate::foreground::Foreground;
 use crate::masters::Masters;
 use crate::peers::Peers;
@@ -56,6 +57,7 @@ pub(crate) struct Pipeline {
     pub(crate) store: Store,
     pub(crate) masters: Masters,
     pub(crate) peers: Peers,
+    pub(crate) stripes: Stripes,
     pub(crate) streams: Arc<AtomicU32>,
     pub(crate) counters: Arc<RequestCounters>,
     /// Clients' requests in progress.
@@ -91,9 +93,11 @@ impl Pipeline {
         let units = usize::try_from(memory / UNIT_BYTES).unwrap_or(Semaphore::MAX_PERMITS);
         let units = units.min(Semaphore::MAX_PERMITS);
         let clients = Arc::new(Foreground::default());
+        let peers = Peers::new(masters.clone());
         Self {
-            peers: Peers::new(masters.clone()),
-            sending: Throttle::new(&clients, SENDING_REST),
+            stripes: Stripes::new(store.clone(), masters.clone(), peers.clone()),
+            peers,
+            sending: Throttle::new(&clients, SENDING_REST).with_lanes(store.disks().len()),
             clients,
             store,
             counters: masters.counters(),

@@ -16,8 +16,8 @@ use tokio::sync::watch;
 
 use super::context::{PacketSource, RepairContext};
 use super::orders::ReplicaOrder as _;
-use super::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
 use crate::peers::unexpected;
+use crate::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
 use crate::storage::{NewChunk, Packet};
 use crate::throttle::Priority;
 

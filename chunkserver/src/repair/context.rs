@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use gabion_protocol::checksum;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::OrderResult;
+use gabion_protocol::{ChunkId, checksum};
 
 use super::orders::Key;
 use super::small_replicas::SmallReplicaBatcher;
-use super::sources::Failure;
+use crate::erasure::Stripes;
 use crate::peers::Peers;
+use crate::sources::Failure;
 use crate::storage::{HintedChunk, Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
@@ -21,6 +22,8 @@ pub(crate) struct RepairContext {
     pub(super) store: Store,
     /// The servers to read from.
     pub(super) peers: Peers,
+    /// The stripes to decode.
+    pub(super) stripes: Stripes,
     /// Limits the work while clients are served.
     pub(super) throttle: Throttle,
     /// Stores small replicas.
@@ -34,13 +37,22 @@ pub(super) trait PacketSource: Send {
 }
 
 impl RepairContext {
-    pub(crate) fn new(store: Store, peers: Peers, throttle: Throttle) -> Self {
+    pub(crate) fn new(store: Store, peers: Peers, stripes: Stripes, throttle: Throttle) -> Self {
         let small = Arc::new(SmallReplicaBatcher::new(store.clone(), throttle.clone()));
         Self {
             store,
             peers,
+            stripes,
             throttle,
             small,
+        }
+    }
+
+    /// Returns a clone for the work on `chunk`.
+    pub(super) fn for_chunk(&self, chunk: ChunkId) -> Self {
+        Self {
+            throttle: self.throttle.for_chunk(chunk),
+            ..self.clone()
         }
     }
 

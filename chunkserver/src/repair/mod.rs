@@ -3,7 +3,9 @@
 //! * [`orders`] has the orders that wait or are in progress, and the results to report; it has no side effects;
 //! * [`pull`] creates one replica from another one;
 //! * [`build`] creates one from parts of other chunks, for a compaction;
-//! * [`sources`] reads from the servers that have a chunk, until one gives the right bytes;
+//! * [`encode`] creates a shard of a new stripe, and [`check`] proves such a stripe;
+//! * [`rebuild`] creates a shard or a whole replica by decoding a stripe;
+//! * [`parity`] computes a parity shard for both of them;
 //! * [`context`] writes what was read, and has the result to report;
 //! * [`small_replicas`] lets small ones share throttle permits and syncs;
 //! * [`RepairOrders`] is shared by heartbeats and worker, and [`run`] is the worker.
@@ -14,21 +16,25 @@
 //! requests come first ([`crate::throttle`]). A crash leaves an open record, which counts for nothing, and the order is repeated.
 
 mod build;
+mod check;
 mod context;
+mod encode;
 mod orders;
+mod parity;
 mod pull;
+mod rebuild;
 mod shared_orders;
 mod small_replicas;
-mod sources;
 
 use gabion_protocol::messages::master::OrderResult;
 use tokio::task::JoinSet;
 
 pub(crate) use context::RepairContext;
+pub(crate) use orders::StripeOrder;
 pub(crate) use shared_orders::RepairOrders;
 
+use crate::sources::SuspectSource;
 use orders::Key;
-use sources::SuspectSource;
 
 /// The result of a task of the worker.
 enum Ended {
@@ -43,7 +49,7 @@ pub(crate) async fn run(orders: RepairOrders, context: RepairContext) {
     let mut tasks: JoinSet<Ended> = JoinSet::new();
     loop {
         while let Some((key, order)) = orders.next_replication() {
-            let context = context.clone();
+            let context = context.for_chunk(key.0);
             tasks.spawn(async move {
                 let mut suspects = Vec::new();
                 let created = Box::pin(pull::run(&context, &order, &mut suspects)).await;
@@ -51,11 +57,25 @@ pub(crate) async fn run(orders: RepairOrders, context: RepairContext) {
             });
         }
         while let Some((key, order)) = orders.next_compaction() {
-            let context = context.clone();
+            let context = context.for_chunk(key.0);
             tasks.spawn(async move {
                 let mut suspects = Vec::new();
                 let created = Box::pin(build::run(&context, &order, &mut suspects)).await;
                 Ended::Order(key, context.result(key, created), suspects)
+            });
+        }
+        while let Some((key, latest)) = orders.next_stripe() {
+            let (context, order) = (context.for_chunk(key.0), latest.borrow().clone());
+            tasks.spawn(async move {
+                let mut suspects = Vec::new();
+                let result = match &order {
+                    StripeOrder::Encode(order) => context.result(
+                        key,
+                        Box::pin(encode::run(&context, (order, &latest), &mut suspects)).await,
+                    ),
+                    StripeOrder::Check(stripe) => Some(Box::pin(check::run(&context, stripe, &latest)).await),
+                };
+                Ended::Order(key, result, suspects)
             });
         }
         tokio::select! {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::erasure::PROXY;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, SMALL_CHUNK_BYTES};
-use gabion_protocol::messages::master::{CompactOrder, OrderResult, ReplicateOrder};
+use gabion_protocol::messages::master::{CompactOrder, EncodeOrder, OrderResult, ReplicateOrder, StripeInfo};
 use gabion_protocol::{ChunkId, ReplicaNumber};
 use tokio::sync::watch;
 
@@ -68,6 +69,37 @@ impl ReplicaOrder for CompactOrder {
     }
 }
 
+/// An order for a stripe that is not committed yet.
+#[derive(Debug, Clone)]
+pub(crate) enum StripeOrder {
+    /// Build one shard.
+    Encode(EncodeOrder),
+    /// Check all shards.
+    Check(StripeInfo),
+}
+
+impl ReplicaOrder for StripeOrder {
+    /// A check creates no replica, so its key has a number that no replica has.
+    fn key(&self) -> Key {
+        match self {
+            Self::Encode(order) => (order.shard, order.replica),
+            Self::Check(stripe) => (stripe.shard(0).map_or(stripe.chunk, |shard| shard.chunk), PROXY),
+        }
+    }
+
+    fn length(&self) -> u64 {
+        match self {
+            Self::Encode(order) => order.layout.shard_bytes(),
+            Self::Check(stripe) => stripe.layout.length(),
+        }
+    }
+
+    /// Checks come first, because they complete stripes and so free space.
+    fn priority(&self) -> usize {
+        usize::from(matches!(self, Self::Encode(_)))
+    }
+}
+
 /// Replicas that are ordered, in progress, or created and not reported yet.
 #[derive(Debug)]
 pub(super) struct OrderQueue<O> {
@@ -93,6 +125,7 @@ fn reported(done: &OrderResult) -> Option<Key> {
         OrderResult::Replicated { chunk, replica, .. } | OrderResult::ReplicationFailed { chunk, replica, .. } => {
             Some((*chunk, *replica))
         }
+        OrderResult::StripeChecked { first_shard, .. } => Some((*first_shard, PROXY)),
         OrderResult::Dropped { .. } | OrderResult::SourceDiffers { .. } | OrderResult::Intact { .. } => None,
     }
 }

@@ -1,9 +1,11 @@
 //! Creating one replica: its bytes are read from another server through the same requests as clients use, block by block with
 //! their CRCs. They are compared with the masters' length and CRC before the replica is sealed.
 //!
-//! The whole replica comes from one source: if that fails or is wrong, the replica is begun anew with the next one.
+//! The whole replica comes from one source: if that fails or is wrong, the replica is begun anew with the next one. A source that is
+//! a proxy stands for the stripe of an erasure-coded chunk, from which this server then decodes the replica itself.
 
 use futures_util::future::BoxFuture;
+use gabion_protocol::erasure::PROXY;
 use gabion_protocol::hello::LEVEL_HINTS;
 use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::CHUNK_BYTES_MAX;
@@ -14,8 +16,9 @@ use gabion_protocol::token::Token;
 use tokio::sync::watch;
 
 use super::context::{PacketSource, RepairContext};
-use super::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
+use super::rebuild;
 use crate::peers::unexpected;
+use crate::sources::{Attempts, Failure, SuspectSource, ask, background_read, check_indexed, read_blocks};
 use crate::storage::{HintedChunk, NewChunk, Packet};
 use crate::throttle::Priority;
 
@@ -40,6 +43,14 @@ pub(super) async fn run(
     }
     let mut attempts = Attempts::new(&context.peers, chunk, known, suspects);
     for source in &order.sources {
+        if source.token.grant.replica == PROXY {
+            match Box::pin(rebuild::run(context, &order)).await {
+                Ok(()) => return Ok(known),
+                Err(failure @ (Failure::Own(_) | Failure::Dropped)) => return Err(failure),
+                Err(failure) => attempts.note(format!("decoding its stripe: {failure}")),
+            }
+            continue;
+        }
         let Some(connection) = attempts.connect(&source.access).await else {
             continue;
         };
@@ -76,6 +87,7 @@ impl Reader<'_> {
     async fn create(&mut self) -> Result<(), Failure> {
         let new = self.describe().await?;
         let known = (self.order.length, self.order.crc);
+        // A shard has only one source, but also lists its stripe, so copying it is never urgent.
         let priority = match self.order.sources.len() {
             0 | 1 => Priority::LastReplica,
             _ => Priority::Normal,
@@ -118,22 +130,8 @@ impl Reader<'_> {
     async fn read(&self, offset: u64) -> Result<Packet, Failure> {
         let most = self.context.throttle.piece_bytes() as u64;
         let wanted = (self.order.length - offset).min(most);
-        let request = Request::Read {
-            token: self.token(),
-            offset,
-            length: wanted as u32,
-        };
-        let (Response::Blocks { offset: from, crcs, .. }, payload) = ask(self.connection, &request).await? else {
-            return Err(unexpected(self.source.access.server).into());
-        };
-        if (from, payload.len() as u64) != (offset, wanted) {
-            return Err(Failure::Wrong(format!(
-                "requested {wanted} bytes at offset {offset}, but received {} bytes at offset {from}",
-                payload.len()
-            )));
-        }
-        let packet = Packet::verify(self.order.chunk, offset, crcs, payload);
-        packet.map_err(|error| Failure::Wrong(error.to_string()))
+        let source = (self.token(), (self.order.length, self.order.crc));
+        read_blocks(self.connection, background_read, source, offset..offset + wanted).await
     }
 
     /// Returns the latest token for reading from this source.

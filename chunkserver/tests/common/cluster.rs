@@ -336,9 +336,10 @@ impl Node {
             masters: vec![master.address.clone()],
             rack: String::new(),
             reserve: Some(Size(0)),
+            client_connections: None,
             direct_io: true,
             allow_shared_disks: false,
-            write_memory: Size(32 << 20),
+            write_memory: Some(Size(32 << 20)),
             scrub_period: Span::from_millis(3600 * 1000),
             scrub_rate: Size(64 << 20),
         };

@@ -14,6 +14,7 @@ mod common;
 pub(crate) mod config;
 mod copy;
 mod disk;
+pub(crate) mod erasure;
 mod find;
 pub(crate) mod health;
 pub(crate) mod holder;
@@ -166,6 +167,9 @@ pub(crate) enum Verb {
     /// Set, show and clear directory quotas
     #[command(subcommand)]
     Quota(Quota),
+    /// Save space by erasure-coding files that no longer change
+    #[command(subcommand)]
+    Ec(erasure::Erasure),
     /// Change the permissions of files and directories
     Chmod(ChangeMode),
     /// Change the owner and group of files and directories

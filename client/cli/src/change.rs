@@ -234,7 +234,11 @@ async fn has_copies(context: &Context, path: &FsPath) -> Result<bool, gabion_cli
     }
     let (entry, extents) = context.client.locate(path).await?;
     let wanted = usize::from(entry.replicas);
-    Ok(extents.iter().all(|extent| extent.replicas.len() >= wanted))
+    Ok(extents.iter().all(|extent| {
+        // A stripe has one proxy for each replica that it is worth beyond the first.
+        let proxies = extent.replicas.iter().filter(|replica| replica.is_proxy()).count();
+        (extent.replicas.len() - proxies).max(proxies + usize::from(proxies > 0)) >= wanted
+    }))
 }
 
 /// Waits until no file has a chunk with fewer replicas than wanted. A file that is removed meanwhile needs none.

@@ -1,9 +1,10 @@
 //! Verbs for the content of files: `cat`, `checksum`, `chunks`.
 
-use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Output, Progress, Table, Tally, text};
+use gabion_client::StoredExtent;
+use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Output, Progress, Table, Tally, or_dash, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::checksum::{RunningCrc, crc};
-use gabion_protocol::messages::master::{Entry, Extent};
+use gabion_protocol::messages::master::Entry;
 use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 
@@ -148,6 +149,26 @@ struct ChunkRecord {
     crc32: String,
     #[serde(rename = "copies")]
     replicas: Vec<ReplicaRecord>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<ShardRecord>,
+}
+
+/// The place of a shard in its stripe. The fields are `null` if the key may not see the stripe.
+#[derive(Debug, Serialize)]
+struct ShardRecord {
+    scheme: Option<String>,
+    index: Option<usize>,
+    parity: bool,
+}
+
+impl std::fmt::Display for ShardRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if self.parity { "parity" } else { "data" })?;
+        match self.scheme.as_ref().zip(self.index) {
+            Some((scheme, index)) => write!(f, " {index} of {scheme}"),
+            None => Ok(()),
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -176,7 +197,7 @@ pub(crate) async fn chunks(context: &Context, chunks: Chunks) -> Result<(), Fail
     let mut tally = Tally::default();
     let mut files = Vec::new();
     each(&chunks.paths, &mut tally, async |path| {
-        let (entry, extents) = context.client.locate(path).await?;
+        let (entry, extents) = context.client.locate_stored(path).await?;
         let record = |(index, extent)| chunk_record(context, index, extent);
         files.push(FileChunks {
             path: path.to_string(),
@@ -207,7 +228,13 @@ pub(crate) async fn chunks(context: &Context, chunks: Chunks) -> Result<(), Fail
     finish(tally, "file", "shown")
 }
 
-fn chunk_record(context: &Context, index: u64, extent: &Extent) -> ChunkRecord {
+fn chunk_record(context: &Context, index: u64, stored: &StoredExtent) -> ChunkRecord {
+    let (extent, place) = (&stored.extent, stored.shard);
+    let shard = stored.is_encoded.then(|| ShardRecord {
+        scheme: place.map(|(scheme, _)| scheme.to_string()),
+        index: place.map(|(_, index)| index),
+        parity: place.is_some_and(|(scheme, index)| index >= scheme.data()),
+    });
     let replicas = extent.replicas.iter().map(|replica| ReplicaRecord {
         server: replica.server.0,
         name: text::server_name(&context.client.server_label(replica.server)).to_owned(),
@@ -221,6 +248,7 @@ fn chunk_record(context: &Context, index: u64, extent: &Extent) -> ChunkRecord {
         generation: extent.generation.0,
         crc32: records::crc32(extent.chunk_crc),
         replicas: replicas.collect(),
+        shard,
     }
 }
 
@@ -231,13 +259,18 @@ fn chunk_table(file: &FileChunks, exact: bool) -> Table {
         let mark = if replica.healthy { "" } else { "(!)" };
         format!("{}{mark}", text::printable(&replica.name))
     };
-    Columns::of(&file.chunks)
+    let wanted = |chunk: &ChunkRecord| if chunk.shard.is_some() { 1 } else { file.wanted };
+    let mut columns = Columns::of(&file.chunks)
         .numbers("index", |chunk| chunk.index)
         .numbers("offset", |chunk| chunk.offset)
         .sizes("size", exact, |chunk| chunk.bytes)
         .words("chunk", |chunk| &chunk.chunk)
         .words("crc32", |chunk| &chunk.crc32)
-        .numbers("replicas", |chunk| format!("{}/{}", healthy(chunk), file.wanted))
+        .numbers("replicas", |chunk| format!("{}/{}", healthy(chunk), wanted(chunk)));
+    if file.chunks.iter().any(|chunk| chunk.shard.is_some()) {
+        columns = columns.words("shard", |chunk| or_dash(chunk.shard.as_ref()));
+    }
+    columns
         .words("on", |chunk| {
             chunk.replicas.iter().map(name).collect::<Vec<_>>().join(" ")
         })
@@ -269,6 +302,7 @@ mod tests {
                     healthy,
                 },
             ],
+            shard: None,
         };
         let file = FileChunks {
             path: "/a".to_owned(),

@@ -20,7 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Verify", &["check", "checksum", "chunks"]),
     (
         "Manage the cluster and its space",
-        &["du", "df", "quota", "whoami", "admin"],
+        &["du", "df", "quota", "ec", "whoami", "admin"],
     ),
 ];
 /// The heading of the commands that no group names.

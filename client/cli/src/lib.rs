@@ -22,6 +22,7 @@ mod context;
 mod copy;
 mod download;
 mod each;
+mod erasure;
 mod find;
 mod glob;
 mod head;
@@ -159,6 +160,7 @@ async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failur
         Verb::Quota(Quota::Set(set)) => Box::pin(quota::set(&context, set)),
         Verb::Quota(Quota::Get(get)) => Box::pin(quota::get(&context, get)),
         Verb::Quota(Quota::Clear(clear)) => Box::pin(quota::clear(&context, clear)),
+        Verb::Ec(command) => Box::pin(erasure::run(&context, command)),
         Verb::Chmod(change) => Box::pin(attributes::change_mode(&context, change)),
         Verb::Chown(change) => Box::pin(attributes::change_owner(&context, change)),
         Verb::Xattr(extended) => Box::pin(xattr::run(&context, extended)),

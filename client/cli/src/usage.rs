@@ -2,7 +2,7 @@
 
 use gabion_client::terminal::{Columns, Failure, Table, Tally, text};
 use gabion_protocol::FsPath;
-use gabion_protocol::messages::master::{Entry, Health, ServerInfo, Status, TrashTotals};
+use gabion_protocol::messages::master::{Entry, ErasureSavings, Health, ServerInfo, Status, TrashTotals};
 use serde::Serialize;
 
 use crate::args::{Space, Usage};
@@ -121,6 +121,9 @@ struct SpaceRecord {
     trash_bytes: u64,
     /// Bytes of removed files that are being deleted, counted for each replica; `null` if the masters cannot tell.
     reclaimable_bytes: Option<u64>,
+    /// What erasure coding saves. It is left out while nothing is encoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erasure_coding: Option<ErasureSavings>,
     servers: Vec<ServerRoom>,
 }
 
@@ -143,8 +146,18 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
     let status = context.operator.status().await?;
     let trash = context.client.trash_page(None, 1).await?.totals;
     let reclaimable = context.operator.reclaimable().await?;
-    print_record(space.printing.output, &record(&status, trash, reclaimable), &|output| {
-        output.bytes(shown(&status, trash, reclaimable, &space).as_bytes())
+    let savings = context.operator.erasure_savings().await?;
+    let record = SpaceRecord {
+        erasure_coding: savings.filter(|savings| savings.encoded_bytes > 0),
+        ..record(&status, trash, reclaimable)
+    };
+    print_record(space.printing.output, &record, &|output| {
+        output.bytes(shown(&status, trash, reclaimable, &space).as_bytes())?;
+        record.erasure_coding.map_or(Ok(()), |savings| {
+            let size = |bytes| text::size_or_bytes(bytes, space.bytes);
+            let (encoded, saved) = (size(savings.encoded_bytes), size(savings.saved_bytes));
+            output.line(&format!("{encoded} is erasure-coded, which saves {saved}"))
+        })
     })
 }
 
@@ -165,6 +178,7 @@ fn record(status: &Status, trash: TrashTotals, reclaimable_bytes: Option<u64>) -
         trash_entries: trash.entries,
         trash_bytes: trash.bytes,
         reclaimable_bytes,
+        erasure_coding: None,
         servers: status.servers.iter().map(server).collect(),
     }
 }

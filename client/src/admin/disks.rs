@@ -1,5 +1,6 @@
 //! Calls for operators about disks and single chunks.
 
+use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{Admin, ChunkInfo, ChunkReport, Query, Response, ServerDisks};
 
@@ -12,8 +13,22 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn disks(&self) -> Result<Vec<ServerDisks>, Error> {
-        let answer = self.inner.masters.admin(Admin::DiskStatus).await;
-        unpack!(answer, Response::Disks(servers) => servers).context(|| "cannot list the disks")
+        let mut all: Vec<ServerDisks> = Vec::new();
+        loop {
+            let after = all.last().map(|last| last.server);
+            let answer = self.inner.masters.admin(Admin::DiskPage { after }).await;
+            // Masters of earlier releases send the whole list in one message.
+            if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Protocol) {
+                let answer = self.inner.masters.admin(Admin::DiskStatus).await;
+                return unpack!(answer, Response::Disks(servers) => servers).context(|| "cannot list the disks");
+            }
+            let page = unpack!(answer, Response::DiskPage { servers, more } => (servers, more));
+            let (servers, more) = page.context(|| "cannot list the disks")?;
+            all.extend(servers);
+            if !more {
+                return Ok(all);
+            }
+        }
     }
 
     /// Makes the chunkserver `server` drain the disk with the id `disk`: its replicas are made elsewhere, and then

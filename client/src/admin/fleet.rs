@@ -1,8 +1,8 @@
 //! Calls for operators about chunkservers: their admin states, and the balance between them.
 
-use gabion_protocol::StateTime;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminStateChange, BalancePlan, Op, Query, Response, ServerPlan, ServerState};
+use gabion_protocol::{ErrorCode, StateTime};
 
 use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -21,11 +21,27 @@ impl Operator {
     /// scans all replicas of the server for that.
     ///
     /// # Errors
-    /// `ErrorCode::NotFound` if there is no such chunkserver, and any error of reaching the masters ([`Error`]).
+    /// `ErrorCode::Timeout` if the scan takes longer than the client waits. The scan continues, and a later call gets its
+    /// result. Also `ErrorCode::NotFound` if there is no such chunkserver, and any error of reaching the masters ([`Error`]).
     pub async fn server_plan(&self, server: ServerId) -> Result<ServerPlan, Error> {
         let query = Query::ServerPlan { server };
         let answer = self.inner.masters.query(query).await;
         unpack!(answer, Response::ServerPlan(plan) => *plan)
+            .context(|| format!("cannot inspect chunkserver number {server}"))
+    }
+
+    /// As [`Self::server_plan`], but quick for a server of any size. If the server has more than a few thousand replicas,
+    /// the counts are extrapolated from those. The second value says whether they are exact.
+    ///
+    /// # Errors
+    /// As [`Self::server_plan`].
+    pub async fn estimate_server_plan(&self, server: ServerId) -> Result<(ServerPlan, bool), Error> {
+        let answer = self.inner.masters.query(Query::ServerEstimate { server }).await;
+        // Masters of earlier releases cannot estimate.
+        if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Protocol) {
+            return Ok((self.server_plan(server).await?, true));
+        }
+        unpack!(answer, Response::ServerEstimate { plan, is_exact } => (*plan, is_exact))
             .context(|| format!("cannot inspect chunkserver number {server}"))
     }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod disks;
+mod erasure;
 mod fleet;
 mod health;
 mod holders;
@@ -32,6 +33,7 @@ use crate::inner::Inner;
 use crate::policy::chain::ProbeResult;
 use crate::random;
 use crate::{Client, Error, ReplicaCheck};
+pub use erasure::StoredExtent;
 pub use recovery::StateExport;
 pub use scrub::ScrubStarted;
 

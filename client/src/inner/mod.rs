@@ -89,7 +89,7 @@ impl Inner {
         }
     }
 
-    /// Renews leases in the background as long as the client lives, and gives back chunks that are not used.
+    /// Renews leases in the background as long as the client lives, and gives back chunks and connections that are not used.
     pub(crate) fn keep_leases(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         tokio::spawn(renew_leases(weak));
@@ -104,6 +104,7 @@ async fn renew_leases(weak: Weak<Inner>) {
             return;
         };
         inner.chunk_pools.release_idle();
+        inner.servers.close_idle();
         inner.leases.renew(&inner.masters).await;
     }
 }

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use gabion_protocol::hello::{
-    LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS, LEVEL_TLS,
+    LEVEL_LARGE_FLEETS, LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS,
+    LEVEL_TLS,
 };
 use gabion_protocol::limits::LOCK_POLL_MS;
 use gabion_protocol::messages::master::{
@@ -27,6 +28,11 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
             level < LEVEL_ACCESS
         }
         Request::Admin(Admin::TlsStatus | Admin::SetTls { .. }) => level < LEVEL_TLS,
+        Request::Admin(Admin::DiskPage { .. })
+        | Request::Query {
+            query: Query::ServerEstimate { .. },
+            ..
+        } => level < LEVEL_LARGE_FLEETS,
         _ => level < LEVEL_ACCESS && matches!(request.query(), Some((Query::Rights | Query::CheckRight { .. }, _))),
     }
 }
@@ -89,6 +95,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
             | Admin::InventoryStatus
             | Admin::AcceptUnknown { .. }
             | Admin::DiskStatus
+            | Admin::DiskPage { .. }
             | Admin::InspectChunk { .. }
             | Admin::LookUpChunks { .. }
             | Admin::LookUpInode { .. }

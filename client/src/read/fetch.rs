@@ -273,10 +273,13 @@ impl<'a> Fetch<'a> {
 
     fn refused(&mut self, server: ServerId, refusal: WireError) {
         let servers = &self.reader.0.inner.servers;
+        // A proxy that cannot decode more still serves its own shards well.
+        let is_proxy = |replica: &Replica| replica.server == server && replica.is_proxy();
+        let is_busy_proxy = refusal.code == ErrorCode::Busy && self.piece.extent.replicas.iter().any(is_proxy);
         if is_corrupt(&refusal) {
             self.reader
                 .distrust(&self.piece.extent, server, refusal.message.clone());
-        } else if refusal.code != ErrorCode::BadToken {
+        } else if refusal.code != ErrorCode::BadToken && !is_busy_proxy {
             servers.failed(server);
         }
         self.tried.push((server, refusal));

@@ -906,7 +906,9 @@ fn data_answer(
     match request {
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
         data::Request::Hints(_) => panic!("these masters report no feature level"),
-        data::Request::Describe { .. } | data::Request::DescribeReplica { .. } => {
+        data::Request::Describe { .. }
+        | data::Request::DescribeReplica { .. }
+        | data::Request::ReadForClient { .. } => {
             panic!("a client copies nothing in the background")
         }
         data::Request::ListReplicas { .. } => panic!("no test salvages files"),

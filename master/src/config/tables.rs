@@ -131,12 +131,14 @@ pub struct RepairSettings {
     /// How long after the other servers became suspect the last replica of a chunk waits for them. Also how long a server
     /// must have been back before a replica elsewhere is dropped because of its own.
     pub urgent: Span,
+    /// How long a large cluster waits for servers that have failed together: enough for a switch or a rack to restart.
+    pub hold_back: Span,
     /// Bytes of copies under way that are read from one server: two chunks of the default size keep its disk busy, and
-    /// leave room for readers.
+    /// leave room for readers. Unless this or `target` is set, both grow with the disks of the server.
     pub source: Size,
     /// Bytes of copies under way that are written to one server.
     pub target: Size,
-    /// Bytes of copies under way in the whole cluster: what a few dozen servers do at the limits above.
+    /// Bytes of copies under way in the whole cluster. The default applies only to a small cluster.
     pub cluster: Size,
 }
 
@@ -144,6 +146,7 @@ impl Default for RepairSettings {
     fn default() -> Self {
         Self {
             urgent: Span::from_millis(5_000),
+            hold_back: Span::from_millis(300_000),
             source: Size(128 << 20),
             target: Size(128 << 20),
             cluster: Size(8 << 30),

@@ -10,6 +10,7 @@
 //! master leads.
 
 pub mod merged_heartbeats;
+mod server_map;
 pub mod view;
 
 use std::collections::BTreeSet;
@@ -51,6 +52,11 @@ impl FleetMonitor {
         if self.view.lock().record_heartbeat(server, incarnation, load, now) {
             self.announce();
         }
+    }
+
+    /// Records that `server` is still waiting for this master's answer at `now`.
+    pub fn record_waiting(&self, server: ServerId, incarnation: Incarnation, now: Duration) {
+        self.view.lock().record_waiting(server, incarnation, now);
     }
 
     /// Records that a process of `server` has registered: a new server session begins.

@@ -1,13 +1,15 @@
 //! The pure core of the fleet: turns heartbeats into the health of servers. All times are arguments: monotonic, since
 //! any fixed moment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, ServerId};
 use gabion_protocol::messages::master::{Health, Load};
 
 use super::merged_heartbeats::{HeartbeatView, MergedHeartbeats};
+use super::server_map::ServerMap;
 
 /// How long a server may be silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,21 +57,21 @@ impl ServerHeartbeats {
     }
 }
 
-/// The heartbeats of all servers, as one master has received them.
+/// The heartbeats of all servers, as one master has received them. A clone takes constant time, so each request may have its own.
 #[derive(Debug, Clone)]
 pub struct FleetView {
     periods: LivenessTimeouts,
-    servers: BTreeMap<ServerId, ServerHeartbeats>,
+    servers: ServerMap<ServerHeartbeats>,
     /// When the servers registered that have not sent a heartbeat yet.
-    registered: BTreeMap<ServerId, Duration>,
+    registered: ServerMap<Duration>,
     /// The highest number that this master has seen registered. Numbers only grow, so a higher one has just joined.
     newest: Option<ServerId>,
     /// The servers whose advertised addresses this leader cannot connect to.
-    unreachable: BTreeSet<ServerId>,
+    unreachable: Arc<BTreeSet<ServerId>>,
     /// Since when this master leads: silence counts from here at the earliest, unless more is proved.
     leads_since: Option<Duration>,
     /// What a majority of masters has proved since then.
-    proof: Option<MergedHeartbeats>,
+    proof: Option<Arc<MergedHeartbeats>>,
     /// Since when this master has received heartbeats without a pause, and when [`Self::detect_pause`] was last called.
     listened: Option<(Duration, Duration)>,
 }
@@ -80,10 +82,10 @@ impl FleetView {
     pub fn new(periods: LivenessTimeouts) -> Self {
         Self {
             periods,
-            servers: BTreeMap::new(),
-            registered: BTreeMap::new(),
+            servers: ServerMap::new(),
+            registered: ServerMap::new(),
             newest: None,
-            unreachable: BTreeSet::new(),
+            unreachable: Arc::default(),
             leads_since: None,
             proof: None,
             listened: None,
@@ -142,7 +144,7 @@ impl FleetView {
         peer_views.push(self.heartbeat_view(now));
         // Every living server reaches a master that was down or cut off within this time.
         let enough = 2 * self.periods.suspect;
-        self.proof = MergedHeartbeats::of(&peer_views, voters, enough, now);
+        self.proof = MergedHeartbeats::of(&peer_views, voters, enough, now).map(Arc::new);
         self.proof.is_some()
     }
 
@@ -176,27 +178,40 @@ impl FleetView {
             suspect_after: self.periods.suspect,
         };
         self.servers.insert(server, seen);
-        self.registered.remove(&server);
+        self.registered.remove(server);
         better
+    }
+
+    /// Records that a server is still waiting for this master's answer at `now`. It sends its next heartbeat only after the
+    /// answer, so this time is no silence. A server that is suspect already stays so.
+    pub fn record_waiting(&mut self, server: ServerId, incarnation: Incarnation, now: Duration) {
+        let is_usable = self
+            .seen(server, incarnation)
+            .is_some_and(|seen| self.is_usable(seen, now));
+        if is_usable && let Some(seen) = self.servers.get_mut(server) {
+            seen.last = seen.last.max(now);
+        }
     }
 
     /// Records that a server's process was started again, perhaps so fast that no gap shows it, and perhaps with other
     /// disks.
     pub fn restarted(&mut self, server: ServerId, now: Duration) {
-        if let Some(seen) = self.servers.get_mut(&server) {
+        if let Some(seen) = self.servers.get_mut(server) {
             seen.steady_since = now;
         }
     }
 
     /// Records that `server` has joined the cluster at `now`. It cannot have been silent for longer than it has existed.
     pub fn joined(&mut self, server: ServerId, now: Duration) {
-        self.registered.entry(server).or_insert(now);
+        if self.registered.get(server).is_none() {
+            self.registered.insert(server, now);
+        }
     }
 
     /// Records that `servers` are registered at `now`. Those that are new since the last call have joined.
     pub fn set_registered(&mut self, servers: &[ServerId], now: Duration) {
         for server in servers {
-            if self.is_new(*server) && !self.servers.contains_key(server) {
+            if self.is_new(*server) && self.servers.get(*server).is_none() {
                 self.joined(*server, now);
             }
         }
@@ -210,7 +225,7 @@ impl FleetView {
 
     /// Replaces the set of servers whose advertised addresses cannot be connected to.
     pub fn set_unreachable(&mut self, servers: BTreeSet<ServerId>) {
-        self.unreachable = servers;
+        self.unreachable = Arc::new(servers);
     }
 
     /// Returns whether this leader cannot connect to the advertised address of `server`.
@@ -231,7 +246,7 @@ impl FleetView {
     /// Records that a chunk was placed on these servers.
     pub fn placed(&mut self, servers: &[ServerId]) {
         for server in servers {
-            if let Some(seen) = self.servers.get_mut(server) {
+            if let Some(seen) = self.servers.get_mut(*server) {
                 seen.placed = seen.placed.saturating_add(1);
             }
         }
@@ -241,7 +256,7 @@ impl FleetView {
     /// of them.
     #[must_use]
     pub fn seen(&self, server: ServerId, incarnation: Incarnation) -> Option<&ServerHeartbeats> {
-        self.servers.get(&server).filter(|seen| seen.incarnation == incarnation)
+        self.servers.get(server).filter(|seen| seen.incarnation == incarnation)
     }
 
     /// Returns the health of a server's replicas that follows from its silence.
@@ -266,7 +281,7 @@ impl FleetView {
     #[must_use]
     pub fn silence(&self, server: ServerId, incarnation: Incarnation, now: Duration) -> Option<Duration> {
         let last = self.seen(server, incarnation).map(|seen| seen.last);
-        let last = last.or_else(|| self.registered.get(&server).copied());
+        let last = last.or_else(|| self.registered.get(server).copied());
         // Rows may be newer than this view.
         let last = last.or_else(|| self.is_new(server).then_some(now));
         let credited = self.proof.as_ref().map(|proof| proof.silent_since(server));
@@ -347,6 +362,21 @@ mod tests {
             "waiters are woken"
         );
         assert_eq!(health(&view, 20_001), Health::Alive);
+    }
+
+    #[test]
+    fn waiting_for_an_answer_is_no_silence_but_revives_no_server() {
+        let mut view = FleetView::new(PERIODS);
+        view.lead(at(0));
+        view.record_heartbeat(SERVER, LIFE, Load::default(), at(0));
+        (1..=20).for_each(|second| view.record_waiting(SERVER, LIFE, at(second * 1000)));
+        view.record_waiting(SERVER, OTHER_LIFE, at(21_000));
+        assert_eq!(
+            (health(&view, 21_999), health(&view, 22_000)),
+            (Health::Alive, Health::Suspect)
+        );
+        view.record_waiting(SERVER, LIFE, at(22_000));
+        assert_eq!(health(&view, 22_000), Health::Suspect);
     }
 
     #[test]

@@ -14,6 +14,7 @@
 //!   servers that send heartbeats. Unhealthy chunks are left to repair, and nothing is moved while repair has work;
 //! * a server never gets a second replica of a chunk, and the replicas of a chunk are in as many racks afterwards as
 //!   before;
+//! * a shard moves only while its stripe is healthy, and never to a worse place (`erasure::repair`);
 //! * replicas in progress from one server, and to one, fit the budget;
 //! * servers that are drained, in maintenance, removed, silent, flapping or have a failed disk are neither emptied nor
 //!   filled here.
@@ -284,7 +285,7 @@ impl<'a> Balancer<'a> {
         self.levels.moved(from, to, length);
         *self.busy.from.entry(from).or_default() += weight(length);
         *self.busy.to.entry(to).or_default() += weight(length);
-        self.planned.insert(view.id);
+        self.planned.insert(unit(view));
         MoveDecision::Moves(ReplicaMove {
             chunk: view.id,
             planned: view.chunk.replicas.clone(),
@@ -298,7 +299,7 @@ impl<'a> Balancer<'a> {
     fn target(&self, from: ServerId, view: &ChunkView) -> Option<ServerId> {
         let source = self.levels.fills.get(&from).filter(|fill| fill.aside.is_none())?;
         let holders: BTreeSet<ServerId> = view.chunk.replicas.iter().map(|replica| replica.server).collect();
-        if !self.is_at_rest(view) || self.planned.contains(&view.id) || !holders.contains(&from) {
+        if !self.is_at_rest(view) || self.planned.contains(&unit(view)) || !holders.contains(&from) {
             return None;
         }
         let length = view.chunk.length;
@@ -310,6 +311,7 @@ impl<'a> Balancer<'a> {
                 && to.candidate.may_hold(view.chunk.wanted)
                 && self.levels.is_better(source, to, length, self.aim)
                 && self.racks_stay(&holders, from, server)
+                && self.fleet.stripe_allows_move(view, from, server)
         });
         let best = able.min_by_key(|to| {
             let server = to.candidate.server;
@@ -338,6 +340,11 @@ impl<'a> Balancer<'a> {
         let after = holders.iter().copied().filter(|of| *of != from).chain([to]);
         self.fleet.count_racks(after) >= self.fleet.count_racks(holders.iter().copied())
     }
+}
+
+/// Returns the chunk of which only one replica or shard may move in a round.
+fn unit(view: &ChunkView) -> ChunkId {
+    view.stripe.as_ref().map_or(view.id, |stripe| stripe.id)
 }
 
 /// Returns whether the budget of `server` is not used up.

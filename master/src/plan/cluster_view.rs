@@ -6,11 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
+use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::messages::master::{AdminState, Health};
 
+use super::hold_back::held_back;
 use super::placement::Candidate;
 use super::verified_replicas::VerifiedReplicas;
+use crate::state::erasure::stripes::StripeRows;
 use crate::state::key::{Chunk, Move, Phase, Replica, ReplicaState};
+
+/// A budget that follows the disks of a server allows a chunk of the default size for each of at most this many. A chunkserver
+/// makes no more replicas at a time.
+const BUDGETED_DISKS_MAX: u16 = 8;
 
 /// Most bytes of replicas in progress. A server that has none in progress may always begin one, however large it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +89,10 @@ impl ServerAvailability {
 pub struct ClusterView {
     pub(super) servers: BTreeMap<ServerId, Server>,
     pub(super) policy: Policy,
+    /// The servers that would be gone, had they not failed together with many others.
+    held_back: BTreeSet<ServerId>,
+    /// Whether a server with many disks has larger budgets than the policy says.
+    follows_disks: bool,
 }
 
 impl ClusterView {
@@ -92,12 +103,45 @@ impl ClusterView {
         Self {
             servers: servers.collect(),
             policy,
+            held_back: BTreeSet::new(),
+            follows_disks: false,
         }
+    }
+
+    /// Returns this view, in which the budgets of each server grow with its disks if `follows_disks` is true.
+    #[must_use]
+    pub fn following_disks(self, follows_disks: bool) -> Self {
+        Self { follows_disks, ..self }
+    }
+
+    /// Returns the budgets that apply to `server`.
+    pub(super) fn budget_of(&self, server: ServerId) -> Budget {
+        let candidate = self.candidate(server).filter(|_| self.follows_disks);
+        let disks = candidate.map_or(0, |candidate| candidate.disks_ok.min(BUDGETED_DISKS_MAX));
+        let (budget, least) = (self.policy.budget, u64::from(disks) * CHUNK_BYTES_DEFAULT);
+        Budget {
+            source: budget.source.max(least),
+            target: budget.target.max(least),
+            ..budget
+        }
+    }
+
+    /// Returns this view, in which servers that have failed together are only overdue until they have been silent for `longest`.
+    #[must_use]
+    pub fn holding_back(mut self, longest: Duration) -> Self {
+        self.held_back = held_back(self.servers.values(), longest);
+        self
     }
 
     /// Returns each server with the availability of its replicas.
     pub fn standings(&self) -> impl Iterator<Item = (ServerId, ServerAvailability)> {
         self.servers.keys().map(|server| (*server, self.standing(*server)))
+    }
+
+    /// Returns the servers that have been silent for so long that they are lost, whether or not repair waits for them.
+    pub fn lost(&self) -> impl Iterator<Item = ServerId> {
+        let lost = self.servers.iter().filter(|(_, server)| server.health == Health::Lost);
+        lost.map(|(id, _)| *id)
     }
 
     /// Returns the availability of the replicas of `server`.
@@ -108,10 +152,12 @@ impl ClusterView {
         };
         let is_over = server.candidate.retired || server.candidate.condition == AdminState::Removing;
         let is_maintained = matches!(server.candidate.condition, AdminState::Maintenance { .. });
+        let is_lost = server.flapping || server.health == Health::Lost;
         match server.health {
             _ if is_over => ServerAvailability::Gone,
             Health::Alive if is_maintained => ServerAvailability::Present,
             Health::Suspect | Health::Lost if is_maintained => ServerAvailability::Silent,
+            _ if is_lost && self.held_back.contains(&server.candidate.server) => ServerAvailability::Overdue,
             _ if server.flapping => ServerAvailability::Gone,
             Health::Lost => ServerAvailability::Gone,
             Health::Alive | Health::Suspect if server.candidate.condition == AdminState::Draining => {
@@ -121,6 +167,11 @@ impl ClusterView {
             Health::Suspect if server.silent >= self.policy.suspect + self.policy.urgent => ServerAvailability::Overdue,
             Health::Suspect => ServerAvailability::Silent,
         }
+    }
+
+    /// Returns whether nothing may rely on the replicas of `server`, even if repair still waits for them.
+    pub(crate) fn is_unreliable(&self, server: ServerId) -> bool {
+        self.standing(server) == ServerAvailability::Gone || self.held_back.contains(&server)
     }
 
     /// Returns whether a recent heartbeat proves that `server` can be read.
@@ -269,6 +320,8 @@ pub struct ChunkView {
     pub leaving: BTreeSet<ServerId>,
     /// The move in progress of one of its replicas to another server.
     pub moving: Option<Move>,
+    /// The committed stripe that the chunk has, or of which it is a shard.
+    pub stripe: Option<Box<StripeRows>>,
 }
 
 impl ChunkView {

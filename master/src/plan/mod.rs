@@ -3,12 +3,16 @@
 //! | file | plans |
 //! |---|---|
 //! | [`placement`] | which chunkservers get the replicas of a new chunk, or one more replica of an old one |
+//! | [`draw`] | the same for new chunks in a large cluster, from a few servers that are drawn at random |
 //! | [`balance`] | which replicas move from full chunkservers to emptier ones |
 //! | [`cluster_view`] | what they all see: chunkservers and chunks, and which replicas count |
 //! | [`repair`] | which replicas of sealed chunks are made, abandoned and dropped |
 //! | [`inventory`] | what differs between the replicas that a chunkserver lists and the rows |
 //! | [`compaction`] | for which small extents of a file one large chunk is made |
+//! | [`erasure`] | which chunks are encoded and where, and what repair does about stripes |
 //! | [`events`] | which events the findings of an overview call for |
+//! | [`hold_back`] | for which chunkservers repair waits, because they have failed together |
+//! | [`recount`] | when all chunks are counted again |
 //! | [`replacements`] | whether a chunkserver with empty directories may take over a known name |
 //! | [`room`] | how much space has to be freed so that new chunks fit |
 //! | [`search`] | finds the chunks that need repair, in bounded steps |
@@ -17,9 +21,13 @@
 pub mod balance;
 pub mod cluster_view;
 pub mod compaction;
+pub mod draw;
+pub mod erasure;
 pub mod events;
+pub mod hold_back;
 pub mod inventory;
 pub mod placement;
+pub mod recount;
 pub mod repair;
 pub mod replacements;
 pub mod room;

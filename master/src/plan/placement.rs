@@ -6,6 +6,8 @@
 //! one rack where there is more than one. Among equals, two are drawn at random, and the one with fewer streams, or else
 //! more free space, is taken: load spreads, and no server is every client's first choice at once.
 //!
+//! The time is linear in the number of servers. [`super::draw`] is a shortcut for large clusters.
+//!
 //! Pure: the random seed comes with the request.
 
 use std::collections::BTreeSet;
@@ -50,6 +52,12 @@ impl Candidate {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         !self.retired && self.condition == AdminState::InService && self.health == Health::Alive
+    }
+
+    /// Returns whether the server serves, and has space for a chunk of `bytes`.
+    #[must_use]
+    pub fn has_room(&self, bytes: u64) -> bool {
+        self.is_serving() && self.disks_ok > 0 && self.bytes_free >= bytes
     }
 
     /// Returns whether the server may be relied on for a chunk that wants `replicas` replicas in all.
@@ -177,18 +185,17 @@ impl Choice<'_> {
 
 /// Returns the servers that can take a replica, each once.
 fn usable<'a>(request: &Placement, candidates: &'a [Candidate]) -> Vec<Choice<'a>> {
-    let mut usable: Vec<Choice<'a>> = Vec::new();
-    for candidate in candidates.iter().filter(|of| obstacle(request, of).is_none()) {
-        if usable.iter().all(|choice| choice.candidate.server != candidate.server) {
-            usable.push(Choice {
-                candidate,
-                avoided: candidate.is_unreachable || request.avoid.contains(&candidate.server),
-                bytes_free: candidate.bytes_free,
-                streams: candidate.streams,
-            });
-        }
-    }
-    usable
+    let (avoid, mut seen) = (BTreeSet::from_iter(&request.avoid), BTreeSet::new());
+    let usable = candidates
+        .iter()
+        .filter(|of| of.has_room(request.chunk_bytes) && seen.insert(of.server));
+    let choice = |candidate: &'a Candidate| Choice {
+        candidate,
+        avoided: candidate.is_unreachable || avoid.contains(&candidate.server),
+        bytes_free: candidate.bytes_free,
+        streams: candidate.streams,
+    };
+    usable.map(choice).collect()
 }
 
 /// Returns why a server cannot take a replica; `None` if it can.
@@ -266,11 +273,11 @@ fn rank(choice: &Choice<'_>, racks: &BTreeSet<&str>, leave_rack: bool) -> (bool,
 
 /// The SplitMix64 generator: enough to spread load, and the same on every machine.
 #[derive(Debug)]
-struct Random(u64);
+pub(super) struct Random(pub(super) u64);
 
 impl Random {
     /// Returns the next random number below `end`.
-    fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -282,13 +289,13 @@ impl Random {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const CHUNK: u64 = 64 << 20;
+    pub(in crate::plan) const CHUNK: u64 = 64 << 20;
 
-    fn candidate(server: u32) -> Candidate {
+    pub(in crate::plan) fn candidate(server: u32) -> Candidate {
         Candidate {
             server: ServerId(server),
             name: format!("c{server}"),
@@ -304,7 +311,7 @@ mod tests {
         }
     }
 
-    fn request(wanted: u8, count: usize) -> Placement {
+    pub(in crate::plan) fn request(wanted: u8, count: usize) -> Placement {
         Placement {
             wanted,
             count,
@@ -314,7 +321,7 @@ mod tests {
         }
     }
 
-    fn any_candidate() -> impl Strategy<Value = Candidate> {
+    pub(in crate::plan) fn any_candidate() -> impl Strategy<Value = Candidate> {
         (0u32..12, 0usize..3, 0u64..6, 0u32..5, 0u8..6, 0u16..4).prop_map(|(id, rack, room, streams, health, disks)| {
             Candidate {
                 rack: ["a", "b", "c"][rack].to_owned(),

@@ -8,8 +8,9 @@
 //!   it is dropped first when they are there;
 //! * a chunk with a single replica left does not wait longer than `Policy::urgent` after suspicion for servers that are
 //!   silent;
+//! * the other chunks wait for a while for servers that have failed together (`hold_back`);
 //! * chunks for which an operator asks come first, then those with the fewest present replicas, then the oldest; a
-//!   replica that does not fit into a [`Budget`] does not hold up the ones behind it;
+//!   replica that does not fit into a budget does not hold up the ones behind it;
 //! * a replica in progress is abandoned when its target is lost, it is overdue, or the chunk has enough replicas
 //!   without it;
 //! * a replica is dropped only if as many as are wanted are present without it, on servers that have been steady for a
@@ -19,22 +20,33 @@
 //!   be moved, and when it is there the other one goes, unless fewer racks would be left than otherwise. It counts in
 //!   no budget here: a move holds up no repair.
 //!
+//! The rules for shards and for chunks that have a stripe are in `erasure::repair`.
+//!
 //! A chunk gets one kind of step at a time: the next plan sees the result. What is planned here names the rows it was
 //! planned from, and `state::repair` refuses it if they have changed.
 //!
 //! Pure: rows, the state of the fleet and the random seed are arguments.
 
+mod targets;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 
-use super::cluster_view::{Assessment, Budget, ChunkView, ClusterView, ServerAvailability};
+use self::targets::Targets;
+use super::cluster_view::{Assessment, ChunkView, ClusterView, ServerAvailability};
+use super::erasure::repair::ShardRank;
 use super::placement::{Candidate, Placement, extend};
+use super::search::REPLICATIONS_MAX;
+use crate::state::erasure::DecodedChunk;
 use crate::state::key::{Phase, ReplicaState};
 use crate::state::repair::{REPLICAS_MAX, ReplicaDrop, ReplicationPlan};
 
 /// Least bytes that a replica counts in a budget: what small ones cost is requests and log entries, not bytes.
 const REPLICATION_BYTES_MIN: u64 = 2 << 20;
+/// Most replicas that repair has in progress, whatever the budgets allow. A round must be able to read them all, and those of
+/// balance too.
+const IN_PROGRESS_MAX: usize = REPLICATIONS_MAX / 2;
 
 /// The replicas in progress, and what should be avoided or done first.
 #[derive(Debug, Clone, Default)]
@@ -45,6 +57,8 @@ pub struct Progress {
     pub targets: BTreeMap<ServerId, u64>,
     /// Bytes in progress in the whole cluster.
     pub cluster: u64,
+    /// Number of replicas that these bytes belong to.
+    pub replicas: usize,
     /// Replicas that have been in progress for too long.
     pub overdue: BTreeSet<(ChunkId, ReplicaNumber)>,
     /// Chunks and servers for which making a replica failed a while ago.
@@ -76,6 +90,8 @@ impl Progress {
                 if is_repair {
                     *self.targets.entry(replica.server).or_default() += weight(length);
                     self.cluster += weight(length);
+                    self.replicas += 1;
+                    self.charge_decoding(view, &fleet.decoding_sources(view));
                 }
                 let had = before
                     .remove(&(view.id, replica.server))
@@ -91,6 +107,13 @@ impl Progress {
         }
         lengths
     }
+
+    /// Charges the servers whose shards are read to make one replica of the chunk `view`.
+    fn charge_decoding(&mut self, view: &ChunkView, sources: &[ServerId]) {
+        for source in sources {
+            *self.sources.entry(*source).or_default() += weight(shard_bytes(view));
+        }
+    }
 }
 
 /// The changes that are to be proposed.
@@ -104,13 +127,15 @@ pub struct Plan {
     pub give_ups: Vec<(ChunkId, ServerId, ReplicaNumber)>,
     /// Replicas to drop.
     pub drops: Vec<ReplicaDrop>,
+    /// Chunks that have their replicas back, and whose stripes are to be deleted.
+    pub decoded: Vec<DecodedChunk>,
 }
 
 impl Plan {
     /// Returns whether there is nothing to do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.adds.is_empty() && self.give_ups.is_empty() && self.drops.is_empty()
+        self.adds.is_empty() && self.give_ups.is_empty() && self.drops.is_empty() && self.decoded.is_empty()
     }
 }
 
@@ -120,20 +145,37 @@ pub fn weight(length: u64) -> u64 {
     length.max(REPLICATION_BYTES_MIN)
 }
 
+/// Returns how many bytes are read from each source to decode the chunk `view`.
+fn shard_bytes(view: &ChunkView) -> u64 {
+    view.stripe.as_ref().map_or(0, |rows| rows.stripe.layout.shard_bytes())
+}
+
 /// Returns what should be done for `chunks`, which may come in any order, and twice. The same `seed` gives the same
 /// plan.
 #[must_use]
 pub fn plan(fleet: &ClusterView, chunks: &[ChunkView], progress: &Progress, seed: u64) -> Plan {
+    let is_open = |of: &Candidate| {
+        fleet.standing(of.server) == ServerAvailability::Present
+            && fits(&progress.targets, of.server, 0, fleet.budget_of(of.server).target)
+    };
     let mut planner = Planner {
-        candidates: fleet.candidates().cloned().collect(),
+        targets: Targets::new(fleet.candidates().cloned().collect(), is_open),
         fleet,
         progress: progress.clone(),
         seed,
         plan: Plan::default(),
     };
-    let assessed = chunks.iter().map(|view| (fleet.assess(view, &progress.overdue), view));
+    let assessed = chunks
+        .iter()
+        .map(|view| (fleet.assess_with_stripe(view, &progress.overdue), view));
     let mut by_need: Vec<_> = assessed.filter(|(_, view)| view.chunk.phase == Phase::Sealed).collect();
-    by_need.sort_by_key(|(seen, view)| (!progress.asked.contains(&view.id), seen.present.len(), view.id));
+    by_need.sort_by_cached_key(|(seen, view)| {
+        (
+            !progress.asked.contains(&view.id),
+            fleet.redundancy(view, seen),
+            view.id,
+        )
+    });
     by_need.dedup_by_key(|(_, view)| view.id);
     for (seen, view) in by_need {
         planner.consider(view, &seen);
@@ -144,8 +186,7 @@ pub fn plan(fleet: &ClusterView, chunks: &[ChunkView], progress: &Progress, seed
 /// A plan that is being made, and the budgets that it has left.
 struct Planner<'a> {
     fleet: &'a ClusterView,
-    /// The servers, less the space and streams that this plan has already given away.
-    candidates: Vec<Candidate>,
+    targets: Targets,
     progress: Progress,
     seed: u64,
     plan: Plan,
@@ -162,9 +203,16 @@ impl Planner<'_> {
         let ended: Vec<_> = ended.map(|replica| (view.id, replica.server, replica.number)).collect();
         if !ended.is_empty() {
             self.plan.give_ups.extend(ended);
+        } else if self.fleet.is_decoded(view, seen) {
+            let (chunk, planned) = (view.id, view.chunk.replicas.clone());
+            self.plan.decoded.push(DecodedChunk { chunk, planned });
+        } else if let Some(server) = self.fleet.surplus_of_shard(view, seen) {
+            self.drop(view, server);
         } else if seen.missing > 0 {
             self.add(view, seen);
-        } else if let Some(server) = self.surplus_replica(view, seen) {
+        } else if !view.chunk.is_shard()
+            && let Some(server) = self.surplus_replica(view, seen)
+        {
             self.drop(view, server);
         }
     }
@@ -172,32 +220,14 @@ impl Planner<'_> {
     /// Plans more replicas of a chunk, or drops a damaged one to make room for a good one.
     fn add(&mut self, view: &ChunkView, seen: &Assessment) {
         let ChunkView { id, chunk, .. } = view;
-        let room = REPLICAS_MAX.saturating_sub(chunk.replicas.len());
-        let avoided = self.progress.avoid.iter().filter(|(of, _)| of == id);
-        let request = Placement {
-            wanted: u8::try_from(seen.missing.min(room)).unwrap_or(u8::MAX),
-            count: 1,
-            chunk_bytes: chunk.length,
-            avoid: avoided.map(|(_, server)| *server).collect(),
-            seed: self.seed ^ id.counter,
-        };
-        let mut good = seen.present.clone();
-        good.extend(seen.copying.iter().map(|replica| replica.server));
         let taken: Vec<_> = chunk.replicas.iter().map(|replica| replica.server).collect();
-        let able = self.candidates.iter().filter(|candidate| {
-            fits(
-                &self.progress.targets,
-                candidate.server,
-                chunk.length,
-                self.fleet.policy.budget.target,
-            ) && self.fleet.standing(candidate.server) == ServerAvailability::Present
-                && candidate.may_hold(chunk.wanted)
-        });
-        let able: Vec<_> = able
-            .chain(self.candidates.iter().filter(|of| good.contains(&of.server)))
-            .cloned()
-            .collect();
-        let mut targets = extend(&request, &good, &taken, &able);
+        // Most chunks of a large repair wait for a budget, which is much cheaper to check than targets are to choose.
+        let can_begin = !self.targets.are_all_busy() && self.affordable_sources(view).is_some();
+        let mut targets = if can_begin {
+            self.choose(view, seen, &taken)
+        } else {
+            Vec::new()
+        };
         targets.retain(|target| self.begin(view, *target));
         if !targets.is_empty() {
             self.plan.adds.push(ReplicationPlan {
@@ -212,30 +242,98 @@ impl Planner<'_> {
         }
     }
 
-    /// Charges the budgets for a replica of the chunk at `target`; returns `false` if they do not allow it.
-    fn begin(&mut self, view: &ChunkView, target: ServerId) -> bool {
-        let Budget { source, cluster, .. } = self.fleet.policy.budget;
-        let length = view.chunk.length;
+    /// Returns servers for the missing replicas of a chunk, of which none is `taken`.
+    fn choose(&self, view: &ChunkView, seen: &Assessment, taken: &[ServerId]) -> Vec<ServerId> {
+        let ChunkView { id, chunk, .. } = view;
+        let room = REPLICAS_MAX.saturating_sub(chunk.replicas.len());
+        let avoided = self
+            .progress
+            .avoid
+            .range((*id, ServerId(0))..=(*id, ServerId(u32::MAX)));
+        let mut good = seen.present.clone();
+        good.extend(seen.copying.iter().map(|replica| replica.server));
+        // Its stripe protects such a chunk, so it can wait for a server in another rack.
+        let must_spread = self.fleet.needs_second_rack(view, &good);
+        let wanted = if must_spread { 1 } else { seen.missing };
+        let request = Placement {
+            wanted: u8::try_from(wanted.min(room)).unwrap_or(u8::MAX),
+            count: 1,
+            chunk_bytes: chunk.length,
+            avoid: avoided.map(|(_, server)| *server).collect(),
+            seed: self.seed ^ id.counter,
+        };
+        let is_free = |candidate: &Candidate| {
+            let (server, budget) = (candidate.server, self.fleet.budget_of(candidate.server).target);
+            !taken.contains(&server) && fits(&self.progress.targets, server, chunk.length, budget)
+        };
+        let planned = self.planned_for_stripe(view);
+        let able = match self.fleet.shard_ranking(view, seen, &planned, &request.avoid) {
+            Some(rank) => {
+                let is_ideal = |of: &Candidate| is_free(of) && rank(of) == Some(ShardRank::default());
+                self.targets.sample(&request, is_ideal).unwrap_or_else(|| {
+                    let best = self.fleet.best_ranked(&rank);
+                    self.targets.all(|of| best.contains(&of.server) && is_free(of))
+                })
+            }
+            None => self.targets.choice(&request, |of| {
+                let is_elsewhere = |holder: &ServerId| self.fleet.rack(*holder) != Some(&of.rack);
+                of.may_hold(chunk.wanted) && is_free(of) && (!must_spread || good.iter().all(is_elsewhere))
+            }),
+        };
+        let holders = good.iter().filter_map(|server| self.targets.get(*server));
+        let known: Vec<_> = able.into_iter().chain(holders).cloned().collect();
+        extend(&request, &good, taken, &known)
+    }
+
+    /// Returns the servers to which this plan already gives shards of the stripe of `view`.
+    fn planned_for_stripe(&self, view: &ChunkView) -> Vec<ServerId> {
+        let Some(rows) = &view.stripe else {
+            return Vec::new();
+        };
+        let adds = self
+            .plan
+            .adds
+            .iter()
+            .filter(|add| rows.stripe.shards.contains(&Some(add.chunk)));
+        adds.flat_map(|add| add.targets.iter().copied()).collect()
+    }
+
+    /// Returns the server to copy the chunk from, or else the servers to decode it from; `None` if their budgets or the
+    /// cluster's do not allow another replica.
+    fn affordable_sources(&self, view: &ChunkView) -> Option<(Option<ServerId>, Vec<ServerId>)> {
+        let (cluster, length) = (self.fleet.policy.budget.cluster, view.chunk.length);
+        let is_spent = self.progress.cluster > 0 && self.progress.cluster + weight(length) > cluster;
+        if is_spent || self.progress.replicas >= IN_PROGRESS_MAX {
+            return None;
+        }
         let busy = &self.progress.sources;
         let used = |server: ServerId| busy.get(&server).copied().unwrap_or(0);
+        let can_send = |server, bytes| fits(busy, server, bytes, self.fleet.budget_of(server).source);
         let sources = self.fleet.sources(view).into_iter().map(|replica| replica.server);
-        let Some(from) = sources
-            .filter(|from| fits(busy, *from, length, source))
-            .min_by_key(|from| used(*from))
-        else {
+        let from = sources
+            .filter(|from| can_send(*from, length))
+            .min_by_key(|from| used(*from));
+        let shards = self.fleet.decoding_sources(view);
+        let can_decode = !shards.is_empty() && shards.iter().all(|of| can_send(*of, shard_bytes(view)));
+        (from.is_some() || can_decode).then_some((from, shards))
+    }
+
+    /// Charges the budgets for a replica of the chunk at `target`; returns `false` if they do not allow it.
+    fn begin(&mut self, view: &ChunkView, target: ServerId) -> bool {
+        let Some((from, shards)) = self.affordable_sources(view) else {
             return false;
         };
-        if self.progress.cluster > 0 && self.progress.cluster + weight(length) > cluster {
-            return false;
+        let length = view.chunk.length;
+        if let Some(from) = from {
+            self.plan.sources.insert((view.id, target), from);
+            *self.progress.sources.entry(from).or_default() += weight(length);
         }
-        self.plan.sources.insert((view.id, target), from);
-        *self.progress.sources.entry(from).or_default() += weight(length);
+        self.progress.charge_decoding(view, &shards);
         *self.progress.targets.entry(target).or_default() += weight(length);
         self.progress.cluster += weight(length);
-        if let Some(candidate) = self.candidates.iter_mut().find(|of| of.server == target) {
-            candidate.bytes_free = candidate.bytes_free.saturating_sub(length);
-            candidate.streams = candidate.streams.saturating_add(1);
-        }
+        self.progress.replicas += 1;
+        let has_budget = fits(&self.progress.targets, target, 0, self.fleet.budget_of(target).target);
+        self.targets.charge(target, length, has_budget);
         true
     }
 
@@ -247,7 +345,11 @@ impl Planner<'_> {
 
     /// Returns the server of a damaged replica that can be dropped so that a good one takes its place there.
     fn damaged_replica_to_replace(&self, view: &ChunkView, seen: &Assessment) -> Option<ServerId> {
-        let enough = self.fleet.proved(view, seen).count() >= usize::from(view.chunk.wanted).min(2);
+        if view.chunk.is_shard() {
+            return None;
+        }
+        let enough = self.fleet.proved(view, seen).count() >= usize::from(view.chunk.wanted).min(2)
+            || self.fleet.has_sound_stripe(view);
         let mut damaged = seen.damaged.iter().copied();
         damaged.find(|server| {
             enough && self.fleet.standing(*server) == ServerAvailability::Present && self.fleet.answers(*server)
@@ -300,4 +402,6 @@ pub(super) fn fits(used: &BTreeMap<ServerId, u64>, server: ServerId, length: u64
 }
 
 #[cfg(test)]
-mod tests;
+mod large_tests;
+#[cfg(test)]
+pub(super) mod tests;

@@ -66,6 +66,12 @@ impl VerifiedReplicas {
         self.buckets[word] & bit != 0
     }
 
+    /// Returns whether all buckets are verified.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.buckets == [u64::MAX; WORDS]
+    }
+
     /// Marks all replicas of `bucket` as verified.
     pub fn mark_verified(&mut self, bucket: Bucket) {
         let (word, bit) = place(bucket);

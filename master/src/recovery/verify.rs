@@ -1,7 +1,7 @@
 //! Proves that a backup can be restored, in memory that does not grow with the number of files.
 //!
 //! It checks every file against the manifest, opens the database as a master would, and decodes every row. It also follows the
-//! references that lead from a name to its bytes: from entries to inodes, from extents to chunks, and from chunks to servers.
+//! references that lead from a name to its bytes: from entries to inodes, from extents to chunks, and from chunks to shards and servers.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use super::error::Failed;
 use crate::state::check::row_decodes;
-use crate::state::key::{self, Chunk, ChunkKey, Dentry, Extent, InodeKey, Kind, Value as _};
+use crate::state::key::{self, Chunk, ChunkKey, Dentry, Extent, InodeKey, Kind, Stripe, Value as _};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{level, read};
 use crate::store::StoreError;
@@ -106,12 +106,13 @@ fn check_row(rows: &dyn Rows, servers: &BTreeSet<ServerId>, key: &[u8], value: &
     let found = match row_decodes(key, value)? {
         Kind::Dentry => key::require(rows, &InodeKey(Dentry::decode(value)?.ino)).map(drop),
         Kind::Extent => key::require(rows, &ChunkKey(Extent::decode(value)?.chunk)).map(drop),
-        Kind::Chunk
-            if !Chunk::decode(value)?
-                .kept()
-                .all(|replica| servers.contains(&replica.server)) =>
-        {
-            return Err("it refers to a chunkserver that is not registered".to_owned());
+        Kind::Chunk => {
+            let chunk = Chunk::decode(value)?;
+            if !chunk.kept().all(|replica| servers.contains(&replica.server)) {
+                return Err("it refers to a chunkserver that is not registered".to_owned());
+            }
+            let mut shards = chunk.stripe().into_iter().flat_map(Stripe::ids);
+            shards.try_for_each(|shard| key::require(rows, &ChunkKey(shard)).map(drop))
         }
         _ => Ok(()),
     };

@@ -199,26 +199,24 @@ fn a_copy_that_becomes_a_live_one_late_is_proved_anew() {
     let told = |digest| BTreeMap::from([(Bucket::of(chunk), digest)]);
     let next = next_number(&*db).unwrap();
     let holds = |since| ledger.verified_replicas(server, stay(since)).holds(chunk, number);
-    assert!(
-        ledger.compare(server, stay(1), next, &told(0)),
-        "it holds nothing, and should hold nothing"
-    );
-    assert!(!ledger.compare(server, stay(1), next, &told(0)), "nothing new");
+    let compare = |since, next, told| {
+        ledger.begin_session(server, stay(since), next);
+        ledger.compare(server, stay(since), &told)
+    };
+    assert!(compare(1, next, told(0)), "it holds nothing, and should hold nothing");
+    assert!(!compare(1, next, told(0)), "nothing new");
     assert!(holds(1) && !holds(2), "another stay proves itself");
     let before = monotonic();
     run(commit);
     assert!(!holds(1), "it should hold one now");
-    assert!(
-        !ledger.compare(server, stay(1), next, &told(0)) && !holds(1),
-        "and does not"
-    );
+    assert!(!compare(1, next, told(0)) && !holds(1), "and does not");
     ledger.listed(server, stay(1), Bucket::of(chunk), before);
     assert!(!holds(1), "what was asked for before says nothing of it");
     ledger.listed(server, stay(1), Bucket::of(chunk), monotonic());
     assert!(holds(1));
-    assert!(ledger.compare(server, stay(2), next, &told(fingerprint(chunk, number))) && holds(2));
+    assert!(compare(2, next, told(fingerprint(chunk, number))) && holds(2));
     // The replica's number was issued in this session, so the client that seals it is right that it exists.
-    assert!(!ledger.compare(server, stay(3), number, &told(0)) && holds(3));
+    assert!(!compare(3, number, told(0)) && holds(3));
 }
 
 /// Measures in milliseconds what a million replicas cost a new leader, and what the comparison of one bucket costs.

@@ -60,6 +60,9 @@ impl VerificationState {
         told: &BTreeMap<Bucket, u64>,
         ours: impl Fn(Bucket) -> Option<BucketDigest>,
     ) -> bool {
+        if self.verified_replicas.is_complete() {
+            return false;
+        }
         let mut news = false;
         for (bucket, digest) in told {
             if !self.verified_replicas.has(*bucket) && ours(*bucket).is_some_and(|known| known.digest == *digest) {

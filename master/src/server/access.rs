@@ -8,14 +8,16 @@
 //! Clients read with tokens that are valid for a short time: because they have to come back, the masters know which
 //! files are still read. Chunkservers, which replicate chunks that stay, get tokens that are valid for longer.
 
+mod stripes;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
-use gabion_protocol::ids::{ChunkId, ClusterId, ServerId, SessionId, StateTime};
+use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, ServerId, SessionId, StateTime};
 use gabion_protocol::keys::{Identity, Key, Role, Ticket, wrap_connection_key};
 use gabion_protocol::limits::TICKET_MS;
-use gabion_protocol::messages::master::{ChunkGrant, Entry, Extent, Located, Replica, ServerAccess, ServerInfo};
+use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ServerAccess, ServerInfo};
 use gabion_protocol::token::{Grant, Mode, Token};
 
 use crate::fleet::FleetView;
@@ -201,25 +203,37 @@ impl<'a> Signer<'a> {
     ) -> Result<Vec<Replica>, RowsError> {
         let mut readable = Vec::with_capacity(chunk.replicas.len());
         for replica in chunk.replicas_in(ReplicaState::Live) {
-            let grant = Grant {
-                chunk: id,
-                generation: chunk.generation,
-                replica: replica.number,
-                server: replica.server,
-                mode: Mode::Read,
-                session: self.session,
-                expires: self.now.plus(self.read_ms),
-            };
-            if let Some((row, key)) = self.server(replica.server)? {
-                readable.push(Replica {
-                    server: replica.server,
-                    token: Token::sign(grant, key),
-                    healthy: fleet.is_alive(replica.server, row) && !damaged.contains(&replica.server),
-                });
+            if let Some(mut signed) = self.readable(id, chunk, (replica.server, replica.number), fleet)? {
+                signed.healthy &= !damaged.contains(&replica.server);
+                readable.push(signed);
             }
         }
         readable.sort_by_key(|replica| !replica.healthy);
         Ok(readable)
+    }
+
+    /// Returns one replica of the chunk `id` with a read token; `None` if its chunkserver is not registered.
+    fn readable(
+        &mut self,
+        id: ChunkId,
+        chunk: &Chunk,
+        (server, replica): (ServerId, ReplicaNumber),
+        fleet: &FleetAtTime,
+    ) -> Result<Option<Replica>, RowsError> {
+        let grant = Grant {
+            chunk: id,
+            generation: chunk.generation,
+            replica,
+            server,
+            mode: Mode::Read,
+            session: self.session,
+            expires: self.now.plus(self.read_ms),
+        };
+        Ok(self.server(server)?.map(|(row, key)| Replica {
+            server,
+            token: Token::sign(grant, key),
+            healthy: fleet.is_alive(server, row),
+        }))
     }
 
     /// Returns the extents of the file `entry` from `offset` on, at most `limit`, as of revision `at` (as they are if
@@ -231,20 +245,17 @@ impl<'a> Signer<'a> {
         (offset, limit): (u64, u32),
         fleet: &FleetAtTime,
     ) -> Result<Located, RowsError> {
-        let (found, more) = read::extents(self.rows, entry.ino, at, offset, limit)?;
-        let mut extents = Vec::with_capacity(found.len());
-        for extent in found {
-            extents.push(Extent {
-                offset: extent.offset,
-                length: extent.extent.length,
-                chunk: extent.extent.chunk,
-                chunk_offset: extent.extent.chunk_offset,
-                chunk_length: extent.chunk.length,
-                chunk_crc: extent.chunk.crc,
-                generation: extent.chunk.generation,
-                replicas: self.replicas_of(extent.extent.chunk, &extent.chunk, &extent.damaged, fleet)?,
-            });
+        let (found, mut more) = read::extents(self.rows, entry.ino, at, offset, limit)?;
+        let (mut extents, limit) = (Vec::with_capacity(found.len()), read::extents_limit(limit));
+        for extent in &found {
+            if extents.len() > limit {
+                break;
+            }
+            extents.extend(self.extents(extent, offset, fleet)?);
         }
+        // An encoded chunk yields several extents. If the page is cut, the client must know, or it would read the rest as zeros.
+        more |= extents.len() > limit;
+        extents.truncate(limit);
         Ok(Located {
             entry,
             extents,
@@ -288,7 +299,7 @@ impl OrderAccess {
     }
 
     /// Returns the replicas of a chunk that can be read, healthy ones first. A replica that its own server calls damaged is
-    /// useless. One that only a reader has reported is still better than none.
+    /// useless. One that only a reader has reported is still better than none. A chunk that has a stripe also gets proxies.
     ///
     /// # Errors
     /// [`RowsError`] if the rows cannot be read.
@@ -296,6 +307,9 @@ impl OrderAccess {
         let reported: Vec<ServerId> = view.reported.iter().copied().collect();
         let mut sources = signer.replicas_of(view.id, &view.chunk, &reported, &self.fleet)?;
         sources.retain(|replica| !view.damaged.contains(&replica.server));
+        if let Some(stripe) = view.stripe.as_deref().filter(|_| !view.chunk.is_shard()) {
+            signer.add_proxies(&mut sources, (view.id, &view.chunk), stripe, &self.fleet)?;
+        }
         Ok(sources)
     }
 }

@@ -12,6 +12,7 @@
 //! | `operators` | the requests of operators and of monitoring |
 //! | `background` | tasks that run without a request: repair, balance, compaction, health |
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
+//! | `erasure` | encodes chunks, and answers requests about stripes and policies |
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
 //! | `locks` | grants and recalls file locks, and evicts their holders |
@@ -27,6 +28,7 @@
 mod access;
 mod background;
 mod chunkservers;
+mod erasure;
 mod keys;
 mod locks;
 mod memory;

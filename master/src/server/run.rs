@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Incarnation;
+use gabion_protocol::machine;
 use gabion_protocol::mounts::{self, MISSING_MOUNT_HELP, MissingMount};
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
 use gabion_protocol::process::monotonic;
@@ -19,6 +20,7 @@ use super::access::Keys;
 use super::background::{health, leader, probes, space};
 use super::chunkservers::peer_heartbeats;
 use super::memory::Memory;
+use super::memory::order_watch::OrderWatch;
 use super::memory::probes::Probes;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, settings, tls};
@@ -108,12 +110,14 @@ impl StartError {
 struct Applier {
     replica_digests: Arc<ReplicaDigests>,
     grant_rows: Arc<GrantRowsCache>,
+    orders: Arc<OrderWatch>,
 }
 
 impl Machine for Applier {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
         let reply = apply_bytes(batch, at, command)?;
         self.grant_rows.observe(batch.changes(), at.index);
+        self.orders.observe(batch.changes(), at.index);
         Ok(reply)
     }
 
@@ -128,6 +132,7 @@ impl Machine for Applier {
     fn snapshot_installed(&self) {
         self.replica_digests.forget();
         self.grant_rows.forget();
+        self.orders.forget();
     }
 }
 
@@ -147,7 +152,12 @@ pub struct Running {
 // Boxed here, so that all that a master does is compiled with this crate: an `async fn` is compiled once more with each
 // program that awaits it.
 pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, StartError>> {
-    Box::pin(start_with(config, ConnectionLimits::of_this_process()))
+    let limits = ConnectionLimits::with_clients(config.client_connections);
+    tracing::info!(
+        client_connections = limits.clients,
+        "limiting the connections of clients"
+    );
+    Box::pin(start_with(config, limits))
 }
 
 /// As [`start`], with the connection limits `seats`.
@@ -170,6 +180,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     };
     let replica_digests = Arc::<ReplicaDigests>::default();
     let grant_rows = Arc::<GrantRowsCache>::default();
+    let orders = Arc::<OrderWatch>::default();
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
     let raft = raft::start(RaftOptions {
@@ -190,6 +201,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         machine: Arc::new(Applier {
             replica_digests: Arc::clone(&replica_digests),
             grant_rows: Arc::clone(&grant_rows),
+            orders: Arc::clone(&orders),
         }),
         fleet: Arc::clone(&fleet),
         tuning: tuning(config),
@@ -208,6 +220,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         fleet,
         memory: Memory {
             probes: Probes::new(monotonic()).into(),
+            orders,
             ..Memory::default()
         },
         replica_digests,
@@ -312,6 +325,7 @@ fn tuning(config: &Config) -> Tuning {
         lease_reads: config.raft.lease_reads,
         memory: MemoryLimits {
             block_cache_bytes: bytes(config.memory.cache),
+            block_cache_bytes_max: bytes(config.cache_max(machine::memory_bytes())),
             write_buffer_bytes: bytes(config.memory.write_buffer),
             write_buffers_bytes: bytes(config.memory.write_buffers),
         },

@@ -24,6 +24,7 @@ use crate::fleet::{FleetMonitor, LivenessTimeouts};
 use crate::grant_rows::{GrantRows, GrantRowsCache};
 use crate::raft::{MasterNode, ProposeError, RaftHandle};
 use crate::replica_digests::ReplicaDigests;
+use crate::server_rows::ServerRows;
 use crate::state::key::Server;
 use crate::state::rows::RowsError;
 use crate::state::{Command, Outcome, Reply, read};
@@ -156,17 +157,33 @@ impl Master {
         if let Some(current) = self.grant_rows.current() {
             return Ok(current);
         }
-        let copy = self.read_stale(|view| GrantRows::copy(view, view.applied_index()?));
-        Ok(self.grant_rows.keep(Box::pin(copy).await?))
+        Box::pin(self.copy_grant_rows()).await
+    }
+
+    async fn copy_grant_rows(&self) -> Result<Arc<GrantRows>, WireError> {
+        let _turn = self.grant_rows.copying.lock().await;
+        if let Some(current) = self.grant_rows.current() {
+            return Ok(current);
+        }
+        let view = self.raft.stale_view().await;
+        let servers = self.grant_rows.current_servers();
+        let copy = move |view: &View| Ok(GrantRows::copy(view, view.applied_index()?, servers.clone())?);
+        Ok(self.grant_rows.keep(read_view(view, copy).await?))
+    }
+
+    /// Returns the chunkservers as [`Self::read_stale`] would find them. Unless they have just changed, this reads no row and
+    /// does not wait for the thread that applies the log.
+    pub(super) async fn server_rows(&self) -> Result<Arc<ServerRows>, WireError> {
+        match self.grant_rows.current_servers() {
+            Some(current) => Ok(current),
+            None => Ok(Arc::clone(&self.grant_rows().await?.servers)),
+        }
     }
 
     /// Returns all registered chunkservers that no other directory has replaced.
     pub(super) async fn serving(&self) -> Result<BTreeMap<ServerId, Server>, WireError> {
-        self.read_stale(|view| {
-            let servers = read::servers(view)?.into_iter();
-            Ok(servers.filter(|(_, row)| !row.retired).collect())
-        })
-        .await
+        let servers = self.server_rows().await?;
+        Ok(servers.list.iter().filter(|(_, row)| !row.retired).cloned().collect())
     }
 
     /// Returns the heartbeats of all chunkservers as they are now.

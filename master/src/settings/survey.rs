@@ -157,7 +157,7 @@ impl Survey {
             _ => SettingSource::Default,
         };
         let (mutability, note) = match kind {
-            Kind::Online => (SettingMutability::Online, None),
+            Kind::Online => (SettingMutability::Online, super::table::size_note(key)),
             Kind::Stored(note) => (SettingMutability::Online, Some(note)),
             Kind::Fixed(why) => (SettingMutability::Fixed, Some(why)),
             Kind::Restart | Kind::RestartAll => (SettingMutability::Restart, Some(READ_AT_START)),

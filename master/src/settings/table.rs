@@ -68,6 +68,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("raft.heartbeat", Restart),
     setting("raft.lease_reads", RestartAll),
     setting("repair.urgent", Online),
+    setting("repair.hold_back", Online),
     setting("repair.source", Online),
     setting("repair.target", Online),
     setting("repair.cluster", Online),
@@ -85,6 +86,21 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("memory.write_buffers", Restart),
 ];
 
+/// Returns what an operator should know about a setting whose effect depends on the size of the cluster.
+pub(super) fn size_note(key: &str) -> Option<&'static str> {
+    Some(match key {
+        "repair.source" | "repair.target" => {
+            "By default, a chunkserver with more than two disks gets more than the value shown. Setting repair.source or \
+             repair.target, even to this value, turns that off for both"
+        }
+        "repair.cluster" => {
+            "The default does not apply to more than 64 chunkservers, but a value that is set always applies"
+        }
+        "repair.hold_back" => "It applies only to a cluster of more than 64 chunkservers",
+        _ => return None,
+    })
+}
+
 /// The keys that describe one process, each group with the kind of process that reads them.
 #[rustfmt::skip]
 const PROCESS_KEYS: [(&str, &[&str]); 3] = [
@@ -97,6 +113,7 @@ const PROCESS_KEYS: [(&str, &[&str]); 3] = [
     ]),
     ("master or chunkserver", &[
         "key_file", "insecure", "http", "http_token_file", "http_certificate", "http_private_key", "reserve",
+        "client_connections",
     ]),
 ];
 
@@ -122,7 +139,7 @@ pub(crate) fn find(key: &str) -> Result<Setting, WireError> {
             "{wanted} is configured separately for each {process}, not for the whole cluster"
         ));
         return Err(error.help(format!(
-            "to change it, edit the configuration file of that {process} and restart it; --print-config shows its value"
+            "to change it, edit the configuration file of that {process} and restart it; --print-config shows the values that are set"
         )));
     }
     let shares_a_word = |key: &&str| key.split('.').any(|word| wanted.split('.').any(|typed| typed == word));

@@ -15,6 +15,7 @@
 //! | `files` | uploads, changes of files, compaction |
 //! | [`locks`] | file locks across machines, and their holders |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
+//! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
 //! | [`recovery`] | backups, restores and salvage |
 //! | `history` | the old values of rows that snapshots still see |
@@ -38,6 +39,7 @@ pub mod access;
 pub mod check;
 mod cluster;
 mod commands;
+pub mod erasure;
 mod files;
 mod history;
 pub mod key;
@@ -139,6 +141,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         } => run(batch, world, |tx| servers::register(tx, name, *root, registration)),
         Command::RetireRoots { oldest, event } => run(batch, world, |tx| roots::retire(tx, *oldest, event)),
         Command::Locks(command) => run(batch, world, |tx| locks::run(tx, command)),
+        Command::Erasure(step) => run(batch, world, |tx| erasure::run(tx, step)),
         Command::ReplicasDropped { server, done } => run(batch, world, |tx| servers::dropped(tx, *server, done)),
         Command::DamageFound { server, found } => run(batch, world, |tx| servers::damage_found(tx, *server, found)),
         Command::DamageCleared { server, intact } => {

@@ -1,6 +1,9 @@
 //! One memory limit for all RocksDB databases of the process: they share a block cache, and their write buffers are
 //! counted together.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Env, LogLevel, Options,
     WriteBufferManager,
@@ -15,11 +18,17 @@ const INSERT_NEAR_THE_LAST: &str = "memtable_insert_with_hint_prefix_extractor=r
 /// tables and one for RocksDB compactions, so that neither database waits for the other.
 const DATABASES: i32 = 2;
 
+/// The cache is one of this many parts of the state rows' size on disk. That holds their filters and indexes, without which
+/// the thread that applies the log would wait for the disk at every lookup.
+const CACHED_PART: u64 = 4;
+
 /// How much memory RocksDB may use.
 #[derive(Debug, Clone, Copy)]
 pub struct MemoryLimits {
     /// Bytes of cached blocks, for all databases together.
     pub block_cache_bytes: usize,
+    /// The cache grows up to this size as the state rows grow. A lower value than its first size has no effect.
+    pub block_cache_bytes_max: usize,
     /// Size of one write buffer in bytes; a database has at most a few.
     pub write_buffer_bytes: usize,
     /// Bytes of write buffers, for all databases together: above this they are flushed early.
@@ -31,6 +40,7 @@ impl Default for MemoryLimits {
     fn default() -> Self {
         Self {
             block_cache_bytes: 32 << 20,
+            block_cache_bytes_max: 0,
             write_buffer_bytes: 16 << 20,
             write_buffers_bytes: 64 << 20,
         }
@@ -42,6 +52,8 @@ impl Default for MemoryLimits {
 pub struct Memory {
     limits: MemoryLimits,
     cache: Cache,
+    /// The present size of the cache.
+    cache_bytes: Arc<AtomicUsize>,
     buffers: WriteBufferManager,
 }
 
@@ -60,8 +72,18 @@ impl Memory {
         Self {
             limits,
             cache: Cache::new_lru_cache(limits.block_cache_bytes),
+            cache_bytes: Arc::new(limits.block_cache_bytes.into()),
             // It does not stall writers: the limits of a single database stop a writer that outruns its disk.
             buffers: WriteBufferManager::new_write_buffer_manager(limits.write_buffers_bytes, false),
+        }
+    }
+
+    /// Lets the cache grow to suit state rows that take `state_bytes` on disk.
+    pub(super) fn grow_cache_for(&self, state_bytes: u64) {
+        let wanted = usize::try_from(state_bytes / CACHED_PART).unwrap_or(usize::MAX);
+        let wanted = wanted.min(self.limits.block_cache_bytes_max);
+        if self.cache_bytes.fetch_max(wanted, Ordering::Relaxed) < wanted {
+            self.cache.clone().set_capacity(wanted);
         }
     }
 
@@ -82,8 +104,7 @@ impl Memory {
             .get_options_from_string(INSERT_NEAR_THE_LAST)
             .unwrap_or_default();
         if let Ok(mut env) = Env::new() {
-            // RocksDB compactions yield to other work: masters that apply the same log compact at the same moment.
-            env.lower_thread_pool_cpu_priority();
+            // These threads keep their priority. With a lower one they starve on a busy machine, and RocksDB then stalls all writes.
             env.set_background_threads(DATABASES);
             env.set_high_priority_background_threads(DATABASES);
             options.set_env(&env);
@@ -143,6 +164,22 @@ impl Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cache_follows_the_state_within_its_limits() {
+        let sizes = |block_cache_bytes_max| {
+            let memory = Memory::new(MemoryLimits {
+                block_cache_bytes_max,
+                ..MemoryLimits::default()
+            });
+            [100, 1000, 100, 100_000].map(|state_mib| {
+                memory.grow_cache_for(state_mib << 20);
+                memory.cache_bytes.load(Ordering::Relaxed) >> 20
+            })
+        };
+        assert_eq!(sizes(1 << 30), [32, 250, 250, 1024]);
+        assert_eq!(sizes(0), [32; 4]);
+    }
 
     /// A RocksDB release that does not know the option would only be slower.
     #[test]

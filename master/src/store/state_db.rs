@@ -38,6 +38,7 @@ pub struct StateDb {
     // Declared first, so that it is closed before the cleanup, which may remove the directory.
     db: DB,
     writer_memory: Mutex<WriterMemory>,
+    memory: Memory,
     cleanup: Cleanup,
 }
 
@@ -76,7 +77,9 @@ impl StateDb {
     /// [`StoreError`] if RocksDB cannot open them.
     pub(crate) fn open(path: &Path, memory: &Memory) -> Result<Self, StoreError> {
         let db = DB::open(&memory.state_options(), path).map_err(StoreError::database("open", path))?;
-        Ok(Self::new(db, path))
+        let opened = Self::new(db, path, memory);
+        memory.grow_cache_for(opened.bytes());
+        Ok(opened)
     }
 
     /// Opens the rows in `path` without changing them.
@@ -87,10 +90,10 @@ impl StateDb {
         let mut options = memory.state_options();
         options.create_if_missing(false);
         let db = DB::open_for_read_only(&options, path, false).map_err(StoreError::database("open", path))?;
-        Ok(Self::new(db, path))
+        Ok(Self::new(db, path, memory))
     }
 
-    fn new(db: DB, path: &Path) -> Self {
+    fn new(db: DB, path: &Path, memory: &Memory) -> Self {
         let cleanup = Cleanup {
             path: path.to_owned(),
             remove: false.into(),
@@ -98,6 +101,7 @@ impl StateDb {
         Self {
             db,
             writer_memory: Mutex::default(),
+            memory: memory.clone(),
             cleanup,
         }
     }
@@ -181,6 +185,8 @@ impl StateDb {
     /// # Errors
     /// [`StoreError`] if RocksDB fails.
     pub(crate) fn checkpoint(&self, target: &Path) -> Result<(), StoreError> {
+        // Every Raft snapshot comes through here, which is often enough to follow the growth of the rows.
+        self.memory.grow_cache_for(self.bytes());
         // Log size 0 means that RocksDB always flushes first; without that, rows would be missing because they have no
         // write-ahead log.
         Checkpoint::new(&self.db)

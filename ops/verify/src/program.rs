@@ -51,7 +51,8 @@ Examples:
   gabion-verify tree --quick photos /photos";
 
 const REPLICAS_HELP: &str = "\
-Damaged and missing replicas are reported to the masters.
+Damaged and missing replicas are reported to the masters. Each shard of an erasure-coded file counts
+as a chunk with one replica.
 
 Examples:
   # Verify every replica in the cluster

@@ -152,6 +152,17 @@ checks! {
         "These chunks are still readable, but they tolerate fewer failures until they are repaired.",
         "Wait for repair to finish. If the finding says that repair needs more chunkservers or free space, start or \
          add chunkservers.";
+    STRIPES_CROWDED: Warning, exit EXIT_WARNING, grace 0,
+        "Some erasure-coded chunks have two shards on one chunkserver, or more shards in one rack than they can lose.",
+        "These chunks are still readable, but they survive fewer failures of chunkservers or racks than their scheme \
+         promises.",
+        "Start or add chunkservers, in other racks if necessary. Repair then moves the shards apart.";
+    ENCODING_STUCK: Warning, exit EXIT_WARNING, grace 0,
+        "An erasure-coding policy does not fit the cluster, or a new stripe has failed its check within the last \
+         hour.",
+        "The affected chunks keep their replicas, so they are safe but save no space.",
+        "Add chunkservers or choose a narrower scheme. If checks keep failing, test the memory and disks of the \
+         chunkservers that the finding names.";
     REPLICAS_DAMAGED: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver has confirmed that some of its replicas are damaged or missing.",
         "Clients read from other replicas, and repair replaces the damaged ones.",

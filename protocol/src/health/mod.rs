@@ -6,12 +6,14 @@
 //! | `rules` | [`findings`], the function |
 //! | `recovery` | the checks about backups and restores |
 //! | `access` | whether grants are effective |
+//! | `erasure` | the checks about erasure coding |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
 mod access;
 pub mod checks;
+mod erasure;
 mod locks;
 mod observations;
 mod recovery;
@@ -20,6 +22,7 @@ mod rules;
 
 pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
+pub use erasure::ErasureFacts;
 pub use locks::lock_scope_finding;
 pub use observations::{Observations, Subjects};
 pub use recovery::{RecoveryFacts, describe_overruled};

@@ -195,6 +195,12 @@ fn each_fault_has_its_finding_and_no_other() {
     covered.insert(&lock_scope_finding(3, None).unwrap().check().unwrap().code);
     assert_eq!(lock_scope_finding(2, None), None, "the setting cannot be changed yet");
     assert_eq!(lock_scope_finding(3, Some(crate::locks::LockScope::Local)), None);
+    let erasure = ErasureFacts {
+        crowded: 1,
+        problems: vec!["a".to_owned()],
+    };
+    covered.extend(erasure.findings().iter().map(|finding| &finding.check().unwrap().code));
+    assert_eq!(ErasureFacts::default().findings(), []);
     covered.extend(OBSERVED.iter().map(|case| &case.0));
     assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
 }

@@ -7,6 +7,7 @@
 //! | [`http_port`] | the default HTTP port of a server |
 //! | `https` | certificates and TLS handshakes for the status port and the S3 gateway |
 //! | [`process`] | the start of every server: logging, limits, panics, signals |
+//! | [`machine`] | the memory that a process may use |
 //! | `logging` | writes the log, and summarises repeated warnings |
 //! | [`service`] | readiness and watchdog messages for a service manager |
 //! | [`output`] | writes data to standard output, and notes to standard error |
@@ -20,6 +21,7 @@ pub mod http_port;
 #[doc(hidden)]
 pub mod https;
 mod logging;
+pub mod machine;
 pub mod mounts;
 pub mod output;
 pub mod process;

@@ -133,6 +133,16 @@ pub enum Request {
         /// The right to read the chunk.
         token: Token,
     },
+    /// As [`Self::Read`], from a chunkserver that decodes on behalf of a waiting client. It is not throttled as repair is. Servers
+    /// know it from [`crate::erasure::LEVEL_ERASURE`] on.
+    ReadForClient {
+        /// The right to read the shard.
+        token: Token,
+        /// Offset in the shard of the first byte wanted.
+        offset: u64,
+        /// Number of bytes wanted.
+        length: u32,
+    },
 }
 
 /// The answer to a [`Request`].

@@ -17,10 +17,12 @@ mod changes;
 mod chunks;
 mod conditions;
 mod edits;
+mod erasure;
 mod healing;
 mod health;
 mod holes;
 mod key_listing;
+mod large_fleets;
 mod links;
 mod locks;
 mod masters;
@@ -168,6 +170,8 @@ fn golden_messages() {
     all.extend(roots::roots());
     all.extend(locks::locks());
     all.extend(posix::posix());
+    all.extend(erasure::erasure());
+    all.extend(large_fleets::large_fleets());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

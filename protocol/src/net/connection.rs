@@ -165,6 +165,12 @@ impl Connection {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Returns whether another clone, a call or a stream uses the connection.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Ends the connection; calls and streams on it fail at once.
     pub fn close(&self) {
         self.0.closed.cancel();

@@ -2,12 +2,14 @@
 //!
 //! Each role has a limit of its own, so that no number of clients keeps a chunkserver or an operator out. A connection
 //! counts for a role once the peer has proved it, so no peer uses up another role's limit. Until then it counts as one
-//! of few handshakes, and the oldest of these is cancelled when there are too many: silent sockets delay no other peer.
+//! of the handshakes, and the oldest of these is cancelled when there are too many: silent sockets delay no other peer.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -18,26 +20,63 @@ use crate::limits::{
     OPERATOR_CONNECTIONS_MAX,
 };
 
-/// Handshakes in progress, the oldest first. A new one is never refused: the oldest is cancelled instead, because a
-/// working peer completes its handshake long before.
+/// The machine's memory for each client that a server accepts by default. A connection's buffers take up to a quarter of it.
+const MEMORY_PER_CLIENT: u64 = 1 << 20;
+
+/// Handshakes in progress. A new one is never refused: the oldest is cancelled instead, because a working peer completes
+/// its handshake long before.
 #[derive(Debug, Default)]
-pub struct Handshakes(VecDeque<CancellationToken>);
+pub struct Handshakes {
+    /// The token that cancels each handshake, by its number.
+    running: Arc<Mutex<BTreeMap<u64, CancellationToken>>>,
+    begun: u64,
+    uses_free_places: bool,
+}
+
+/// A handshake's place among those in progress, which is freed when this is dropped.
+#[derive(Debug)]
+pub(super) struct Handshake {
+    /// Cancelled when the handshake must make way for a newer one.
+    pub(super) cancelled: CancellationToken,
+    number: u64,
+    running: Arc<Mutex<BTreeMap<u64, CancellationToken>>>,
+}
+
+impl Drop for Handshake {
+    fn drop(&mut self) {
+        self.running.lock().remove(&self.number);
+    }
+}
 
 impl Handshakes {
-    /// Returns the token of a new handshake, which is cancelled when the handshake must end. The caller cancels it when
-    /// the handshake has ended by itself.
-    pub(super) fn begin(&mut self) -> CancellationToken {
-        if self.0.len() >= HANDSHAKES_MAX {
-            self.0.retain(|running| !running.is_cancelled());
+    /// Returns handshakes that may also use the places of clients that are not connected. All clients connect to a new
+    /// leader at the same moment, and with few places they would cancel each other's handshakes.
+    #[must_use]
+    pub fn using_free_places() -> Self {
+        Self {
+            uses_free_places: true,
+            ..Self::default()
         }
-        if self.0.len() >= HANDSHAKES_MAX
-            && let Some(oldest) = self.0.pop_front()
+    }
+
+    /// Begins a handshake, and cancels the oldest one if there is no place for it.
+    pub(super) fn begin(&mut self, limiter: &ConnectionLimiter) -> Handshake {
+        let free = limiter.permits.clients.available_permits();
+        let places = HANDSHAKES_MAX + if self.uses_free_places { free } else { 0 };
+        let mut running = self.running.lock();
+        if running.len() >= places
+            && let Some((_, oldest)) = running.pop_first()
         {
             oldest.cancel();
         }
-        let handshake = CancellationToken::new();
-        self.0.push_back(handshake.clone());
-        handshake
+        self.begun += 1;
+        let cancelled = CancellationToken::new();
+        running.insert(self.begun, cancelled.clone());
+        Handshake {
+            cancelled,
+            number: self.begun,
+            running: Arc::clone(&self.running),
+        }
     }
 }
 
@@ -90,22 +129,42 @@ impl Default for ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Returns the default limits, or lower ones where the process may not open as many files: an eighth of these is
-    /// left for other use.
+    /// Returns the default limits for this machine. They are lower if the process may not open as many files.
     #[must_use]
     pub fn of_this_process() -> Self {
-        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-        Self::default().within(limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)))
+        Self::with_clients(None)
     }
 
-    /// Returns limits in the same proportions for a process that may have `files` files open.
-    fn within(self, files: usize) -> Self {
-        let all = self.clients + self.operators + self.chunkservers + self.masters;
-        let room = (files - files / 8).saturating_sub(HANDSHAKES_MAX);
-        if all <= room {
-            return self;
+    /// As [`Self::of_this_process`], with the number of `clients` from the server's configuration, if it has one.
+    #[must_use]
+    pub fn with_clients(clients: Option<NonZeroU32>) -> Self {
+        let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        let by_memory = || size(crate::machine::memory_bytes() / MEMORY_PER_CLIENT).max(CLIENT_CONNECTIONS_MAX);
+        let wanted = clients.map_or_else(by_memory, |clients| size(clients.get().into()));
+        let limits = Self::within(files.map_or(usize::MAX, size), wanted);
+        if clients.is_some() && limits.clients < wanted {
+            tracing::warn!(
+                accepted = limits.clients,
+                help = "raise the limit on open files, for example with LimitNOFILE in the systemd unit",
+                "this server cannot open enough files for its `client_connections` setting"
+            );
         }
-        self.map(|seats| (seats * room / all).max(1))
+        limits
+    }
+
+    /// Returns the limits for a process that may have `files` files open, and that should accept `clients` clients. An
+    /// eighth of the files is left for other uses. If there are too few, all roles get less in the same proportion.
+    /// Clients beyond the usual number only get what the other roles leave.
+    fn within(files: usize, clients: usize) -> Self {
+        let total = |limits: Self| limits.clients + limits.operators + limits.chunkservers + limits.masters;
+        let (usual, room) = (Self::default(), (files - files / 8).saturating_sub(HANDSHAKES_MAX));
+        let all = total(usual);
+        let fitting = usual.map(|seats| (seats * room.min(all) / all).max(1));
+        Self {
+            clients: clients.min(fitting.clients + room.saturating_sub(total(fitting))),
+            ..fitting
+        }
     }
 }
 
@@ -186,17 +245,30 @@ mod tests {
         Identity { role, id: "x".into() }
     }
 
+    fn cancelled(handshakes: &[Handshake]) -> usize {
+        handshakes.iter().filter(|one| one.cancelled.is_cancelled()).count()
+    }
+
     #[test]
     fn the_oldest_handshake_gives_way() {
-        let mut handshakes = Handshakes::default();
-        let first: Vec<_> = (0..HANDSHAKES_MAX).map(|_| handshakes.begin()).collect();
-        assert!(first.iter().all(|running| !running.is_cancelled()));
+        let (mut handshakes, limiter) = (Handshakes::default(), ConnectionLimiter::new(ByRole::default()));
+        let mut first: Vec<_> = (0..HANDSHAKES_MAX).map(|_| handshakes.begin(&limiter)).collect();
         // One that has ended makes room.
-        first[5].cancel();
-        let _next = handshakes.begin();
-        assert!(!first[0].is_cancelled());
-        let _last = handshakes.begin();
-        assert!(first[0].is_cancelled() && !first[1].is_cancelled());
+        first.remove(5);
+        let _next = handshakes.begin(&limiter);
+        assert_eq!(cancelled(&first), 0);
+        let _last = handshakes.begin(&limiter);
+        assert_eq!((cancelled(&first[..1]), cancelled(&first)), (1, 1));
+    }
+
+    #[test]
+    fn all_clients_may_connect_at_once_but_use_no_more_sockets_than_before() {
+        let limiter = ConnectionLimiter::new(ByRole::default());
+        let connected: Vec<_> = (0..100).map(|_| limiter.acquire(&who(Role::Client)).unwrap()).collect();
+        let places = CLIENT_CONNECTIONS_MAX - connected.len() + HANDSHAKES_MAX;
+        let mut handshakes = Handshakes::using_free_places();
+        let begun: Vec<_> = (0..places + 7).map(|_| handshakes.begin(&limiter)).collect();
+        assert_eq!((cancelled(&begun[..7]), cancelled(&begun)), (7, 7));
     }
 
     #[test]
@@ -223,13 +295,24 @@ mod tests {
     #[test]
     fn few_files_mean_few_seats_of_every_role() {
         let counts = ConnectionLimits::default();
-        assert_eq!(counts.within(1 << 20), counts);
-        let few = counts.within(1024);
+        assert_eq!(ConnectionLimits::within(1 << 20, counts.clients), counts);
+        let few = ConnectionLimits::within(1024, 100_000);
         let all = few.clients + few.operators + few.chunkservers + few.masters;
         assert!(
             all + HANDSHAKES_MAX <= 1024 && few.clients > 100 && few.chunkservers > 100,
             "{few:?}"
         );
-        assert!(counts.within(0).chunkservers > 0);
+        assert!(ConnectionLimits::within(0, 1).chunkservers > 0);
+    }
+
+    #[test]
+    fn more_clients_take_no_places_from_other_roles() {
+        let with = |clients| ConnectionLimits {
+            clients,
+            ..ByRole::default()
+        };
+        assert_eq!(ConnectionLimits::within(usize::MAX, 100_000), with(100_000));
+        assert_eq!(ConnectionLimits::within(20_000, 100_000), with(12_636));
+        assert_eq!(ConnectionLimits::within(20_000, 3), with(3));
     }
 }

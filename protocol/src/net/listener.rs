@@ -15,6 +15,14 @@ use crate::error::{ErrorCode, WireError};
 /// when there are some again.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// Lets as many connections wait for `listener` as the kernel allows (`net.core.somaxconn`). The kernel ignores those that do
+/// not fit, and their peers try again only after a second.
+pub fn lengthen_queue(listener: &TcpListener) {
+    if let Err(error) = rustix::net::listen(listener, i32::MAX) {
+        tracing::warn!(%error, "cannot lengthen the queue of incoming connections");
+    }
+}
+
 /// Returns the next socket of `listener` with the peer's address. After a failure it warns and tries again. Cancel-safe.
 pub async fn next_socket(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
@@ -36,12 +44,11 @@ impl Handshakes {
     /// It fails as [`accept`](super::accept) does, and with [`ErrorCode::Busy`] if `limiter` has no connection left for the
     /// peer's role, or if a newer handshake has taken its place.
     pub fn accept(&mut self, socket: TcpStream, acceptor: &Acceptor, limiter: &ConnectionLimiter) -> Accepting {
-        let (handshake, acceptor, limiter) = (self.begin(), acceptor.clone(), limiter.clone());
+        let (handshake, acceptor, limiter) = (self.begin(limiter), acceptor.clone(), limiter.clone());
         Box::pin(async move {
             let accepting = accept_if(socket, &acceptor, |identity| limiter.acquire(identity));
-            let ended = handshake.run_until_cancelled(accepting).await;
-            // Frees its place for another handshake.
-            handshake.cancel();
+            let ended = handshake.cancelled.run_until_cancelled(accepting).await;
+            drop(handshake);
             match ended {
                 Some(accepted) => accepted.inspect_err(|error| limiter.count_refusal(error.code)),
                 None => Err(WireError::new(

@@ -28,7 +28,7 @@ mod writer;
 pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
 pub use handshake::{Acceptor, Admit, Check, Dialer, Dialing, accept, dial};
-pub use listener::{Accepting, next_socket};
+pub use listener::{Accepting, lengthen_queue, next_socket};
 #[doc(hidden)]
 pub use reader::read_frames;
 pub use tls::TlsPolicy;

@@ -3,11 +3,13 @@
 //! | module | subject |
 //! |---|---|
 //! | `reread`, `verify` | reads a chunk from its disk and checks every block; does so in pieces, behind foreground work |
+//! | `files` | compares the files of a large disk with their records after the start |
 //! | `scrub` | the progress of the scrub on one disk |
 //! | `inventory`, `disk_inventory` | digests of the replicas of a server and of one disk |
 //! | `listing` | lists all replicas page by page, for salvage |
 
 pub(super) mod disk_inventory;
+mod files;
 pub(super) mod inventory;
 pub(super) mod listing;
 pub(super) mod reread;

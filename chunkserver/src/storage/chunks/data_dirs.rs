@@ -27,6 +27,16 @@ pub(in crate::storage) fn make_data_dirs(dir: &Path) -> Result<(), DiskError> {
     sync_dir(&data)
 }
 
+/// Checks that all data directories can be opened, and calls `progress` after each.
+pub(in crate::storage) fn open_data_dirs(dir: &Path, progress: impl Fn()) -> Result<(), DiskError> {
+    for low in 0..=u8::MAX {
+        let sub = dir.join(DATA).join(format!("{low:02x}"));
+        std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))?;
+        progress();
+    }
+    Ok(())
+}
+
 /// Calls `see` with the path of each file in the data directories, and its chunk id if its name is one and it is in the directory
 /// for that id.
 pub(crate) fn for_each_file(

@@ -40,9 +40,11 @@ pub(in crate::storage) fn kernel_reads_ahead(dir: &Path) -> bool {
 
 /// Returns a short range if all of it is in the page cache; `None` otherwise.
 pub(in crate::storage) fn copied(file: &File, from: u64, len: usize, pool: &Pool) -> Option<Bytes> {
-    if len > COPY_BYTES_MAX {
-        return None;
-    }
+    (len <= COPY_BYTES_MAX).then(|| cached(file, from, len, pool)).flatten()
+}
+
+/// Returns a range of any length if all of it is in the page cache; `None` otherwise.
+pub(super) fn cached(file: &File, from: u64, len: usize, pool: &Pool) -> Option<Bytes> {
     let mut buffer = pool.take(len);
     let into = &mut [IoSliceMut::new(buffer.as_mut())];
     let read = rustix::io::preadv2(file, into, from, ReadWriteFlags::NOWAIT);

@@ -12,19 +12,21 @@
 
 use std::fs::File;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use gabion_protocol::limits::{BLOCK_BYTES, READ_BYTES_MAX};
 use gabion_protocol::messages::data::ReplicaRecord;
-use gabion_protocol::{ChunkId, ReplicaNumber};
+use gabion_protocol::{ChunkId, ReplicaId, ReplicaNumber};
 use rustix::fs::Advice;
 
 use super::data_dirs::chunk_path;
 use super::handle_cache::Entry;
 use super::lookup::Found;
-use super::page_cache::{READ_AHEAD_BYTES, copied, is_warm, load_into_page_cache};
+use super::page_cache::{READ_AHEAD_BYTES, cached, copied, is_warm, load_into_page_cache};
+use crate::storage::chunks::write::Packet;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::{DiskError, is_lack};
 use crate::storage::index::record::{Place, Record, State};
@@ -109,6 +111,29 @@ impl Store {
             chunk_crc: record.crc,
             data,
         })
+    }
+
+    /// Returns the whole blocks in `range`, verified and in memory. Returns `None` after any failure: a read through a connection
+    /// then finds and reports its cause. `known` has the length and CRC of the chunk according to the masters.
+    pub(crate) async fn read_own(
+        &self,
+        (chunk, replica): ReplicaId,
+        known: (u64, u32),
+        range: Range<u64>,
+    ) -> Option<Packet> {
+        let blocks = self
+            .read(chunk, replica, range.start, (range.end - range.start) as u32)
+            .await
+            .ok()?;
+        let bytes = match blocks.data {
+            Data::Bytes(bytes) => bytes,
+            Data::File { file, len } => cached(&file, blocks.offset, len, &self.disks().first()?.pool)?,
+        };
+        let is_expected = (blocks.chunk_length, blocks.chunk_crc) == known
+            && (blocks.offset..blocks.offset + bytes.len() as u64) == range;
+        Packet::verify(chunk, blocks.offset, blocks.crcs, bytes)
+            .ok()
+            .filter(|_| is_expected)
     }
 
     /// Returns the record and file handle of a sealed replica, from the cache or the disk.

@@ -131,7 +131,7 @@ impl NewChunk {
 }
 
 /// Bytes whose block CRCs were checked: an [`OpenChunk`] accepts no others.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Packet {
     pub(in crate::storage) offset: u64,
     crcs: Vec<u32>,
@@ -151,6 +151,19 @@ impl Packet {
                 what: format!("checksum mismatch in block {block} of the packet at offset {offset}"),
             }),
         }
+    }
+
+    /// Returns bytes that this server has computed, with new CRCs.
+    #[must_use]
+    pub fn computed(offset: u64, bytes: Bytes) -> Self {
+        let crcs = checksum::block_crcs(&bytes);
+        Self { offset, crcs, bytes }
+    }
+
+    /// Returns the same blocks at `offset` of another chunk.
+    #[must_use]
+    pub fn moved_to(self, offset: u64) -> Self {
+        Self { offset, ..self }
     }
 
     /// Concatenates whole chunks to one, with new block CRCs.

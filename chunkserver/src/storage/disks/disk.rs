@@ -129,6 +129,7 @@ impl Claimed {
             foreground,
             chunks: AtomicU64::new(recovered.chunks),
             holdings,
+            has_unchecked_files: recovered.has_unchecked_files.into(),
             counters: DiskCounters::default(),
             sealed_bytes: AtomicU64::new(recovered.sealed_bytes),
             identity: Mutex::new(identity),
@@ -188,6 +189,8 @@ pub(crate) struct Disk {
     pub(crate) counters: DiskCounters,
     /// Digests and number of its sealed replicas.
     pub(crate) holdings: DiskInventory,
+    /// Whether its files have not all been compared with their records since the start.
+    pub(in crate::storage) has_unchecked_files: AtomicBool,
     /// Bytes of sealed chunks: what a scrub pass reads.
     sealed_bytes: AtomicU64,
     /// The files of chunks that are being written or read.

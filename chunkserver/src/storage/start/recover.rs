@@ -3,6 +3,9 @@
 //! After a crash there may be open records without a file (it was not created yet), files without a record (it was not committed
 //! yet) and open chunks whose writers are gone. All are kept until a master orders them dropped. A sealed record whose file is
 //! gone or has another length is damage, never absence.
+//!
+//! Each file costs a spinning disk a seek. So a disk with many files is compared only after the start, while it serves
+//! (`checks::files`).
 
 use std::path::Path;
 
@@ -10,10 +13,13 @@ use gabion_protocol::ChunkId;
 
 use super::parallel::ProgressCounter;
 use crate::storage::checks::disk_inventory::DiskInventory;
-use crate::storage::chunks::data_dirs::{chunk_path, for_each_file};
+use crate::storage::chunks::data_dirs::{chunk_path, for_each_file, open_data_dirs};
 use crate::storage::error::DiskError;
 use crate::storage::index::Index;
 use crate::storage::index::record::{Place, Record, State};
+
+/// Most files of one disk that a start compares with their records: a few seconds on a spinning disk.
+pub(in crate::storage) const FILES_AT_START_MAX: usize = 1000;
 
 /// What a start found on one disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,6 +36,8 @@ pub struct Recovered {
     pub strangers: u64,
     /// Sealed chunks whose file is gone or has another length, with what is wrong.
     pub damaged: Vec<(ChunkId, Record, String)>,
+    /// Whether the disk has too many files to compare at the start. No orphans, strangers or damage are known then.
+    pub has_unchecked_files: bool,
 }
 
 /// Compares the index and the files of the disk in `dir`, and adds the records to `holdings`.
@@ -42,14 +50,31 @@ pub(in crate::storage) fn recover(
     holdings: &DiskInventory,
     pulse: &ProgressCounter,
 ) -> Result<Recovered, DiskError> {
-    let mut found = Recovered::default();
+    let (mut found, mut files) = (Recovered::default(), Vec::new());
     index.records_from(None, |chunk, record| {
         found.chunks += 1;
         pulse.tick();
         holdings.found(chunk, &record);
-        see_record(dir, chunk, record, &mut found);
+        match record.state {
+            State::Open => found.open += 1,
+            State::Sealed => found.sealed_bytes += record.length,
+            State::SetAside => {}
+        }
+        if has_sealed_file(&record) && files.len() <= FILES_AT_START_MAX {
+            files.push((chunk, record));
+        }
         true
     })?;
+    if files.len() > FILES_AT_START_MAX {
+        found.has_unchecked_files = true;
+        // A disk whose directories cannot be read must stay out of service, instead of reporting all its replicas as damaged.
+        return open_data_dirs(dir, || pulse.tick()).map(|()| found);
+    }
+    for (chunk, record) in files {
+        pulse.tick();
+        let damage = file_damage(dir, chunk, &record);
+        found.damaged.extend(damage.map(|what| (chunk, record, what)));
+    }
     for_each_file(dir, |chunk, name| {
         pulse.tick();
         match chunk {
@@ -65,21 +90,20 @@ pub(in crate::storage) fn recover(
     Ok(found)
 }
 
-/// Counts a record, and compares that of a sealed large chunk with its file.
-fn see_record(dir: &Path, chunk: ChunkId, record: Record, found: &mut Recovered) {
-    if record.state == State::Sealed {
-        found.sealed_bytes += record.length;
-    }
-    match (record.state, record.place) {
-        (State::Open, _) => found.open += 1,
-        (State::Sealed, Place::File) => {
-            let what = match std::fs::metadata(chunk_path(dir, chunk)) {
-                Ok(meta) if meta.len() == record.length => return,
-                Ok(meta) => format!("the chunk file has {} bytes instead of {}", meta.len(), record.length),
-                Err(e) => format!("cannot stat the chunk file: {e}"),
-            };
-            found.damaged.push((chunk, record, what));
-        }
-        (State::Sealed, Place::Blob) | (State::SetAside, _) => {}
+/// Returns whether `record` is that of a sealed chunk with a file of its own.
+pub(in crate::storage) fn has_sealed_file(record: &Record) -> bool {
+    record.state == State::Sealed && record.place == Place::File
+}
+
+/// Compares the file of a sealed chunk with its record, and returns what is wrong with it.
+pub(in crate::storage) fn file_damage(dir: &Path, chunk: ChunkId, record: &Record) -> Option<String> {
+    match std::fs::metadata(chunk_path(dir, chunk)) {
+        Ok(meta) if meta.len() == record.length => None,
+        Ok(meta) => Some(format!(
+            "the chunk file has {} bytes instead of {}",
+            meta.len(),
+            record.length
+        )),
+        Err(e) => Some(format!("cannot stat the chunk file: {e}")),
     }
 }

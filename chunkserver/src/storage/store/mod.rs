@@ -449,11 +449,15 @@ impl Store {
         }
     }
 
-    /// Takes disks that hang out of service, puts them back when they answer, and maintains the free space of each. It never
-    /// returns: drop the future to end it.
+    /// Takes disks that hang out of service, puts them back when they answer, maintains the free space of each, and checks
+    /// the files that the start has left out. It never returns: drop the future to end it.
     pub async fn watch(&self) {
         let tending = self.0.disks.iter().map(|disk| self.maintain_free_space(disk));
-        tokio::join!(self.watch_time(), futures_util::future::join_all(tending));
+        tokio::join!(
+            self.watch_time(),
+            self.check_files(),
+            futures_util::future::join_all(tending)
+        );
     }
 
     /// Maintains the free space of `disk` at intervals. It never returns.

@@ -10,6 +10,7 @@ use gabion_protocol::messages::master::{
 };
 use serde::Serialize;
 
+use super::stripe::StripeRecord;
 use crate::args::{ChunkList, ChunkRepair, ChunkShow};
 use crate::context::Context;
 use crate::print::{Named, print_record};
@@ -136,6 +137,8 @@ struct ReportRecord {
     owner: u64,
     owner_path: Option<String>,
     copies: Vec<ReplicaRecord>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stripe: Option<StripeRecord>,
 }
 
 #[derive(Debug, Serialize)]
@@ -193,6 +196,7 @@ impl ReportRecord {
             owner: report.owner.0,
             owner_path: report.owner_path.clone(),
             copies: copies.iter().map(record).collect(),
+            stripe: None,
         }
     }
 
@@ -243,7 +247,18 @@ fn present(report: &ChunkReport) -> usize {
 
 pub(super) async fn show(context: &Context, arguments: ChunkShow) -> Result<(), Failure> {
     let report = context.operator.inspect_chunk(arguments.chunk).await?;
-    print(&report, arguments.printing.output, arguments.printing.bytes)
+    let stripe = context.operator.stripe(arguments.chunk).await?;
+    let record = ReportRecord {
+        stripe: stripe.map(|stripe| StripeRecord::new(&stripe)),
+        ..ReportRecord::new(&report)
+    };
+    print_record(arguments.printing.output, &record, &|output| {
+        output.bytes(record.render(arguments.printing.bytes).as_bytes())?;
+        record
+            .stripe
+            .as_ref()
+            .map_or(Ok(()), |stripe| output.bytes(stripe.render().as_bytes()))
+    })
 }
 
 fn print(report: &ChunkReport, format: Format, exact: bool) -> Result<(), Failure> {

@@ -22,6 +22,7 @@ mod salvage;
 mod scrub;
 mod server;
 mod status;
+mod stripe;
 mod tls;
 mod upgrade;
 

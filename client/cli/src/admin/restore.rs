@@ -161,8 +161,8 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
     lines.push(match missing {
         0 => "No files have missing chunks.".to_owned(),
         _ => format!(
-            "Chunks are missing from {}. If all chunkservers are up, these files were deleted, changed or compacted \
-             after the backup. `gabion admin salvage` can recover the files that were changed or compacted.",
+            "Chunks are missing from {}. If all chunkservers are up, these files were deleted, changed, compacted or \
+             erasure-coded after the backup. `gabion admin salvage` can recover all but the deleted ones.",
             text::count(missing, "file")
         ),
     });
@@ -195,6 +195,19 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
             format!("the restore cannot be finished yet. {}", doubts.join(" ")),
             "start all chunkservers and run `gabion admin restore status --until-compared`, or add --force",
         ));
+    }
+    let stripes = match (status.unclaimed > 0 || !doubts.is_empty()) && !arguments.discard_shards {
+        true => Box::pin(super::salvage::count_lost_stripes(context, arguments.force)).await?,
+        false => 0,
+    };
+    if stripes > 0 {
+        let message = format!(
+            "the restore cannot be finished yet, because the shards of {} in restored files would be deleted. These files were \
+             erasure-coded after the backup.",
+            text::count(stripes, "chunk")
+        );
+        let help = "reattach the shards with `gabion admin salvage --to /salvaged --apply`, or add --discard-shards to lose these files";
+        return Err(Failure::code(ErrorCode::Conflict, message, help));
     }
     context.say(&format!(
         "plan: resume deleting unused chunks. Uploads that were in progress at the time of the backup will be deleted \

@@ -102,13 +102,13 @@ async fn read_again(context: &Context, path: &FsPath) -> Result<(), Failure> {
 }
 
 async fn check_file(context: &Context, path: &FsPath, found: &mut Found) -> Result<(), Failure> {
-    let (_, extents) = match context.client.locate(path).await {
+    let (_, extents) = match context.client.locate_stored(path).await {
         Ok(located) => located,
         Err(error) if error.code() == ErrorCode::NotFound => return Ok(()),
         Err(error) => return Err(error.into()),
     };
     found.files += 1;
-    for extent in &extents {
+    for extent in extents.iter().map(|stored| &stored.extent) {
         let copies = extent.replicas.iter();
         let asked = join_all(copies.map(|replica| check_replica(&context.operator, extent, replica))).await;
         for (replica, checked) in extent.replicas.iter().zip(asked) {

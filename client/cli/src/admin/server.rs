@@ -175,7 +175,7 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
             "warning: `--wait TIME` does not wait for the drain to finish; to wait for it, use `--wait` on its own",
         );
     }
-    let plan = plan(context, &arguments.server).await?;
+    let (plan, is_exact) = estimate(context, &arguments.server).await?;
     let wait = context.until_stopped(drain_wait::wait(context, &plan));
     if arguments.waits() && !arguments.apply {
         return wait.await;
@@ -187,7 +187,12 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
             format!("cancel the drain of {name}, so that it receives new replicas again"),
         )
     } else {
-        let moved = format!("{}, {}", text::count(plan.chunks, "chunk"), text::size(plan.bytes));
+        let about = if is_exact { "" } else { "about " };
+        let moved = format!(
+            "{about}{}, {}",
+            text::count(plan.chunks, "chunk"),
+            text::size(plan.bytes)
+        );
         let room = format!(
             "{} with {} free",
             text::count(plan.others.len() as u64, "other chunkserver"),
@@ -219,14 +224,18 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
 }
 
 pub(crate) async fn maintenance(context: &Context, arguments: ServerMaintenance) -> Result<(), Failure> {
-    let plan = plan(context, &arguments.server).await?;
+    let (plan, is_exact) = match arguments.time.is_some() && !arguments.force {
+        true => (plan(context, &arguments.server).await?, true),
+        false => estimate(context, &arguments.server).await?,
+    };
+    let about = if is_exact { "" } else { "about " };
     let name = label(&plan);
     let (change, what) = match arguments.time {
         Some(time) => (
             AdminStateChange::Maintain { for_ms: time.millis() },
             format!(
                 "put {name} in maintenance for {}. It will receive no new replicas, and its {} will not be \
-                 re-replicated if it goes offline; {} of them will be unreadable while it is offline",
+                 re-replicated if it goes offline; {about}{} of them will be unreadable while it is offline",
                 text::span(time.0),
                 text::count(plan.chunks, "chunk"),
                 plan.last
@@ -306,9 +315,19 @@ fn label(plan: &ServerPlan) -> String {
 }
 
 async fn plan(context: &Context, wanted: &str) -> Result<ServerPlan, Failure> {
-    let (_, servers) = context.operator.servers().await?;
-    let server = find(&servers, wanted)?;
-    Ok(context.operator.server_plan(server).await?)
+    Ok(context.operator.server_plan(number(context, wanted).await?).await?)
+}
+
+/// As [`plan`], but does not wait for the leader to examine all replicas of a large server. Also returns whether it has.
+async fn estimate(context: &Context, wanted: &str) -> Result<(ServerPlan, bool), Failure> {
+    Ok(context
+        .operator
+        .estimate_server_plan(number(context, wanted).await?)
+        .await?)
+}
+
+async fn number(context: &Context, wanted: &str) -> Result<ServerId, Failure> {
+    find(&context.operator.servers().await?.1, wanted)
 }
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.

@@ -69,9 +69,12 @@ Examples:
   # Finish the restore
   gabion admin restore finish --apply")]
 pub(crate) struct RestoreFinish {
-    /// Finish even if some chunkservers are down, or their replicas have not been compared with the metadata yet
+    /// Finish even if some chunkservers are down or have not been compared with the metadata yet
     #[arg(long)]
     pub(crate) force: bool,
+    /// Finish even if that destroys restored files that were erasure-coded after the backup and have not been salvaged
+    #[arg(long)]
+    pub(crate) discard_shards: bool,
     /// Finish the restore; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,

@@ -114,8 +114,10 @@ impl<'a> Round<'a> {
         }
         self.rows_left = self.rows_left.saturating_sub(1);
         let view = chunk_view(self.rows, chunk)?.filter(|view| view.chunk.phase == Phase::Sealed);
-        let is_sound =
-            view.is_some_and(|view| self.scene.fleet.sources(&view).len() >= usize::from(view.chunk.wanted.min(2)));
+        let fleet = self.scene.fleet;
+        let is_sound = view.is_some_and(|view| {
+            fleet.sources(&view).len() >= usize::from(view.chunk.wanted.min(2)) || fleet.has_sound_stripe(&view)
+        });
         self.sound.insert(chunk, is_sound);
         Ok(is_sound)
     }

@@ -160,6 +160,7 @@ mod judging {
             wanted: 3,
             owner: Ino(5),
             replicas: (1..=3).map(copy).collect(),
+            role: crate::state::key::ChunkRole::Plain,
         }
     }
 

@@ -83,6 +83,7 @@ fn rows(replicas: &[(u64, u64, Row)]) -> MemoryRows {
             wanted: 1,
             owner: Ino(2),
             replicas,
+            role: key::ChunkRole::Plain,
         };
         put(&mut rows, &ChunkKey(id), &row_of);
         if state != ReplicaState::Dropping {

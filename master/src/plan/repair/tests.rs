@@ -9,15 +9,16 @@ use gabion_protocol::messages::master::{AdminState, AdminStateChange, Damage, He
 use proptest::prelude::*;
 
 use super::*;
+use crate::plan::cluster_view::Budget;
 use crate::plan::cluster_view::{Leaving, Policy, Server};
 use crate::plan::search::{Hints, Search, chunk_view};
 use crate::plan::verified_replicas::VerifiedReplicas;
-use crate::state::key::{Chunk, Replica};
+use crate::state::key::{Chunk, ChunkRole, Replica};
 use crate::state::tests::{Client, Machine, chain, options, path, scaled};
 use crate::state::{ClientCommand, Command, Outcome, conditions, inventory, read, repair as replicas};
 
 const CHUNK: u64 = 10;
-const POLICY: Policy = Policy {
+pub(in crate::plan) const POLICY: Policy = Policy {
     suspect: Duration::from_secs(2),
     urgent: Duration::from_secs(5),
     budget: Budget {
@@ -28,7 +29,7 @@ const POLICY: Policy = Policy {
     moves: true,
 };
 
-fn server(number: u32) -> Server {
+pub(in crate::plan) fn server(number: u32) -> Server {
     Server {
         candidate: Candidate {
             server: ServerId(number),
@@ -52,7 +53,7 @@ fn server(number: u32) -> Server {
 }
 
 /// A server silent for so many seconds.
-fn silent(number: u32, seconds: u64) -> Server {
+pub(in crate::plan) fn silent(number: u32, seconds: u64) -> Server {
     let mut server = server(number);
     server.silent = Duration::from_secs(seconds);
     server.health = match seconds {
@@ -64,7 +65,7 @@ fn silent(number: u32, seconds: u64) -> Server {
     server
 }
 
-fn view(wanted: u8, replicas: &[(u32, ReplicaState)]) -> ChunkView {
+pub(in crate::plan) fn view(wanted: u8, replicas: &[(u32, ReplicaState)]) -> ChunkView {
     let mut number = 0;
     let replicas = replicas.iter().map(|(server, state)| {
         number += 1;
@@ -85,11 +86,13 @@ fn view(wanted: u8, replicas: &[(u32, ReplicaState)]) -> ChunkView {
             wanted,
             owner: Ino(2),
             replicas: replicas.collect(),
+            role: ChunkRole::Plain,
         },
         damaged: BTreeSet::new(),
         reported: BTreeSet::new(),
         leaving: BTreeSet::new(),
         moving: None,
+        stripe: None,
     }
 }
 
@@ -556,6 +559,7 @@ impl Sim {
             sources,
             give_ups,
             drops,
+            decoded: _,
         } = plan.clone();
         self.assigned.extend(sources);
         for (command, what) in [

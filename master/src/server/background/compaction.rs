@@ -19,7 +19,7 @@ use gabion_protocol::messages::master::{CompactOrder, CompactionInput, Order, Re
 use gabion_protocol::path::FsPath;
 use gabion_protocol::process::{monotonic, write_time_us};
 
-use super::rounds::{next_round, rest_after};
+use super::rounds::{next_round, rest_after, rest_for};
 use crate::plan::cluster_view::ClusterView;
 use crate::plan::compaction::sweep::{Found, Sweep, SweepInput, load};
 use crate::plan::compaction::{CompactionDecision, ReplicaResult, decide};
@@ -80,7 +80,8 @@ pub(super) async fn run_while_leading(master: &Master, term: u64) {
                 continue;
             }
         };
-        rest = LOOK_MIN.max(rest_after(began));
+        let servers = master.server_rows().await.map_or(0, |servers| servers.list.len());
+        rest = LOOK_MIN.max(rest_after(began)).max(rest_for(servers));
         if look.found.is_unfinished || !look.ends.is_empty() {
             master.memory.compactions.wake.notify_one();
         }

@@ -132,7 +132,8 @@ impl Master {
     /// is spared unless an overview is asked for.
     async fn may_have_unhealthy_chunks(&self) -> Result<bool, WireError> {
         let (last, at) = (self.memory.replica_counts.last(), self.fleet_now());
-        if last.under_replicated > 0 || last.damaged > 0 {
+        let has_findings = last.under_replicated > 0 || last.damaged > 0 || last.crowded_stripes > 0;
+        if has_findings || self.memory.replica_counts.is_outdated() {
             return Ok(true);
         }
         read_many(self.raft.stale_view().await, move |view| {

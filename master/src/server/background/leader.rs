@@ -17,7 +17,7 @@ use gabion_protocol::process::{monotonic, wall_ms};
 use super::{addresses, balance, compaction, levels, reclaim, repair};
 use crate::server::chunkservers::peer_heartbeats;
 use crate::server::shared::Master;
-use crate::server::{keys, locks};
+use crate::server::{erasure, keys, locks};
 use crate::state::reply::Outcome;
 use crate::state::{Bootstrap, Command, LEVEL_FIRST, read};
 use crate::timer::every;
@@ -48,6 +48,7 @@ pub(in crate::server) async fn follow(master: Arc<Master>) {
             () = repair::lead(&master, now.term) => {}
             () = balance::lead(&master, now.term) => {}
             () = compaction::run_while_leading(&master, now.term) => {}
+            () = erasure::encoder::lead(&master, now.term) => {}
             () = reclaim::lead(&master, now.term) => {}
             () = levels::lead(&master) => {}
             () = keys::uses::lead(&master) => {}

@@ -257,9 +257,9 @@ impl Master {
     ) -> Result<Response, WireError> {
         self.leading()?;
         let server = report.server;
-        let row = self.read_stale(move |view| read::server(view, server)).await?;
-        let row = row.ok_or_else(|| unknown(server))?;
-        check(&peer.identity, &row, server, report.incarnation)?;
+        let servers = self.server_rows().await?;
+        let row = servers.get(server).ok_or_else(|| unknown(server))?;
+        check(&peer.identity, row, server, report.incarnation)?;
         if row.address != report.address {
             return Err(self.displace(peer));
         }

@@ -6,9 +6,11 @@
 //! it has been in progress, and the servers that failed to make one. Proposals are bound to the term in which they were
 //! planned.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, REPLICATE_ORDERS_MAX, REPLICATION_SOURCES_MAX};
@@ -16,8 +18,10 @@ use gabion_protocol::messages::master::{Order, ReplicaSource, ReplicateOrder};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::token::Token;
 
-use super::rounds::next_round;
+use super::rounds::{next_round, rest_for};
 use crate::plan::cluster_view::{Budget, ClusterView, Policy, Server, ServerAvailability};
+use crate::plan::hold_back::SMALL_FLEET_MAX;
+use crate::plan::recount::Recount;
 use crate::plan::repair::{self as planner, Assigned, Plan};
 use crate::plan::search::{Hints, REPLICATIONS_MAX, Search, chunk_view};
 use crate::replica_digests::ServerSession;
@@ -25,11 +29,12 @@ use crate::server::access::{OrderAccess, Signer};
 use crate::server::memory::repairs::RepairState;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, batches, read_with};
+use crate::state::erasure::ErasureStep;
 use crate::state::key::ReplicationKey;
 use crate::state::repair::{REPAIR_BATCH_MAX, replications_on};
 use crate::state::reply::Outcome;
 use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, balance, conditions, read};
+use crate::state::{Command, balance};
 use crate::store::state_db::View;
 
 /// Interval of the rounds: a chunk in need waits for seconds anyway, so half of one more does not matter.
@@ -54,8 +59,9 @@ pub(super) async fn lead(master: &Master, term: u64) {
     let mut search = Search::default();
     let mut standings: (Vec<(ServerId, ServerAvailability)>, bool) = Default::default();
     let (mut pause, mut rested) = (LOOK, Duration::ZERO);
+    let (mut rest, mut recount) = (Duration::ZERO, Recount::new(monotonic()));
     loop {
-        let Some(woken) = next_round(Duration::ZERO, pause, &master.memory.repairs.wake).await else {
+        let Some(woken) = next_round(std::mem::take(&mut rest), pause, &master.memory.repairs.wake).await else {
             continue;
         };
         let view = master.raft.stale_view().await;
@@ -66,12 +72,16 @@ pub(super) async fn lead(master: &Master, term: u64) {
                 continue;
             }
         };
+        if recount.is_due(&fleet, monotonic()) {
+            master.memory.replica_counts.outdate();
+        }
         // Also whether replicas may be moved: if not any more, those in progress are abandoned.
         let now = (fleet.standings().collect(), fleet.moves());
         if !woken && now == standings && monotonic() < rested {
             continue;
         }
         standings = now;
+        let (began, least_rest) = (monotonic(), rest_for(standings.0.len()));
         let look = match master.plan_repairs(view, std::mem::take(&mut search), fleet).await {
             Ok(look) => look,
             Err(error) => {
@@ -80,6 +90,12 @@ pub(super) async fn lead(master: &Master, term: u64) {
             }
         };
         search = look.search;
+        if search.is_backlogged() {
+            // Each finished copy starts a round, so a large repair would otherwise take a whole core from clients.
+            rest = monotonic().saturating_sub(began).min(LOOK);
+        } else if !search.is_walking() {
+            rest = least_rest;
+        }
         let busy = !look.plan.adds.is_empty() || look.copying || search.is_walking();
         master.memory.repairs.busy.store(busy, Ordering::Relaxed);
         let idle = look.plan.is_empty() && !look.copying;
@@ -99,17 +115,16 @@ impl Master {
     /// Returns the chunkservers and the repair policy as the planner takes them. Take the view to plan with before
     /// this: a later one may have replicas that wrongly count as verified here.
     pub(in crate::server) async fn repair_fleet(&self) -> Result<ClusterView, WireError> {
-        let (servers, conditions, moves) = self
-            .read_stale(|view| Ok((read::servers(view)?, conditions::all(view)?, balance::runs(view)?)))
-            .await?;
-        let now = monotonic();
-        let candidates = self.candidates(&servers, &conditions, now);
+        let moves = self.read_stale(|view| balance::runs(view)).await?;
+        let (rows, now) = (self.server_rows().await?, monotonic());
+        let (servers, candidates) = (&rows.list, self.candidates(&rows.list, &rows.conditions, now));
         let term = self.raft.established_term();
         let vouched = |server: ServerId, since: Duration| {
             let stay = term.map(|term| ServerSession { term, since });
             stay.map(|stay| self.replica_digests.verified_replicas(server, stay))
                 .unwrap_or_default()
         };
+        let is_large = candidates.iter().filter(|of| !of.retired).count() > SMALL_FLEET_MAX;
         let servers = self.fleet.read(|fleet| {
             let both = servers.iter().zip(candidates);
             let server = |((id, row), candidate): (&(ServerId, _), _)| {
@@ -134,11 +149,12 @@ impl Master {
             budget: Budget {
                 source: repair.source.0,
                 target: repair.target.0,
-                cluster: repair.cluster.0,
+                cluster: settings.repair_budget(is_large),
             },
             moves,
         };
-        Ok(ClusterView::new(servers, policy))
+        let fleet = ClusterView::new(servers, policy).holding_back(repair.hold_back.0);
+        Ok(fleet.following_disks(settings.repair_follows_disks()))
     }
 
     /// Searches for chunks and plans their repair, on a thread that may wait for the disk.
@@ -149,10 +165,11 @@ impl Master {
         let hints = Hints {
             leaving: self.memory.disks.leaving(),
             asked: state.asked.keys().copied().collect(),
+            misplaced: Arc::clone(&self.memory.replica_counts.last().misplaced),
         };
         let looked = hints.leaving.clone();
         let looking = read_with(view, move |view| {
-            let look = search.round(view, &fleet, &hints, now).map(|chunks| {
+            let look = search.round(view, &fleet, &hints, now).map(|mut chunks| {
                 let progress = state.count_in_progress(&fleet, &chunks, now);
                 let plan = planner::plan(&fleet, &chunks, &progress, seed);
                 let look = Look {
@@ -160,6 +177,8 @@ impl Master {
                     plan,
                     copying: progress.cluster > 0,
                 };
+                // Shards that cannot move would fill the list of leaving replicas. Their servers report them again later.
+                chunks.retain(|view| !view.leaving.is_empty() && !fleet.is_stranded_shard(view));
                 (look, chunks)
             });
             (state, look)
@@ -178,8 +197,9 @@ impl Master {
             sources,
             give_ups,
             drops,
+            decoded,
         } = plan;
-        self.memory.repairs.state.lock().assigned.extend(sources);
+        Arc::make_mut(&mut self.memory.repairs.state.lock().assigned).extend(sources);
         if adds.len() + give_ups.len() + drops.len() > 0 {
             let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());
             tracing::info!(added, given_up, dropped, "repairing chunks");
@@ -202,9 +222,13 @@ impl Master {
         });
         let adds = batches(&adds, REPAIR_BATCH_MAX, |plans| Command::AddReplicas { plans });
         let drops = batches(&drops, REPAIR_BATCH_MAX, |drops| Command::DropReplicas { drops });
-        for command in give_ups.chain(adds).chain(drops) {
-            log_refused(&self.propose_in_term(term, &command).await?);
-        }
+        let ends = batches(&decoded, REPAIR_BATCH_MAX, |chunks| {
+            Command::Erasure(ErasureStep::End { chunks })
+        });
+        // The commands do not depend on each other, so they can share the syncs of the log.
+        let commands = Vec::from_iter(give_ups.chain(adds).chain(drops).chain(ends));
+        let outcomes = try_join_all(commands.iter().map(|command| self.propose_in_term(term, command)));
+        outcomes.await?.iter().for_each(log_refused);
         Ok(())
     }
 }
@@ -264,7 +288,8 @@ pub(in crate::server) fn replicate_orders(
 }
 
 /// Returns the order for the replica `key`, still without sources, and the tokens to read the chunk: healthy servers come first,
-/// and `first` before others like it.
+/// and `first` before others like it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells
+/// it to decode the bytes.
 fn replicate_order(
     rows: &dyn Rows,
     key: &ReplicationKey,
@@ -276,7 +301,16 @@ fn replicate_order(
         return Ok(None);
     };
     let mut sources = access.sources(&view, signer)?;
+    sources.retain(|source| !source.is_proxy());
     sources.sort_by_key(|source| (!source.healthy, Some(&source.server) != first));
+    if view.stripe.is_some() {
+        let healthy = sources.iter().take_while(|source| source.healthy).count();
+        let at = healthy.min(REPLICATION_SOURCES_MAX - 1);
+        sources.splice(
+            at..at,
+            signer.proxy(view.id, &view.chunk, access.target, &access.fleet)?,
+        );
+    }
     let order = ReplicateOrder {
         chunk: key.chunk,
         generation: view.chunk.generation,

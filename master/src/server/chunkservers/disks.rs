@@ -9,12 +9,16 @@
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Identity, hex};
-use gabion_protocol::limits::{DISKS_MAX, LEAVING_PAGE};
-use gabion_protocol::messages::master::{DiskReport, DiskState, Response};
+use gabion_protocol::limits::{DISKS_MAX, LEAVING_PAGE, MESSAGE_BYTES_MAX};
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::{DiskReport, DiskState, Response, ServerDisks};
 use gabion_protocol::process::monotonic;
 
 use super::heartbeat;
 use crate::server::shared::Master;
+
+/// Most bytes of disks in one answer. The rest of the message is for the answer around them.
+const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
 
 impl Master {
     /// Records a chunkserver's report of its disks, and answers with an operator's orders for them.
@@ -85,8 +89,8 @@ impl Master {
         }
         if drain && !force {
             let view = self.view().await?;
-            let plan = self.plan_of(view, server).await?;
-            let plan = plan.ok_or_else(|| heartbeat::unknown(server))?;
+            let plan = self.estimate(view, server).await?;
+            let (plan, _) = plan.ok_or_else(|| heartbeat::unknown(server))?;
             // The chunks on the disk are only some of the server's, so this may refuse more than necessary.
             let (others, wanted) = (plan.others.len(), plan.wanted_max);
             if others < usize::from(wanted) {
@@ -103,13 +107,42 @@ impl Master {
         Ok(Response::Done)
     }
 
-    /// Returns the state of every chunkserver's disks.
+    /// Returns the state of every chunkserver's disks, for clients of earlier releases.
+    ///
+    /// # Errors
+    /// [`ErrorCode::LimitExceeded`] if that does not fit one message; or a redirect to the leader.
+    pub(in crate::server) async fn disk_status(&self) -> Result<Response, WireError> {
+        match self.disks_after(None).await? {
+            (servers, false) => Ok(Response::Disks(servers)),
+            (_, true) => {
+                let message = "this cluster has too many disks to list them in one message";
+                Err(WireError::new(ErrorCode::LimitExceeded, message)
+                    .help("upgrade this program; newer releases request the list in pages"))
+            }
+        }
+    }
+
+    /// Returns the disks of the chunkservers after `after`, as many as fit one message.
     ///
     /// # Errors
     /// A redirect to the leader.
-    pub(in crate::server) async fn disk_status(&self) -> Result<Response, WireError> {
-        let (serving, now) = (self.serving().await?.into_iter(), monotonic());
-        let shown = serving.map(|(server, row)| self.memory.disks.shown(server, row.name, row.incarnation, now));
-        Ok(Response::Disks(shown.collect()))
+    pub(in crate::server) async fn disk_page(&self, after: Option<ServerId>) -> Result<Response, WireError> {
+        let (servers, more) = self.disks_after(after).await?;
+        Ok(Response::DiskPage { servers, more })
+    }
+
+    /// Returns a page of the chunkservers' disks, and whether more follow.
+    async fn disks_after(&self, after: Option<ServerId>) -> Result<(Vec<ServerDisks>, bool), WireError> {
+        let (rows, now) = (self.server_rows().await?, monotonic());
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        for (server, row) in rows.list.iter().filter(|(id, row)| Some(*id) > after && !row.retired) {
+            let shown = self.memory.disks.shown(*server, row.name.clone(), row.incarnation, now);
+            bytes += encode(&shown).len();
+            if bytes > PAGE_BYTES_MAX && !page.is_empty() {
+                return Ok((page, true));
+            }
+            page.push(shown);
+        }
+        Ok((page, false))
     }
 }

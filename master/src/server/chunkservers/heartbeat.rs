@@ -5,12 +5,18 @@
 //! is logged before the heartbeat is answered: once an answer names an epoch, the server may forget what it has reported.
 //! Orders to re-read a replica change nothing and need no barrier (`suspect_replicas`).
 //!
+//! A slow master must not make its chunkservers look dead. So a heartbeat is checked and recorded from memory, and the time that
+//! the server then waits for its answer does not count as silence.
+//!
 //! A chunkserver whose program is too old for the cluster's feature level is refused. It could not decode an answer with an
 //! order of that level, and it would count as a healthy server that never follows its orders.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
-use gabion_protocol::ids::{Epoch, Incarnation, ServerId, StateTime};
+use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
@@ -20,14 +26,23 @@ use super::admission::subject;
 use crate::server::access::OrderAccess;
 use crate::server::background::compaction::compact_orders;
 use crate::server::background::repair::replicate_orders;
+use crate::server::erasure::orders::stripe_orders;
+use crate::server::memory::order_watch::{OrderKind, has_orders};
 use crate::server::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::{Master, read_view};
 use crate::state::key::Server;
 use crate::state::reply::{Outcome, Refusal};
-use crate::state::{Command, compaction, conditions, read, repair, roots};
+use crate::state::{Command, conditions, read, roots};
 
 /// Most replicas that one answer orders a chunkserver to remove.
 const DROPS_MAX: usize = BATCH_ROWS_MAX - ORDERS_MAX;
+/// From this number of chunkservers on, followers keep replica digests too. That costs them a little on every write, but a new
+/// leader of a large cluster would scan its rows for minutes before it noticed a missing replica.
+pub(in crate::server) const FOLLOWERS_PREPARE_FROM: usize = 32;
+/// How often a chunkserver that waits for an answer is recorded as alive.
+const STILL_WAITING: Duration = Duration::from_millis(250);
+/// A living chunkserver waits no longer than this for an answer, and then connects again.
+const WAITING_MAX: Duration = Duration::from_secs(2);
 
 impl Master {
     /// Registers a chunkserver under the name it has proven, and returns its id.
@@ -92,18 +107,39 @@ impl Master {
         peer: &PeerInfo,
         heartbeat: Heartbeat,
     ) -> Result<Response, WireError> {
+        let (server, incarnation) = (heartbeat.server, heartbeat.incarnation);
+        let answering = Box::pin(self.answer_heartbeat(peer, heartbeat));
+        self.while_server_waits(server, incarnation, answering).await
+    }
+
+    /// Returns the result of `answering`. The chunkserver counts as alive for as long as it would wait for it. If its
+    /// connection ends, the request is dropped and its silence begins.
+    pub(super) async fn while_server_waits<T>(
+        &self,
+        server: ServerId,
+        incarnation: Incarnation,
+        mut answering: impl Future<Output = T> + Unpin,
+    ) -> T {
+        for _ in 0..WAITING_MAX.as_millis() / STILL_WAITING.as_millis() {
+            match tokio::time::timeout(STILL_WAITING, &mut answering).await {
+                Ok(answer) => return answer,
+                Err(_) => self.fleet.record_waiting(server, incarnation, monotonic()),
+            }
+        }
+        answering.await
+    }
+
+    async fn answer_heartbeat(&self, peer: &PeerInfo, heartbeat: Heartbeat) -> Result<Response, WireError> {
         let (identity, server) = (&peer.identity, heartbeat.server);
-        let known = self.read_stale(move |view| {
-            let was_removed = conditions::was_removed(view, server)?;
-            Ok((
-                was_removed,
-                read::server(view, server)?,
-                read::now(view)?,
-                read::level(view)?,
-                roots::of_server(view, server)?,
-            ))
-        });
-        let (was_removed, row, now, level, root) = known.await?;
+        let servers = self.server_rows().await?;
+        let row = servers.get(server);
+        let was_removed = match row {
+            Some(_) => conditions::was_removed(&servers.rows, server)?,
+            None => {
+                self.read_stale(move |view| conditions::was_removed(view, server))
+                    .await?
+            }
+        };
         if was_removed {
             let cannot = format!(
                 "{} (number {server}) cannot join the cluster",
@@ -113,18 +149,18 @@ impl Master {
         }
         let epoch = self.epoch();
         match row {
-            Some(row) => check(identity, &row, server, heartbeat.incarnation)?,
+            Some(row) => check(identity, row, server, heartbeat.incarnation)?,
             None if epoch.is_some() => return Err(unknown(server)),
             // A follower may lag behind the registration: it neither records the heartbeat nor refuses it.
-            None => return Ok(self.heartbeat_reply(None, now, Vec::new())),
+            None => return self.heartbeat_reply(None, Vec::new()).await,
         }
         self.check_process(peer, server)?;
         // Restored masters may remember a key that the server has replaced since, and would sign its tokens with that key.
-        if epoch.is_some() && root != identity.name_and_root().1 {
+        if epoch.is_some() && roots::of_server(&servers.rows, server)? != identity.name_and_root().1 {
             return Err(unknown(server));
         }
         self.memory.programs.lock().heard(server, peer);
-        check_program(peer, level)?;
+        check_program(peer, servers.level)?;
         if let Some(own) = epoch {
             let obeyed = &self.memory.obeyed_terms;
             obeyed.record(server, heartbeat.epoch.term, own.term, monotonic());
@@ -136,13 +172,16 @@ impl Master {
         self.fleet
             .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
         if epoch.is_none() {
-            return Ok(self.heartbeat_reply(None, now, Vec::new()));
+            if servers.list.len() >= FOLLOWERS_PREPARE_FROM {
+                self.prepare_digests(server);
+            }
+            return self.heartbeat_reply(None, Vec::new()).await;
         }
         self.log_order_results(server, heartbeat.done).await?;
         self.log_damage(server, &heartbeat.damaged).await?;
         let mut orders = self.verify_orders(server).await?;
         orders.extend(self.orders(server, peer).await?);
-        Ok(self.heartbeat_reply(epoch, now, orders))
+        self.heartbeat_reply(epoch, orders).await
     }
 
     /// Checks that a report comes from the directory that is registered as `server`.
@@ -155,20 +194,26 @@ impl Master {
         server: ServerId,
         incarnation: Incarnation,
     ) -> Result<(), WireError> {
-        let row = self.read_stale(move |view| read::server(view, server)).await?;
-        check(identity, &row.ok_or_else(|| unknown(server))?, server, incarnation)
+        let servers = self.server_rows().await?;
+        check(
+            identity,
+            servers.get(server).ok_or_else(|| unknown(server))?,
+            server,
+            incarnation,
+        )
     }
 
     /// Returns the answer to a heartbeat. `epoch` is `None` if this master does not lead.
-    fn heartbeat_reply(&self, epoch: Option<Epoch>, now: StateTime, mut orders: Vec<Order>) -> Response {
+    async fn heartbeat_reply(&self, epoch: Option<Epoch>, mut orders: Vec<Order>) -> Result<Response, WireError> {
+        let now = read::now(&*self.grant_rows().await?)?;
         let oldest = self.keys.ring.oldest();
         orders.extend((oldest > FIRST_ROOT).then_some(Order::RetireRoots { oldest }));
-        Response::HeartbeatReply {
+        Ok(Response::HeartbeatReply {
             epoch,
             now,
             orders,
             masters: self.members().into_iter().map(|(_, address)| address).collect(),
-        }
+        })
     }
 
     /// Logs the damage that a chunkserver has found in its own replicas.
@@ -181,19 +226,31 @@ impl Master {
             self.propose(&Command::DamageFound { server, found }).await?;
             // The chunk has one good replica less, and repair should see that at once.
             self.memory.repairs.wake();
+            self.memory.replica_counts.outdate();
         }
         Ok(())
     }
 
-    /// Returns the replicas that a chunkserver is to remove, to replicate and to build by compaction. Mostly there are none,
-    /// and that needs no read barrier to know.
+    /// Returns the kinds of which `server` has orders. This needs no read barrier.
+    async fn order_kinds(&self, server: ServerId) -> Result<Vec<OrderKind>, WireError> {
+        let mut kinds = Vec::new();
+        for kind in self.memory.orders.pending(server) {
+            let idle_at = self.read_stale(move |view| match has_orders(view, server, kind)? {
+                true => Ok(None),
+                false => view.applied_index().map(Some),
+            });
+            match idle_at.await? {
+                Some(index) => self.memory.orders.found_idle(server, kind, index),
+                None => kinds.push(kind),
+            }
+        }
+        Ok(kinds)
+    }
+
+    /// Returns the replicas that a chunkserver is to remove and to create. Mostly there are none.
     async fn orders(&self, server: ServerId, peer: &PeerInfo) -> Result<Vec<Order>, WireError> {
-        let any = self.read_stale(move |view| {
-            Ok(!read::drop_orders(view, server, 1)?.is_empty()
-                || !repair::replications_on(view, server, 1)?.is_empty()
-                || !compaction::under_way(view)?.is_empty())
-        });
-        if !any.await? {
+        let (kinds, stripes) = (self.order_kinds(server).await?, self.memory.orders.stripes_on(server));
+        if kinds.is_empty() && stripes.is_empty() {
             return Ok(Vec::new());
         }
         let view = self.proven_view().await?;
@@ -203,16 +260,25 @@ impl Master {
             identity: peer.identity.clone(),
             fleet: self.fleet_now(),
         };
-        let assigned = self.memory.repairs.state.lock().assigned.clone();
+        let assigned = Arc::clone(&self.memory.repairs.state.lock().assigned);
         let built = self.memory.compactions.reported();
+        let encodings = Arc::clone(&self.memory.encodings);
         let after = self.memory.drops.lock().get(&server).copied();
         let orders = read_view(view, move |view| {
-            let drops = read::drop_orders_in_turn(view, server, after, DROPS_MAX)?;
+            let drops = match kinds.contains(&OrderKind::Drop) {
+                true => read::drop_orders_in_turn(view, server, after, DROPS_MAX)?,
+                false => Vec::new(),
+            };
             let last = drops.last().copied().filter(|_| drops.len() == DROPS_MAX);
             let drop = |(chunk, replica)| Order::Drop { chunk, replica };
             let mut orders: Vec<Order> = drops.into_iter().map(drop).collect();
-            orders.extend(replicate_orders(view, &access, &assigned)?);
-            orders.extend(compact_orders(view, &access, &built)?);
+            if kinds.contains(&OrderKind::Copy) {
+                orders.extend(replicate_orders(view, &access, &assigned)?);
+            }
+            if kinds.contains(&OrderKind::Compact) {
+                orders.extend(compact_orders(view, &access, &built)?);
+            }
+            orders.extend(stripe_orders(view, &access, &stripes, &encodings.reports)?);
             Ok((orders, last, read::level(view)?))
         });
         let (orders, last, level) = orders.await?;

@@ -23,7 +23,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, INVENTORY_PAGE};
 use gabion_protocol::messages::master::{BucketPage, Damage, InventoryReport, Response, ServerInventory};
 use gabion_protocol::process::monotonic;
 
-use super::heartbeat;
+use crate::blocking::blocking;
 use crate::plan::inventory::{Differences, compare};
 use crate::replica_digests::ServerSession;
 use crate::server::memory::inventories::tracker::Tracker;
@@ -42,11 +42,19 @@ impl Master {
         identity: &Identity,
         report: InventoryReport,
     ) -> Result<Response, WireError> {
+        // On a new connection, a server sends its first heartbeat only after the answer to an empty report.
+        let is_first = report.digests.is_empty() && report.listed.is_none();
+        let (server, incarnation) = (report.server, report.incarnation);
+        let answering = Box::pin(self.answer_inventory(identity, report));
+        match is_first {
+            true => self.while_server_waits(server, incarnation, answering).await,
+            false => answering.await,
+        }
+    }
+
+    async fn answer_inventory(&self, identity: &Identity, report: InventoryReport) -> Result<Response, WireError> {
         let (server, received) = (report.server, monotonic());
-        let known = self.read_stale(move |view| Ok((read::server(view, server)?, inventory::next_number(view)?)));
-        let (row, next) = known.await?;
-        let row = row.ok_or_else(|| heartbeat::unknown(server))?;
-        heartbeat::check(identity, &row, server, report.incarnation)?;
+        self.check_reporter(identity, server, report.incarnation).await?;
         check(&report)?;
         self.memory.highest_ids.record_report(&report);
         let Some(epoch) = self.epoch() else {
@@ -56,9 +64,7 @@ impl Master {
         self.ensure_ids_unused().await?;
         let (inventories, digests) = (&self.memory.inventories, &self.replica_digests);
         let ours = |bucket| digests.known(server, bucket);
-        if ours(Bucket::of(ChunkId::from_bytes([0; ChunkId::BYTES]))).is_none() {
-            self.walk(server).await;
-        }
+        self.prepare_digests(server);
         if inventories.with(server, epoch.term, |tracker| tracker.loses_disk(report.complete)) {
             self.fleet.restarted(server, monotonic());
         }
@@ -68,13 +74,17 @@ impl Master {
             let (epoch, list) = (Some(epoch), None);
             return Ok(Response::InventoryAnswer { epoch, list });
         };
+        if !digests.has_session(server, stay) {
+            let next = self.read_stale(|view| inventory::next_number(view)).await?;
+            digests.begin_session(server, stay, next);
+        }
         let (quiet, now) = (self.settings().inventory.quiet.0, monotonic());
         let (judged, more_proved) = inventories.with(server, epoch.term, |tracker| {
             tracker.start_session(stay.since);
             tracker.take(&report, ours, now);
             let judged = report.listed.as_ref();
             let judged = judged.is_some_and(|page| tracker.takes(page, quiet, now));
-            (judged, digests.compare(server, stay, next, tracker.theirs()))
+            (judged, digests.compare(server, stay, tracker.theirs()))
         });
         if more_proved {
             // Surplus replicas may be dropped because this server has proved that it holds its own.
@@ -103,23 +113,31 @@ impl Master {
         since.map(|since| ServerSession { term, since })
     }
 
-    /// Starts a scan that computes the replica digests of `server` from its rows, unless another scan is running.
-    async fn walk(&self, server: ServerId) {
+    /// Starts a scan that computes the replica digests of `server` from its rows, unless they are ready or another scan is
+    /// running.
+    pub(super) fn prepare_digests(&self, server: ServerId) {
+        let any_bucket = Bucket::of(ChunkId::from_bytes([0; ChunkId::BYTES]));
+        if self.replica_digests.known(server, any_bucket).is_some() {
+            return;
+        }
         let Ok(turn) = Arc::clone(&self.memory.inventories.walks).try_acquire_owned() else {
             return;
         };
         let Some(walk) = self.replica_digests.begin(server) else {
             return;
         };
-        let (ledger, view) = (Arc::clone(&self.replica_digests), self.raft.stale_view().await);
-        tokio::task::spawn_blocking(move || {
-            let began = monotonic();
-            match ledger.walk(&walk, &view) {
-                Ok(()) => {
+        let (digests, raft) = (Arc::clone(&self.replica_digests), self.raft.clone());
+        // A registered scan must end even if the request is cancelled, or the server would never get digests.
+        tokio::spawn(async move {
+            let (view, began) = (raft.stale_view().await, monotonic());
+            match blocking(move || digests.walk(&walk, &view)).await {
+                Ok(Ok(())) => {
                     tracing::debug!(%server, took = ?monotonic().saturating_sub(began), "computed the checksums of a \
                          chunkserver's replica list")
                 }
-                Err(error) => tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver"),
+                Ok(Err(error)) => tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver"),
+                // The process is stopping.
+                Err(_) => {}
             }
             drop(turn);
         });
@@ -176,6 +194,9 @@ impl Master {
             self.settings().inventory.keep_unknown.0,
         ) {
             self.propose_in_term(term, &command).await?;
+        }
+        if !proven.missing.is_empty() {
+            self.memory.replica_counts.outdate();
         }
         if !proven.unknown.is_empty()
             && let Some(doubt) = stopped().await?.filter(|doubt| doubt.stopped)

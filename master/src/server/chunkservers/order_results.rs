@@ -22,8 +22,19 @@ impl Master {
         if done.is_empty() {
             return Ok(());
         }
-        let compactions = self.read_stale(|view| compaction::under_way(view)).await?;
-        let is_compaction = |chunk: ChunkId| compactions.iter().any(|(id, _)| *id == chunk);
+        let done = self.take_stripe_results(server, done).await?;
+        let built = Vec::from_iter(done.iter().filter_map(|result| match result {
+            OrderResult::Replicated { chunk, .. } | OrderResult::ReplicationFailed { chunk, .. } => Some(*chunk),
+            _ => None,
+        }));
+        let compactions = self.read_stale(move |view| {
+            let found = built
+                .iter()
+                .map(|chunk| Ok(compaction::of(view, *chunk)?.map(|_| *chunk)));
+            found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
+        });
+        let compactions = compactions.await?;
+        let is_compaction = |chunk: ChunkId| compactions.contains(&chunk);
         let (mut removed, mut intact) = (Vec::new(), Vec::new());
         let (mut made, mut failed, mut suspected) = (Vec::new(), Vec::new(), Vec::new());
         for result in done {
@@ -58,6 +69,8 @@ impl Master {
                     self.memory.repairs.state.lock().avoid(chunk, server, monotonic());
                     failed.push((chunk, server, replica));
                 }
+                // The stripe has been abandoned since.
+                OrderResult::StripeChecked { .. } => {}
                 OrderResult::SourceDiffers {
                     chunk,
                     server,

@@ -4,9 +4,11 @@
 //! Nothing here knows [`super::shared::Master`], which holds all of it: the tasks, which know both, do the work.
 
 pub(crate) mod activity;
+mod chunk_scan;
 pub(crate) mod compactions;
 pub(crate) mod counters;
 pub(crate) mod disks;
+pub(crate) mod encodings;
 pub(crate) mod exports;
 pub(crate) mod health;
 pub(crate) mod highest_ids;
@@ -15,6 +17,7 @@ pub(crate) mod inventories;
 pub(crate) mod keys;
 pub(crate) mod levels;
 pub(crate) mod obeyed_terms;
+pub(crate) mod order_watch;
 pub(crate) mod probes;
 pub(crate) mod processes;
 pub(crate) mod programs;
@@ -24,6 +27,7 @@ pub(crate) mod replica_counts;
 pub(crate) mod request_limits;
 mod scan_pacer;
 pub(crate) mod scrubs;
+pub(crate) mod server_scans;
 pub(crate) mod space;
 pub(crate) mod suspect_replicas;
 
@@ -40,6 +44,7 @@ pub(crate) struct Memory {
     pub(crate) replica_counts: Arc<replica_counts::ReplicaCounter>,
     pub(crate) suspect_replicas: Arc<suspect_replicas::SuspectReplicas>,
     pub(crate) scrubs: scrubs::Scrubs,
+    pub(crate) server_scans: server_scans::ServerScans,
     pub(crate) inventories: inventories::Inventories,
     pub(crate) disks: disks::Disks,
     pub(crate) health: health::HealthMemory,
@@ -49,6 +54,7 @@ pub(crate) struct Memory {
     /// answer goes on behind it: the replicas of a disk that is out of service stay ordered for as long as it is, and must not
     /// hold up all others.
     pub(crate) drops: Mutex<BTreeMap<ServerId, (ChunkId, ReplicaNumber)>>,
+    pub(crate) orders: Arc<order_watch::OrderWatch>,
     pub(crate) requests: request_limits::RequestLimits,
     pub(crate) counters: counters::Counters,
     pub(crate) space: space::SpaceStatus,
@@ -56,6 +62,7 @@ pub(crate) struct Memory {
     /// Starts a round of balance at once, because a replica has ended and another one may begin.
     pub(crate) balance: Notify,
     pub(crate) compactions: compactions::Compactions,
+    pub(crate) encodings: Arc<encodings::Encodings>,
     pub(crate) keys: keys::KeyMemory,
     pub(crate) levels: levels::Levels,
     pub(crate) programs: Mutex<programs::ServerPrograms>,

@@ -1,6 +1,7 @@
 //! What a leader knows of the replicas that are being made, besides their rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -36,8 +37,8 @@ pub(crate) struct Repairs {
 /// What a leader keeps in memory of repair. A round works on a copy of it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RepairState {
-    /// The server that each replica in progress is read from first.
-    pub(crate) assigned: Assigned,
+    /// The server that each replica in progress is read from first. Every heartbeat with orders shares it.
+    pub(crate) assigned: Arc<Assigned>,
     /// What was assigned since the last round has taken its copy.
     assigned_since: Assigned,
     /// Since when this leader has known each replica in progress.
@@ -77,7 +78,7 @@ impl Repairs {
     /// Has the replica of `chunk` that `target` makes read from `source` first.
     pub(crate) fn assign(&self, chunk: ChunkId, target: ServerId, source: ServerId) {
         let mut state = self.state.lock();
-        state.assigned.insert((chunk, target), source);
+        Arc::make_mut(&mut state.assigned).insert((chunk, target), source);
         state.assigned_since.insert((chunk, target), source);
     }
 }
@@ -91,7 +92,7 @@ impl RepairState {
             asked: self.asked.keys().copied().collect(),
             ..Progress::default()
         };
-        let under_way = progress.take_stock(fleet, chunks, &mut self.assigned);
+        let under_way = progress.take_stock(fleet, chunks, Arc::make_mut(&mut self.assigned));
         self.since.retain(|copy, _| under_way.contains_key(copy));
         let mut overdue = BTreeSet::new();
         for (copy, length) in under_way {
@@ -115,7 +116,7 @@ impl RepairState {
     /// What has expired at `now` goes.
     pub(crate) fn put_back(&mut self, worked_on: Self, now: Duration) {
         let came = std::mem::replace(self, worked_on);
-        self.assigned.extend(came.assigned_since);
+        Arc::make_mut(&mut self.assigned).extend(came.assigned_since);
         self.avoid
             .extend(came.avoid.into_iter().filter(|(_, until)| *until > now));
         self.asked
@@ -146,11 +147,11 @@ mod tests {
         let repairs = Repairs::default();
         repairs.assign(chunk, ServerId(1), ServerId(9));
         let mut round = repairs.state.lock().copy_for_round();
-        round.assigned.clear();
+        round.assigned = Arc::default();
         repairs.assign(chunk, ServerId(2), ServerId(9));
         repairs.state.lock().put_back(round, Duration::ZERO);
         assert_eq!(
-            repairs.state.lock().assigned,
+            *repairs.state.lock().assigned,
             [((chunk, ServerId(2)), ServerId(9))].into()
         );
     }

@@ -1,31 +1,33 @@
 //! Counts chunks by their live replicas, for the status: a scan of all chunk rows, off the request path.
+//!
+//! An encoded chunk counts as having the number of replicas that its readable shards are worth. The shards themselves do not count.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::{ChunkGroup, ChunkSummary, Health};
+use gabion_protocol::messages::master::{ChunkGroup, ChunkSummary, ErasureSavings, Health};
 use gabion_protocol::process::{monotonic, wall_ms};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::chunk_scan::{Damaged, for_each_chunk};
 use super::scan_pacer::{ScanPacer, ScanState};
 use crate::fleet;
+use crate::state::erasure::stripes::{RackOf, Shard, StripeRows};
 use crate::state::key::{Chunk, Condition, Phase, Replica, ReplicaState};
-use crate::state::rows::{Rows, RowsError};
+use crate::state::rows::RowsError;
 use crate::state::{conditions, read, unlinked};
 use crate::store::state_db::View;
 
-/// Chunk rows that are read at a time.
-const PAGE: usize = 4096;
 /// Most files without a name that are counted.
 const UNLINKED_MAX: usize = 1_000_000;
 /// Most damage reports that are counted.
 const DAMAGE_MAX: usize = 1_000_000;
 
-/// Replicas that their own servers call damaged.
-type Damaged = BTreeSet<(ChunkId, ServerId)>;
+/// Most misplaced shards that are passed on to repair. The next count finds the others.
+const MISPLACED_MAX: usize = 1 << 20;
 
 /// The result of a scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,6 +43,11 @@ pub(crate) struct ReplicaCounts {
     pub(crate) reclaimable: u64,
     /// Number of replicas that each server has confirmed to be damaged.
     pub(crate) confirmed_damage: BTreeMap<ServerId, u64>,
+    /// What erasure coding saves.
+    pub(crate) savings: ErasureSavings,
+    /// Number of stripes that are not well spread, and some of the shards that have to move.
+    pub(crate) crowded_stripes: u64,
+    pub(crate) misplaced: Arc<Vec<ChunkId>>,
     /// Number of sealed chunks by their wanted and their good replicas.
     groups: BTreeMap<(u8, u8), u64>,
     /// See [`ChunkSummary::to_repair`].
@@ -102,6 +109,16 @@ impl ReplicaCounter {
         Arc::clone(&self.count.borrow())
     }
 
+    /// Notes that the chunkservers have changed or a replica was lost, so that the chunks are counted again soon.
+    pub(crate) fn outdate(&self) {
+        self.pacer.lock().outdate();
+    }
+
+    /// Returns whether no scan has begun since the last call of [`Self::outdate`].
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.pacer.lock().is_outdated()
+    }
+
     /// Scans `view`, and publishes the result.
     fn walk(&self, view: &View, fleet: &fleet::FleetView) {
         let began = monotonic();
@@ -120,13 +137,18 @@ impl ReplicaCounter {
 }
 
 /// Counts the chunks in `rows`. A server is judged by its heartbeats at the monotonic time `now`.
-fn count_replicas(rows: &dyn Rows, fleet: &fleet::FleetView, now: Duration) -> Result<ReplicaCounts, RowsError> {
-    let mut serving = BTreeSet::new();
+fn count_replicas(rows: &View, fleet: &fleet::FleetView, now: Duration) -> Result<ReplicaCounts, RowsError> {
+    // The racks of the servers whose replicas count.
+    let mut racks = BTreeMap::new();
     for (id, server) in read::servers(rows)? {
         if !server.retired && fleet.health(id, server.incarnation, now) != Health::Lost {
-            serving.insert(id);
+            racks.insert(id, server.rack);
         }
     }
+    // This is asked for every replica, so it avoids the search in `racks`.
+    let mut serving = vec![false; racks.last_key_value().map_or(0, |(id, _)| id.0 as usize + 1)];
+    racks.keys().for_each(|id| serving[id.0 as usize] = true);
+    let serves = |server: ServerId| serving.get(server.0 as usize) == Some(&true);
     let reports = read::damage_reports(rows, DAMAGE_MAX)?;
     let confirmed = reports.iter().filter(|(_, damage)| damage.confirmed);
     let damaged: Damaged = confirmed.map(|(key, _)| (key.chunk, key.server)).collect();
@@ -140,45 +162,84 @@ fn count_replicas(rows: &dyn Rows, fleet: &fleet::FleetView, now: Duration) -> R
         *count.confirmed_damage.entry(*server).or_default() += 1;
     }
     let conditions = conditions::all(rows)?;
-    let is_away =
-        |server| !serving.contains(&server) && matches!(conditions.get(&server), Some(Condition::Maintenance { .. }));
-    let mut after = None;
-    loop {
-        let page = read::chunks(rows, after, PAGE)?;
-        let Some((last, _)) = page.last() else { break };
-        after = Some(*last);
-        for (id, chunk) in &page {
-            let good = |server: ServerId| serving.contains(&server) && !damaged.contains(&(*id, server));
-            add(&mut count, chunk, good, is_away);
-        }
-    }
+    let is_away = |server| !serves(server) && matches!(conditions.get(&server), Some(Condition::Maintenance { .. }));
+    let mut tally = |id: ChunkId, chunk: &Chunk, stripe: Option<&StripeRows>| {
+        let worth = stripe.map(|stripe| {
+            add_stripe(&mut count, stripe, &|server| racks.get(&server).map(String::as_str));
+            (
+                stripe.worth(serves),
+                stripe.worth(|server| serves(server) || is_away(server)),
+            )
+        });
+        let good = |server: ServerId| serves(server) && !damaged.contains(&(id, server));
+        add(&mut count, chunk, worth, good, is_away);
+    };
+    for_each_chunk(rows, &damaged, &mut tally)?;
     Ok(count)
 }
 
+/// Adds what a stripe saves, and whether it is crowded.
+fn add_stripe(count: &mut ReplicaCounts, rows: &StripeRows, rack_of: RackOf<'_>) {
+    let (chunk, layout) = (&rows.chunk, rows.stripe.layout);
+    if chunk.phase != Phase::Sealed {
+        count.reclaimable = count.reclaimable.saturating_add(layout.stored_bytes());
+        return;
+    }
+    if chunk.is_encoded() {
+        count.savings.encoded_bytes += chunk.length;
+        count.savings.saved_bytes += layout.saved_bytes(chunk.wanted);
+    }
+    // A shard that also has a well-placed replica only waits for the other one to be dropped.
+    let is_misplaced = |shard: &&Shard| {
+        let mut counted = shard
+            .intact()
+            .filter(|replica| rack_of(replica.server).is_some())
+            .peekable();
+        counted.peek().is_some() && counted.all(|replica| rows.is_misplaced(shard.id, replica, rack_of))
+    };
+    let misplaced: Vec<_> = rows.shards.iter().filter(is_misplaced).map(|shard| shard.id).collect();
+    count.crowded_stripes += u64::from(!misplaced.is_empty());
+    if !misplaced.is_empty() && count.misplaced.len() < MISPLACED_MAX {
+        Arc::make_mut(&mut count.misplaced).extend(misplaced);
+    }
+}
+
 /// Adds `chunk` to the counts; `good` tells whether the replica on a server is one to count, and `is_away` whether
-/// the server is silent in maintenance, so that repair waits for it.
-fn add(count: &mut ReplicaCounts, chunk: &Chunk, good: impl Fn(ServerId) -> bool, is_away: impl Fn(ServerId) -> bool) {
+/// the server is silent in maintenance, so that repair waits for it. If the chunk has a stripe, `worth` is the number of replicas
+/// that the stripe is worth, without and with the servers that are away.
+fn add(
+    count: &mut ReplicaCounts,
+    chunk: &Chunk,
+    worth: Option<(usize, usize)>,
+    good: impl Fn(ServerId) -> bool,
+    is_away: impl Fn(ServerId) -> bool,
+) {
     let is_garbage = matches!(chunk.phase, Phase::Garbage { .. });
     let goes = |replica: &&Replica| is_garbage || replica.state == ReplicaState::Dropping;
     let replicas = chunk.replicas.iter().filter(goes).count() as u64;
     count.reclaimable = count.reclaimable.saturating_add(chunk.length.saturating_mul(replicas));
-    if chunk.phase != Phase::Sealed {
+    if chunk.phase != Phase::Sealed || chunk.is_shard() {
         return;
     }
     let live = chunk.replicas_in(ReplicaState::Live);
-    let replicas = live.clone().filter(|replica| good(replica.server)).count();
+    let (worth, worth_later) = worth.unwrap_or_default();
+    let own = live.clone().filter(|replica| good(replica.server)).count();
+    let replicas = own.max(worth);
+    let wanted = chunk
+        .wanted
+        .max(chunk.stripe().map_or(0, |stripe| stripe.equivalent_replicas()));
     if count.replicas.len() <= replicas {
         count.replicas.resize(replicas + 1, 0);
     }
     count.replicas[replicas] += 1;
     *count
         .groups
-        .entry((chunk.wanted, u8::try_from(replicas).unwrap_or(u8::MAX)))
+        .entry((wanted, u8::try_from(replicas).unwrap_or(u8::MAX)))
         .or_default() += 1;
-    if replicas < usize::from(chunk.wanted) {
+    if replicas < usize::from(wanted) {
         count.under_replicated += 1;
         let away = live.filter(|replica| is_away(replica.server)).count();
-        count.to_repair += u64::from(replicas > 0 && replicas + away < usize::from(chunk.wanted));
+        count.to_repair += u64::from(replicas > 0 && worth_later.max(own + away) < usize::from(wanted));
     }
 }
 
@@ -204,6 +265,7 @@ mod tests {
                     state: ReplicaState::Live,
                 })
                 .collect(),
+            role: crate::state::key::ChunkRole::Plain,
         }
     }
 
@@ -212,10 +274,10 @@ mod tests {
         let serving = |server: ServerId| (1..=3).contains(&server.0);
         let mut count = ReplicaCounts::default();
         let is_away = |server: ServerId| server.0 == 8;
-        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 3]), serving, is_away);
-        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 9]), serving, is_away);
-        add(&mut count, &chunk(Phase::Sealed, &[9]), serving, is_away);
-        add(&mut count, &chunk(Phase::Open, &[1]), serving, is_away);
+        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 3]), None, serving, is_away);
+        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 9]), None, serving, is_away);
+        add(&mut count, &chunk(Phase::Sealed, &[9]), None, serving, is_away);
+        add(&mut count, &chunk(Phase::Open, &[1]), None, serving, is_away);
         assert_eq!(count.replicas, [1, 0, 1, 1]);
         assert_eq!(count.under_replicated, 2);
         assert_eq!(count.reclaimable, 0);
@@ -223,11 +285,12 @@ mod tests {
         add(
             &mut count,
             &chunk(Phase::Garbage { tokens_end }, &[1, 9]),
+            None,
             serving,
             is_away,
         );
         assert_eq!((count.reclaimable, count.under_replicated), (2, 2));
-        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 8]), serving, is_away);
+        add(&mut count, &chunk(Phase::Sealed, &[1, 2, 8]), None, serving, is_away);
         assert_eq!((count.under_replicated, count.to_repair), (3, 1));
     }
 }

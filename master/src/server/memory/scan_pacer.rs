@@ -1,5 +1,5 @@
 //! Paces scans of all rows of a kind: one runs at a time, and its result is used for twenty times as long as it took, so that
-//! asking in a loop costs at most a twentieth of one core.
+//! asking in a loop costs at most a twentieth of one core. Only a result that is known to be wrong is replaced sooner.
 
 use std::time::Duration;
 
@@ -7,11 +7,15 @@ use std::time::Duration;
 const FRESH: Duration = Duration::from_millis(500);
 /// A result is used for this many times as long as its scan took.
 const REUSE: u32 = 20;
+/// The same for a result that is known to be wrong.
+const REUSE_OUTDATED: u32 = 1;
 
 /// When the last scan ended, and whether one is running.
 #[derive(Debug, Default)]
 pub(crate) struct ScanPacer {
     running: bool,
+    /// Whether something has changed the result since the last scan began.
+    is_outdated: bool,
     /// Monotonic time at which the last scan ended, and how long it took.
     ended: Option<(Duration, Duration)>,
 }
@@ -33,12 +37,22 @@ impl ScanPacer {
         if self.running {
             return ScanState::Running;
         }
-        let fresh = |(ended, took): (Duration, Duration)| now.saturating_sub(ended) < FRESH.max(took * REUSE);
+        let reuse = if self.is_outdated { REUSE_OUTDATED } else { REUSE };
+        let fresh = |(ended, took): (Duration, Duration)| now.saturating_sub(ended) < FRESH.max(took * reuse);
         if self.ended.is_some_and(fresh) {
             return ScanState::Fresh;
         }
-        self.running = true;
+        (self.running, self.is_outdated) = (true, false);
         ScanState::Due
+    }
+
+    /// Notes that the result of the last scan, or of the one that is running, is wrong.
+    pub(crate) fn outdate(&mut self) {
+        self.is_outdated = true;
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated
     }
 
     /// Notes that the scan is over that ran from `began` to `ended`.
@@ -61,5 +75,18 @@ mod tests {
         pacer.end(at(18), at(20));
         assert_eq!(pacer.begin(at(59)), ScanState::Fresh, "a scan of 2 s is good for 40 s");
         assert_eq!(pacer.begin(at(60)), ScanState::Due);
+    }
+
+    #[test]
+    fn a_change_during_a_scan_brings_one_more_scan_soon() {
+        let mut pacer = ScanPacer::default();
+        let at = Duration::from_secs;
+        assert_eq!(pacer.begin(at(0)), ScanState::Due);
+        pacer.outdate();
+        pacer.end(at(0), at(10));
+        assert_eq!(pacer.begin(at(19)), ScanState::Fresh);
+        assert_eq!(pacer.begin(at(20)), ScanState::Due);
+        pacer.end(at(20), at(30));
+        assert_eq!(pacer.begin(at(229)), ScanState::Fresh);
     }
 }

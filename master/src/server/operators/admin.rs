@@ -40,6 +40,7 @@ impl Master {
             Admin::Audit(query) => self.audit_page(query).await,
             Admin::Roots(request) => self.root_request(operator, request).await,
             Admin::Holders(request) => self.holder_request(operator, request).await,
+            Admin::Erasure(request) => self.erasure_request(request).await.map(Response::Erasure),
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,
@@ -75,6 +76,7 @@ impl Master {
             Admin::InventoryStatus => self.inventories().await.map(Response::Inventories),
             Admin::AcceptUnknown { server } => self.accept_unknown(server).await,
             Admin::DiskStatus => self.disk_status().await,
+            Admin::DiskPage { after } => self.disk_page(after).await,
             Admin::InspectChunk { chunk } => self.inspect_chunk(chunk).await,
             Admin::RepairChunk { chunk } => self.repair_chunk(chunk).await,
             Admin::LookUpChunks { chunks } => self.look_up_chunks(chunks).await,

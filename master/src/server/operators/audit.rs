@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use gabion_protocol::ids::{ServerId, StateTime};
 use gabion_protocol::keys::{Identity, hex};
-use gabion_protocol::messages::master::{Admin, Op, Request};
+use gabion_protocol::messages::master::{Admin, ErasureRequest, Op, Request};
 use gabion_protocol::text::rough_span;
 
 use crate::server::shared::Master;
@@ -167,8 +167,11 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         }
         Admin::Backup(_) => "created a backup".to_owned(),
         Admin::Restore(_) => "finished the restore".to_owned(),
+        Admin::Erasure(ErasureRequest::Set { path, .. }) => format!("set the erasure-coding policy of {path}"),
+        Admin::Erasure(ErasureRequest::Clear { path }) => format!("cleared the erasure-coding policy of {path}"),
         // A script may repair thousands of chunks, which would push all other events out.
         Admin::RepairChunk { .. }
+        | Admin::Erasure(_)
         | Admin::MarkHash
         | Admin::Snapshot
         | Admin::TransferLeader { .. }
@@ -185,6 +188,7 @@ fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String>
         | Admin::ScrubStatus
         | Admin::InventoryStatus
         | Admin::DiskStatus
+        | Admin::DiskPage { .. }
         | Admin::InspectChunk { .. }
         | Admin::LookUpChunks { .. }
         | Admin::LookUpInode { .. }

@@ -36,7 +36,7 @@ impl Master {
     /// Returns its state.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if there is no such chunk; [`ErrorCode::Conflict`] if it is not sealed; or a redirect
+    /// [`ErrorCode::NotFound`] if there is no such chunk; [`ErrorCode::Conflict`] if it is not sealed or has only shards; or a redirect
     /// to the leader.
     pub(super) async fn repair_chunk(&self, chunk: ChunkId) -> Result<Response, WireError> {
         let report = self.chunk_report(chunk).await?;
@@ -44,6 +44,15 @@ impl Master {
             let message = format!("cannot repair chunk {chunk}: it is not sealed");
             let help =
                 "only sealed chunks can be repaired; this chunk is either still being written or waiting to be deleted";
+            return Err(WireError::new(ErrorCode::Conflict, message)
+                .action(Action::GiveUp)
+                .help(help));
+        }
+        let row = self.read_stale(move |view| read::chunk(view, chunk)).await?;
+        if let Some(stripe) = row.as_ref().filter(|row| row.is_encoded()).and_then(|row| row.stripe()) {
+            let shards: Vec<_> = stripe.ids().map(|shard| shard.to_string()).collect();
+            let message = format!("cannot repair chunk {chunk}: it is erasure-coded, so it has no replicas");
+            let help = format!("repair its shards instead: {}", shards.join(", "));
             return Err(WireError::new(ErrorCode::Conflict, message)
                 .action(Action::GiveUp)
                 .help(help));

@@ -153,6 +153,7 @@ impl Master {
             self.recovery_facts().await?,
             self.access_facts().await?,
             self.lock_scope_finding().await?,
+            self.erasure_facts().await?,
         );
         Ok((overview, stored.log))
     }
@@ -241,6 +242,7 @@ impl Master {
         recovery: RecoveryFacts,
         access: health::AccessFacts,
         locks: Option<health::Finding>,
+        erasure: health::ErasureFacts,
     ) {
         // A server that is about to get its number back must not be proposed for removal.
         let mut retired = stored.retired();
@@ -264,7 +266,13 @@ impl Master {
         let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
-        for finding in recovery.findings().into_iter().chain(access.finding()).chain(locks) {
+        for finding in recovery
+            .findings()
+            .into_iter()
+            .chain(access.finding())
+            .chain(locks)
+            .chain(erasure.findings())
+        {
             let age_ms = Span(age(&finding.code)).millis();
             findings.push(health::Finding { age_ms, ..finding });
         }

@@ -3,6 +3,8 @@
 //! This scans chunk rows, because no index covers what depends on which servers answer: each page reads a bounded number of
 //! rows, and may find nothing in them.
 
+use std::collections::BTreeMap;
+
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{ChunkProblem, Health, Response, UnhealthyChunk};
@@ -11,6 +13,7 @@ use crate::plan::cluster_view::ChunkView;
 use crate::plan::search::chunk_view;
 use crate::server::access::FleetAtTime;
 use crate::server::shared::{Master, read_many};
+use crate::state::erasure::stripes::Shard;
 use crate::state::key::{Phase, ReplicaState};
 use crate::state::read;
 use crate::state::rows::{Rows, RowsError};
@@ -83,10 +86,24 @@ fn classify(
             Health::Lost => {}
         }
     }
+    let (mut good, mut expected, mut wanted) = (reachable.len(), reachable.len() + hoped, view.chunk.wanted);
+    if let Some(stripe) = view.stripe.as_ref().filter(|_| !view.chunk.is_shard()) {
+        let mut healths = BTreeMap::new();
+        for replica in stripe.shards.iter().flat_map(Shard::intact) {
+            healths.insert(replica.server, health(rows, fleet, replica.server)?);
+        }
+        let is_alive = |server| healths.get(&server) == Some(&Health::Alive);
+        reachable.extend(stripe.readable(is_alive));
+        good = good.max(stripe.worth(is_alive));
+        expected = expected.max(stripe.worth(|server| healths.get(&server) != Some(&Health::Lost)));
+        wanted = wanted.max(stripe.stripe.equivalent_replicas());
+    }
     let is_in_trouble = match trouble {
-        ChunkProblem::Under => reachable.len() + hoped < usize::from(view.chunk.wanted),
         ChunkProblem::Damaged => !view.reported.is_empty(),
-        ChunkProblem::Missing => reachable.is_empty(),
+        // An absent shard is reported as a problem of its chunk.
+        ChunkProblem::Under | ChunkProblem::Missing if view.chunk.is_shard() => false,
+        ChunkProblem::Under => expected < usize::from(wanted),
+        ChunkProblem::Missing => good == 0,
     };
     if !is_in_trouble {
         return Ok(None);

@@ -26,6 +26,8 @@ use crate::server::shared::Master;
 
 /// Most requests of one connection under way at one time: twice the window of a session, and its reads.
 const REQUESTS_PER_CONNECTION_MAX: usize = 256;
+/// The size up to which a chunkserver's request is begun without a task. Its periodic reports are smaller.
+const REPORT_BYTES_MAX: usize = 6 << 10;
 /// Longest time a request may take, including the wait for chunkservers: no client waits for an answer longer.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
 
@@ -72,11 +74,12 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
             turn_away(&master, &connection, &frame).await;
             continue;
         };
+        let may_take_long = role == Role::Chunkserver && frame.message.len() > REPORT_BYTES_MAX;
         let request = carry_out(Arc::clone(&master), connection.clone(), frame, permits);
         let mut request = Box::pin(master.requests.track_future(request));
-        // Most reads wait for nothing, and cost less than a task that wakes another thread. What chunkservers send may take
-        // long, and must not delay their heartbeats.
-        if role == Role::Chunkserver || (&mut request).now_or_never().is_none() {
+        // Most reads and heartbeats wait for nothing, and cost less than a task that wakes another thread. Large requests of
+        // chunkservers must not delay their heartbeats.
+        if may_take_long || (&mut request).now_or_never().is_none() {
             tokio::spawn(request);
         }
     }

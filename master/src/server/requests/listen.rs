@@ -14,7 +14,8 @@ use crate::server::shared::Master;
 /// Accepts connections from `listener` until the master stops.
 pub(in crate::server) async fn accept_all(master: Arc<Master>, listener: TcpListener, seats: ConnectionLimiter) {
     let acceptor = acceptor(&master);
-    let mut handshakes = Handshakes::default();
+    let mut handshakes = Handshakes::using_free_places();
+    net::lengthen_queue(&listener);
     while let Some((socket, address)) = master.stopping.run_until_cancelled(net::next_socket(&listener)).await {
         let accepting = handshakes.accept(socket, &acceptor, &seats);
         let serving = Arc::clone(&master);

@@ -1,7 +1,7 @@
 //! Finds chunkservers for new chunks, and waits a while if there are too few: a server may be starting, may have missed
 //! heartbeats for a moment only, or may soon have more free space.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,12 +12,14 @@ use gabion_protocol::messages::master::Health;
 use gabion_protocol::process::monotonic;
 use tokio::time::Instant;
 
+use crate::fleet::FleetView;
+use crate::plan::draw::{RANKED_MAX, draw};
 use crate::plan::placement::{Candidate, Placement, PlacementFailure, place};
 use crate::plan::replacements::Replacements;
 use crate::server::background::reclaim;
 use crate::server::shared::Master;
+use crate::server_rows::ServerRows;
 use crate::state::key::{Condition, Server};
-use crate::state::{conditions, read};
 
 /// Longest wait for space for all replicas where there is space for enough of them.
 const ROOM_FOR_ALL: Duration = Duration::from_secs(4);
@@ -28,13 +30,23 @@ impl Master {
     /// Returns a chain of chunkservers for each chunk of `wanted`, or why there is none at present and whether it is hopeless to
     /// wait.
     async fn place(&self, wanted: &Placement) -> Result<Result<PlacedChains, (PlacementFailure, bool)>, WireError> {
-        let (servers, conditions) = self.servers().await?;
-        let now = monotonic();
-        let candidates = self.candidates(&servers, &conditions, now);
+        let (rows, now) = (self.server_rows().await?, monotonic());
+        let drawn = self.fleet.read(|fleet| {
+            let at = |index: usize| candidate(fleet, &rows.list[index], &rows.conditions, &rows.unconfirmed, now);
+            draw(wanted, rows.list.len(), rows.has_racks, at)
+        });
+        if let Some(chains) = drawn.or_else(|| self.place_beside_avoided(wanted, &rows, now)) {
+            return Ok(Ok(PlacedChains {
+                chains,
+                first_heartbeats_due: None,
+                lacks_room: false,
+            }));
+        }
+        let candidates = self.candidates(&rows.list, &rows.conditions, now);
         Ok(match place(wanted, &candidates) {
             Ok(chains) => {
                 let short = chains.iter().any(|chain| chain.len() < usize::from(wanted.wanted));
-                let first_heartbeats_due = short.then(|| self.first_beats_due(&servers, now)).flatten();
+                let first_heartbeats_due = short.then(|| self.first_beats_due(&rows.list, now)).flatten();
                 let is_full = |of: &Candidate| of.is_serving() && of.bytes_free < wanted.chunk_bytes;
                 Ok(PlacedChains {
                     lacks_room: short && candidates.iter().any(is_full),
@@ -49,6 +61,27 @@ impl Master {
                 Err((failure, is_hopeless))
             }
         })
+    }
+
+    /// Returns complete chains on the servers that `wanted` does not avoid, if it avoids most servers and those suffice. A client
+    /// that is cut off from most of a large cluster would otherwise have all servers ranked for each replica.
+    fn place_beside_avoided(&self, wanted: &Placement, rows: &ServerRows, now: Duration) -> Option<Vec<Vec<ServerId>>> {
+        if wanted.avoid.len() <= RANKED_MAX.max(rows.list.len() / 2) {
+            return None;
+        }
+        let (avoided, fleet) = (BTreeSet::from_iter(&wanted.avoid), self.fleet.read(Clone::clone));
+        let others = rows.list.iter().filter(|(id, _)| !avoided.contains(id));
+        let others = others.map(|server| candidate(&fleet, server, &rows.conditions, &rows.unconfirmed, now));
+        let others: Vec<_> = others.filter(|other| !other.is_unreachable).collect();
+        let request = Placement {
+            avoid: Vec::new(),
+            ..*wanted
+        };
+        let chains = place(&request, &others).ok()?;
+        chains
+            .iter()
+            .all(|chain| chain.len() == usize::from(wanted.wanted))
+            .then_some(chains)
     }
 
     /// Returns a chain of chunkservers for each chunk, or `None` if there is a reason to wait: too few servers, servers whose
@@ -146,11 +179,11 @@ impl Master {
 
     /// Returns the registered chunkservers, and the admin state of each that is not simply in service.
     pub(in crate::server) async fn servers(&self) -> Result<(Vec<(ServerId, Server)>, Conditions), WireError> {
-        let rows = self.grant_rows().await?;
-        Ok((read::servers(&*rows)?, conditions::all(&*rows)?))
+        let rows = self.server_rows().await?;
+        Ok((rows.list.clone(), rows.conditions.clone()))
     }
 
-    /// Returns the chunkservers as the planner sees them. One counts as alive only if a recent heartbeat proves it.
+    /// Returns the chunkservers as the planner sees them.
     pub(in crate::server) fn candidates(
         &self,
         servers: &[(ServerId, Server)],
@@ -158,31 +191,39 @@ impl Master {
         now: Duration,
     ) -> Vec<Candidate> {
         let unconfirmed = Replacements::new(servers, conditions).unconfirmed();
-        self.fleet.read(|fleet| {
-            let candidate = |(id, server): &(ServerId, Server)| {
-                let seen = fleet.seen(*id, server.incarnation);
-                let load = seen.map(|seen| seen.load).unwrap_or_default();
-                let health = match fleet.health(*id, server.incarnation, now) {
-                    _ if seen.is_some_and(|seen| fleet.is_usable(seen, now)) => Health::Alive,
-                    Health::Lost => Health::Lost,
-                    Health::Alive | Health::Suspect => Health::Suspect,
-                };
-                Candidate {
-                    server: *id,
-                    name: server.name.clone(),
-                    rack: server.rack.clone(),
-                    bytes_free: load.bytes_free,
-                    streams: load.streams.saturating_add(seen.map_or(0, |seen| seen.placed)),
-                    health,
-                    disks_ok: load.disks_ok,
-                    retired: server.retired,
-                    is_unconfirmed: unconfirmed.contains(id),
-                    is_unreachable: fleet.is_address_unreachable(*id),
-                    condition: conditions.get(id).copied().map(Into::into).unwrap_or_default(),
-                }
-            };
-            servers.iter().map(candidate).collect()
-        })
+        let fleet = self.fleet.read(Clone::clone);
+        let candidate = |server| candidate(&fleet, server, conditions, &unconfirmed, now);
+        servers.iter().map(candidate).collect()
+    }
+}
+
+/// Returns a chunkserver as the planner sees it. It counts as alive only if a recent heartbeat proves it.
+fn candidate(
+    fleet: &FleetView,
+    (id, server): &(ServerId, Server),
+    conditions: &Conditions,
+    unconfirmed: &BTreeSet<ServerId>,
+    now: Duration,
+) -> Candidate {
+    let seen = fleet.seen(*id, server.incarnation);
+    let load = seen.map(|seen| seen.load).unwrap_or_default();
+    let health = match fleet.health(*id, server.incarnation, now) {
+        _ if seen.is_some_and(|seen| fleet.is_usable(seen, now)) => Health::Alive,
+        Health::Lost => Health::Lost,
+        Health::Alive | Health::Suspect => Health::Suspect,
+    };
+    Candidate {
+        server: *id,
+        name: server.name.clone(),
+        rack: server.rack.clone(),
+        bytes_free: load.bytes_free,
+        streams: load.streams.saturating_add(seen.map_or(0, |seen| seen.placed)),
+        health,
+        disks_ok: load.disks_ok,
+        retired: server.retired,
+        is_unconfirmed: unconfirmed.contains(id),
+        is_unreachable: fleet.is_address_unreachable(*id),
+        condition: conditions.get(id).copied().map(Into::into).unwrap_or_default(),
     }
 }
 

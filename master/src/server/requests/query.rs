@@ -175,11 +175,17 @@ impl Master {
                 let bytes = self.replica_counts(view, &self.fleet_now()).await.reclaimable;
                 return Ok(Response::Reclaimable { bytes });
             }
+            Query::ErasureSavings => {
+                let savings = self.replica_counts(view, &self.fleet_now()).await.savings;
+                return Ok(Response::ErasureSavings(savings));
+            }
+            Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
             Query::Metadata(query) => return self.metadata(asker, view, query).await,
             Query::Keys { path, keys } => return super::metadata::list_keys(view, path, keys).await,
             Query::StateHash { index } => return self.state_hash(index).await,
             Query::Servers => return self.server_states(view).await,
             Query::ServerPlan { server } => return self.server_plan(view, server).await,
+            Query::ServerEstimate { server } => return self.server_estimate(view, server).await,
             Query::Troubled { trouble, after } => return self.troubled(view, trouble, after).await,
             Query::Merges => return self.merges(view).await,
             Query::BalancePlan => return self.balance_plan(view).await,

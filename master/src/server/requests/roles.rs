@@ -12,14 +12,14 @@ use crate::state::client_command::rules;
 /// [`ErrorCode::WrongRole`] names the identity and what it may not do.
 pub(in crate::server) fn check(identity: &Identity, request: &Request) -> Result<(), WireError> {
     let operators_only = request.ops().find_map(|op| rules(op).operators_only);
-    let is_chunk_query = matches!(request.query(), Some((Query::Chunk { .. }, _)));
+    let is_chunk_query = matches!(request.query(), Some((Query::Chunk { .. } | Query::Stripe { .. }, _)));
     let kind = kind(request);
     let (allowed, what) = match (identity.role, kind, operators_only) {
         (Role::Client, _, Some(what)) => (false, what),
         (Role::Operator, Kind::Files | Kind::Access | Kind::Admin, _)
         | (Role::Client, Kind::Files | Kind::Access, None)
         | (Role::Chunkserver, Kind::Server | Kind::Access, _) => (true, ""),
-        // A chunkserver compares what its scrub finds with the masters' row of the chunk.
+        // A chunkserver compares what its scrub finds with the masters' row of the chunk, and needs a stripe's shards to decode.
         (Role::Chunkserver, Kind::Files, _) if is_chunk_query => (true, ""),
         (_, Kind::Files, _) => (false, "access files"),
         (_, Kind::Access, _) => (false, "access chunkservers"),

@@ -40,11 +40,14 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Nothing: Rights,
         AnyGrant: Status,
         AnyGrant: Reclaimable,
+        AnyGrant: ErasureSavings,
         Everything: Chunk { chunk: CHUNK },
+        Everything: Stripe { chunk: CHUNK },
         Everything: Troubled { trouble: ChunkProblem::Under, after: None },
         Everything: Repairs,
         Everything: Servers,
         Everything: ServerPlan { server: SERVER },
+        Everything: ServerEstimate { server: SERVER },
         Everything: BalancePlan,
         Everything: Merges,
         Everything: StateHash { index: 1 },
@@ -127,6 +130,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: InventoryStatus,
         OtherRole: AcceptUnknown { server },
         OtherRole: DiskStatus,
+        OtherRole: DiskPage { after: None },
         OtherRole: InspectChunk { chunk },
         OtherRole: RepairChunk { chunk },
         OtherRole: DrainDisk { server, disk: [0; 16], drain: false, force: false },
@@ -148,6 +152,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: SetTls { mode: gabion_protocol::tls::TlsMode::Off, force: false, apply: false },
         OtherRole: Roots(RootRequest::Status),
         OtherRole: Holders(HolderRequest::List { file: None, after: None }),
+        OtherRole: Erasure(ErasureRequest::List { after: None }),
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all

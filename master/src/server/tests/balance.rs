@@ -85,7 +85,9 @@ fn a_copy_moves_to_the_empty_server_unless_an_operator_stopped_it() {
                 | Order::Verify { .. }
                 | Order::Compact(_)
                 | Order::CompactWithHint(..)
-                | Order::RetireRoots { .. } => None,
+                | Order::RetireRoots { .. }
+                | Order::Encode(_)
+                | Order::CheckStripe(_) => None,
             })
         })
         .await;

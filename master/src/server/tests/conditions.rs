@@ -109,7 +109,9 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
                 | Order::Verify { .. }
                 | Order::Compact(_)
                 | Order::CompactWithHint(..)
-                | Order::RetireRoots { .. } => None,
+                | Order::RetireRoots { .. }
+                | Order::Encode(_)
+                | Order::CheckStripe(_) => None,
             })
         })
         .await;

@@ -101,6 +101,7 @@ impl Cluster {
                 http_certificate: None,
                 http_private_key: None,
                 reserve: Some(Size(0)),
+                client_connections: None,
                 join: false,
                 cluster: ClusterSettings::default(),
                 timing: Default::default(),

@@ -16,7 +16,12 @@ const PIECES: u64 = 9;
 fn build_order(orders: &[Order]) -> Option<CompactOrder> {
     orders.iter().find_map(|order| match order {
         Order::Compact(build) | Order::CompactWithHint(build, _) => Some(build.clone()),
-        Order::Replicate(_) | Order::Drop { .. } | Order::Verify { .. } | Order::RetireRoots { .. } => None,
+        Order::Replicate(_)
+        | Order::Drop { .. }
+        | Order::Verify { .. }
+        | Order::RetireRoots { .. }
+        | Order::Encode(_)
+        | Order::CheckStripe(_) => None,
     })
 }
 
@@ -139,5 +144,24 @@ fn a_large_chunk_comes_into_its_file_when_all_its_copies_are_made() {
         for master in masters {
             master.stop().await;
         }
+    });
+}
+
+#[test]
+fn a_compaction_costs_the_heartbeats_of_other_servers_no_read() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let masters = cluster.start().await;
+        let mut living = register_all(&cluster, &["one", "two"]).await;
+        let mut client = cluster.client().await;
+        store(&mut client, "/f", b"some bytes").await;
+        let file = stat(&mut client, "/f").await.ino;
+        append(&mut client, file).await;
+        let builder = living[0].beat.server;
+        beat_until(&mut living, builder, build_order).await;
+        let bystander = register_all(&cluster, &["three"]).await.remove(0).beat.server;
+        let orders = &masters[0].master.memory.orders;
+        assert!(orders.pending(bystander).is_empty() && !orders.pending(builder).is_empty());
+        stop(masters).await;
     });
 }

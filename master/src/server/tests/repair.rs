@@ -84,7 +84,9 @@ pub(super) fn replicate_order(orders: &[Order]) -> Option<ReplicateOrder> {
         | Order::Verify { .. }
         | Order::Compact(_)
         | Order::CompactWithHint(..)
-        | Order::RetireRoots { .. } => None,
+        | Order::RetireRoots { .. }
+        | Order::Encode(_)
+        | Order::CheckStripe(_) => None,
     })
 }
 

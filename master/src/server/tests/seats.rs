@@ -1,6 +1,7 @@
 //! Connections: who fills his own seats keeps nobody else out, and silence keeps nobody waiting.
 
 use std::collections::VecDeque;
+use std::time::Instant;
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::hello::Target;
@@ -38,7 +39,9 @@ async fn flood(address: &str) -> VecDeque<TcpStream> {
 fn silent_sockets_keep_nobody_waiting() {
     raise_file_limit();
     block_on(async {
-        let cluster = Cluster::of(1);
+        let mut cluster = Cluster::of(1);
+        // Handshakes also use the free places of clients.
+        cluster.configs[0].client_connections = std::num::NonZeroU32::new(8);
         let masters = cluster.start().await;
         let config = &cluster.configs[0];
         let clients = flood(&config.client_listen).await;
@@ -100,5 +103,30 @@ fn clients_keep_only_clients_out() {
         let mut again = cluster.peer(Role::Client, "ann");
         again.ask(&Request::OpenSession).await.unwrap();
         master.stop().await;
+    });
+}
+
+#[test]
+fn clients_that_arrive_together_do_not_cancel_each_others_handshakes() {
+    raise_file_limit();
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let masters = cluster.start().await;
+        let (address, client) = (
+            &cluster.configs[0].client_listen,
+            cluster.peer(Role::Client, "ann").dialer,
+        );
+        // The first bytes of these clients are still on their way.
+        let mut slow = Vec::new();
+        for _ in 0..2 * HANDSHAKES_MAX {
+            slow.push((Instant::now(), TcpStream::connect(address).await.unwrap()));
+        }
+        // The master accepts connections in order, so it has begun all earlier handshakes.
+        dial(address, &client, HANG_TIMEOUT).await.unwrap();
+        for (connected, socket) in slow {
+            let is_open = socket.into_std().unwrap().peek(&mut [0]).is_err();
+            assert!(is_open || connected.elapsed().as_millis() >= HANDSHAKE_MS_MAX.into());
+        }
+        stop(masters).await;
     });
 }

@@ -61,11 +61,11 @@ fn query_rule(query: &Query) -> Rule {
     use Query as Is;
     match query {
         Is::Rights => Rule::Anybody,
-        // `gabion df` and a mount's `statfs` need these two.
-        Is::Status | Is::Reclaimable => Rule::Somewhere(Right::Read),
+        // `gabion df` and a mount's `statfs` need these.
+        Is::Status | Is::Reclaimable | Is::ErasureSavings => Rule::Somewhere(Right::Read),
         // The length and CRC of a chunk can give away a small file.
         Is::Chunk { .. } | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan
-        | Is::Merges | Is::StateHash { .. } => Rule::Everywhere(Right::Read),
+        | Is::Merges | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => Rule::Everywhere(Right::Read),
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
         | Is::CheckRight { .. } => Rule::Paths,

@@ -19,6 +19,7 @@ pub use super::key::row_decodes;
 mod access;
 mod attributes;
 mod content;
+mod erasure;
 mod identities;
 mod inventory;
 mod locks;
@@ -34,13 +35,15 @@ const FINDINGS_MAX: usize = 1000;
 const PAGE_ROWS: usize = 4096;
 
 /// The kinds of index rows that follow from chunks.
-const INDEXES: [Kind; 6] = [
+const INDEXES: [Kind; 8] = [
     Kind::Replica,
     Kind::Dropping,
     Kind::Degraded,
     Kind::Garbage,
     Kind::Replication,
     Kind::Surplus,
+    Kind::Encoding,
+    Kind::Decoding,
 ];
 
 /// The result of a check.
@@ -86,6 +89,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_write_leases(&mut report);
     state.check_merges(&mut report);
     state.check_chunks(&mut report);
+    state.check_erasure(&mut report);
     state.check_index(&mut report);
     state.check_inventory(&mut report);
     state.check_sessions(&mut report);
@@ -315,6 +319,7 @@ impl Loaded {
             }
         }
         open.extend(self.all().map(|(CompactionKey(id), _)| id));
+        open.extend(self.chunks.values().filter_map(Chunk::encoding).flat_map(Stripe::ids));
         for (id, chunk) in &self.chunks {
             let named = references.get(id).copied().unwrap_or(0);
             if chunk.references != named {
@@ -326,8 +331,8 @@ impl Loaded {
             let sound = match chunk.phase {
                 Phase::Open => named == 0 && open.remove(id) && chunk.live() == 0,
                 // A seal needs more than one replica of several wanted; more may be wanted later.
-                Phase::Sealed => named > 0 && chunk.live() > 0,
-                Phase::Garbage { .. } => named == 0 && !chunk.replicas.is_empty(),
+                Phase::Sealed => (named == 0) == chunk.is_shard() && chunk.has_data(),
+                Phase::Garbage { .. } => named == 0 && (!chunk.replicas.is_empty() || chunk.stripe().is_some()),
             };
             if !sound {
                 report.find(format!("chunk {id} is inconsistent with its phase: {chunk:?}"));

@@ -42,6 +42,7 @@ impl Command {
             Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
             Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => LEVEL_ROOTS,
             Self::Locks(_) => LEVEL_LOCKS,
+            Self::Erasure(_) => gabion_protocol::erasure::LEVEL_ERASURE,
             Self::Tick { .. }
             | Self::RegisterServer { .. }
             | Self::ReplicasDropped { .. }

@@ -16,6 +16,7 @@ use super::client_command::rules;
 pub use super::client_command::{ClientCommand, ClientRequest, Sender};
 use crate::state::cluster::events::HealthChange;
 use crate::state::cluster::settings::SettingUpdate;
+use crate::state::erasure::ErasureStep;
 use crate::state::files::compaction::{CompactionPlan, CompactionStep, GatherPlan};
 use crate::state::key::Settings;
 use crate::state::locks::LockCommand;
@@ -215,6 +216,8 @@ pub enum Command {
     },
     /// A command about file locks. Answer: `Done`.
     Locks(LockCommand),
+    /// A step of erasure coding. Answer: `Done`, unless the step names another.
+    Erasure(ErasureStep),
 }
 
 /// The command that initialises a cluster.
@@ -288,6 +291,7 @@ impl Command {
             Self::RecordEvent { .. } => "cannot record an event".to_owned(),
             Self::Recovery(step) => step.cannot().to_owned(),
             Self::Locks(command) => command.cannot(),
+            Self::Erasure(step) => step.cannot(),
             Self::MarkHash => "cannot request a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

@@ -4,6 +4,9 @@ use gabion_protocol::ids::{Generation, Ino, ReplicaNumber, ServerId, StateTime};
 pub use gabion_protocol::messages::master::ReplicaState;
 use serde::{Deserialize, Serialize};
 
+use super::erasure::{ChunkRole, Stripe, StripeState};
+use super::{Value, decode_postcard, unknown_version, versioned};
+
 /// A chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chunk {
@@ -23,6 +26,29 @@ pub struct Chunk {
     pub owner: Ino,
     /// All replicas, in the order of the chain along which the chunk was written.
     pub replicas: Vec<Replica>,
+    /// Its part in erasure coding.
+    #[serde(skip)]
+    pub role: ChunkRole,
+}
+
+/// A chunk is written in version 1 unless it plays a part in erasure coding.
+impl Value for Chunk {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match &self.role {
+            ChunkRole::Plain => versioned(1, self),
+            role => versioned(Self::VERSION, &(self, role)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(|(chunk, role)| Self { role, ..chunk }),
+            Some((1, rest)) => decode_postcard(rest),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
 }
 
 /// The phases of a chunk's life.
@@ -88,9 +114,69 @@ impl Chunk {
         self.replicas_in(ReplicaState::Live).count()
     }
 
-    /// Returns whether the chunk is sealed and has fewer live replicas than wanted.
+    /// Returns the number of live replicas or, if that is more, the number that its stripe stands in for.
+    #[must_use]
+    pub fn redundancy(&self) -> usize {
+        let of_stripe = self.stripe().map_or(0, Stripe::equivalent_replicas);
+        self.live().max(of_stripe.into())
+    }
+
+    /// Returns whether the chunk has a live replica or a committed stripe.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        self.redundancy() > 0
+    }
+
+    /// Returns whether the chunk is sealed and has less [redundancy](Self::redundancy) than wanted.
     #[must_use]
     pub fn is_degraded(&self) -> bool {
-        self.phase == Phase::Sealed && self.live() < usize::from(self.wanted)
+        self.phase == Phase::Sealed && self.redundancy() < usize::from(self.wanted)
+    }
+
+    /// Returns the chunk's stripe if that is committed, so that the chunk can be read from it.
+    #[must_use]
+    pub fn stripe(&self) -> Option<&Stripe> {
+        match &self.role {
+            ChunkRole::Striped(stripe) if stripe.state != StripeState::Encoding => Some(stripe),
+            _ => None,
+        }
+    }
+
+    /// Returns the chunk's stripe if that is still being built.
+    #[must_use]
+    pub fn encoding(&self) -> Option<&Stripe> {
+        match &self.role {
+            ChunkRole::Striped(stripe) if stripe.state == StripeState::Encoding => Some(stripe),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the chunk is stored only as a stripe, and is meant to stay that way.
+    #[must_use]
+    pub fn is_encoded(&self) -> bool {
+        self.stripe().is_some_and(|stripe| stripe.state == StripeState::Encoded)
+    }
+
+    /// Returns whether the chunk is a shard of another one.
+    #[must_use]
+    pub fn is_shard(&self) -> bool {
+        matches!(self.role, ChunkRole::Shard { .. })
+    }
+
+    /// Marks the chunk's stripe for decoding, if it has a committed one.
+    pub(in crate::state) fn start_decoding(&mut self) {
+        if let ChunkRole::Striped(stripe) = &mut self.role
+            && stripe.state == StripeState::Encoded
+        {
+            stripe.state = StripeState::Decoding;
+        }
+    }
+
+    /// Returns how many good replicas make the chunk's stripe unnecessary; `None` unless the chunk is being decoded. If it wants more
+    /// replicas than its stripe is worth, repair adds the rest afterwards.
+    #[must_use]
+    pub fn replicas_to_end_decoding(&self) -> Option<u8> {
+        let stripe = self.stripe().filter(|stripe| stripe.state == StripeState::Decoding)?;
+        Some(self.wanted.clamp(1, stripe.equivalent_replicas()))
     }
 }

@@ -18,6 +18,7 @@ mod attributes;
 mod chunk;
 mod compaction;
 mod copy;
+mod erasure;
 mod extent;
 mod field;
 mod health;
@@ -44,6 +45,7 @@ pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};
 pub use compaction::{Compaction, Fragmented, Gathered, InputExtent};
 pub use copy::{FileCopy, Frame, PartFile, TreeCopy};
+pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
 pub use health::{HealthLog, Mute, OpenFinding, StoredEvent};
@@ -285,7 +287,7 @@ pub(super) fn decode<K: Key>(key: &[u8]) -> Result<K, RowsError> {
 }
 
 /// Returns the error for a damaged row, with its key in hexadecimal.
-pub(super) fn corrupt(key: &[u8], why: impl Into<String>) -> RowsError {
+pub(crate) fn corrupt(key: &[u8], why: impl Into<String>) -> RowsError {
     let (key, why) = (gabion_protocol::keys::hex(key), why.into());
     RowsError::Corrupt { key, why }
 }

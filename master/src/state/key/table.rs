@@ -85,6 +85,7 @@ macro_rules! table {
 /// Says that a value is its version byte and postcard. Some have rules of their own.
 macro_rules! value {
     (KeyOnly) => {};
+    (Chunk) => {};
     (Inode) => {};
     (Total) => {};
     (Compaction) => {};
@@ -456,6 +457,15 @@ table! {
 
     /// The holders that sessions have joined.
     SessionHolder = 56: SessionHolderKey(SessionId) => SessionHolder,
+
+    /// The erasure-coding policies of directories.
+    ErasurePolicy = 57: ErasurePolicyKey(Ino) => ErasurePolicy,
+
+    /// Index of the chunks whose stripes are being built.
+    Encoding = 58: EncodingKey(ChunkId) => KeyOnly,
+
+    /// Index of the sealed chunks whose stripes are being decoded.
+    Decoding = 59: DecodingKey(ChunkId) => KeyOnly,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -284,6 +284,8 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             unlinked::renew(tx, edit.base, KEEP_OPEN_MS)?;
             Ok(Outcome::Done)
         }
+        // A restore can give such a file a path again, so several clients may keep it. It goes when none of them renews it.
+        EditAction::Release if tx.require(&InodeKey(edit.base))?.posix.was_linked => Ok(Outcome::Done),
         EditAction::Release => {
             unlinked::renew(tx, edit.base, 0)?;
             Ok(Outcome::Done)

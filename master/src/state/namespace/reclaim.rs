@@ -11,8 +11,8 @@ use super::unlinked::put;
 use super::{quotas, trash, unlinked};
 use crate::state::cluster::deadlines;
 use crate::state::key::{
-    self, AttributesKey, Body, DentryKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey, ReclaimKey,
-    ReclaimProgress, ReclaimProgressKey, TotalKey, WriteLeaseKey,
+    self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
+    ReclaimKey, ReclaimProgress, ReclaimProgressKey, TotalKey, WriteLeaseKey,
 };
 use crate::state::replication::chunks;
 use crate::state::rows::RowsError;
@@ -49,6 +49,7 @@ pub(in crate::state) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limi
         }
         if inode.is_directory() {
             quotas::forget(tx, row.ino)?;
+            tx.remove(&ErasurePolicyKey(row.ino))?;
             tx.delete(&TotalKey(row.ino));
             tx.remove(&AttributesKey(row.ino))?;
             tx.delete(&InodeKey(row.ino));

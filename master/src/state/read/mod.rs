@@ -420,7 +420,7 @@ pub fn extents(
     offset: u64,
     limit: u32,
 ) -> Result<(Vec<FileExtent>, bool), RowsError> {
-    let limit = page_limit(limit, GRANT_CHUNKS_MAX * 4);
+    let limit = extents_limit(limit);
     let offset = first_extent(rows, ino, at, offset)?;
     let (from, end) = ExtentKey::range_from(ino, offset);
     let mut found = history::scan::<ExtentKey>(rows, &from, &end, limit + 1, at)?;
@@ -438,6 +438,12 @@ pub fn extents(
         });
     }
     Ok((extents, more))
+}
+
+/// Returns how many extents a page may have if the client asks for `limit`.
+#[must_use]
+pub fn extents_limit(limit: u32) -> usize {
+    page_limit(limit, GRANT_CHUNKS_MAX * 4)
 }
 
 /// Returns the offset of the extent that holds `offset`, or `offset` itself if that is in a hole.

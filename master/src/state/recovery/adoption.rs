@@ -56,6 +56,8 @@ pub(super) fn adopt(tx: &mut Tx<'_>, server: ServerId, replicas: &[ReplicaId]) -
         }
         let state = ReplicaState::Live;
         new.replicas.push(Replica { server, number, state });
+        // If the backup has the chunk as encoded, it may have been decoded since, and its shards deleted.
+        new.start_decoding();
         chunks::change(tx, chunk, &old, Some(&new))?;
         servers::report_damage(tx, chunk, server, number, "made after the backup, and not verified yet")?;
     }

@@ -6,6 +6,7 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId};
 use gabion_protocol::limits::{DEPTH_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::MissingFile;
 
+use crate::state::erasure::stripes;
 use crate::state::key::{
     self, ChunkKey, Extent, ExtentKey, HistoryKey, Inode, InodeKey, Key as _, OldValue, Parent, ReplicaState, Revision,
     SnapshotKey, TrashKey, Value as _,
@@ -94,14 +95,16 @@ fn missing_part(
     }))
 }
 
-/// Returns whether a server that answers has a replica of `chunk` that it has not reported as damaged or absent.
+/// Returns whether a server that answers has a replica of `chunk` that it has not reported as damaged or absent, or whether
+/// such servers have enough shards of it.
 fn is_readable(rows: &dyn Rows, answers: &dyn Fn(ServerId) -> bool, chunk: ChunkId) -> Result<bool, RowsError> {
-    for replica in key::require(rows, &ChunkKey(chunk))?.replicas_in(ReplicaState::Live) {
+    let row = key::require(rows, &ChunkKey(chunk))?;
+    for replica in row.replicas_in(ReplicaState::Live) {
         if answers(replica.server) && !chunk_lookup::is_damaged(rows, replica.server, (chunk, replica.number))? {
             return Ok(true);
         }
     }
-    Ok(false)
+    stripes::is_decodable(rows, (chunk, &row), answers)
 }
 
 /// Walks up from the name `from` as of the revision `at`. Returns the path below the directory `top`, if the walk reaches it.

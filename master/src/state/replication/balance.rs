@@ -18,6 +18,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber};
 use super::chunks;
 use super::repair;
 use crate::state::commands::reply::{Outcome, Refusal};
+use crate::state::erasure::stripes;
 use crate::state::key::{self, Balance, BalanceKey, Chunk, ChunkKey, Key as _, Move, MoveKey, ReplicaState};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx, at_most};
@@ -59,6 +60,10 @@ pub(in crate::state) fn begin(tx: &mut Tx<'_>, moves: &[ReplicaMove]) -> Result<
 /// Returns the chunk of a planned move and the number of its source replica. Refuses the move if it may not begin.
 fn movable(tx: &Tx<'_>, one: &ReplicaMove) -> Result<(Chunk, ReplicaNumber), ApplyError> {
     let old = repair::addable(tx, one.chunk, &one.planned, &[one.to])?;
+    if !stripes::may_move(tx.rows(), (one.chunk, &old), (one.from, one.to))? {
+        let (chunk, server) = (one.chunk, one.to);
+        return Err(Refusal::ReplicaTarget { chunk, server }.into());
+    }
     let is_at_rest = old.live() == usize::from(old.wanted) && old.replicas_in(ReplicaState::Copying).count() == 0;
     match old.replica_on(one.from, ReplicaState::Live) {
         Some(number) if is_at_rest => Ok((old, number)),

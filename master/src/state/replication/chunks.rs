@@ -10,9 +10,9 @@ use super::moves;
 use crate::state::cluster::deadlines;
 use crate::state::commands::reply::{GrantedChunk, Refusal};
 use crate::state::key::{
-    self, Body, Chunk, ChunkKey, ClockKey, DamageKey, DegradedKey, DroppingKey, Excess, GarbageKey, InodeKey, Key,
-    KeyOnly, Phase, Replica, ReplicaEntry, ReplicaKey, ReplicaState, ReplicationKey, ServerKey, SurplusKey, Value,
-    Wanting,
+    self, Body, Chunk, ChunkKey, ChunkRole, ClockKey, DamageKey, DecodingKey, DegradedKey, DroppingKey, EncodingKey,
+    Excess, GarbageKey, InodeKey, Key, KeyOnly, Phase, Replica, ReplicaEntry, ReplicaKey, ReplicaState, ReplicationKey,
+    ServerKey, SurplusKey, Value, Wanting,
 };
 use crate::state::rows::{RowKey, Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx};
@@ -41,15 +41,22 @@ pub(in crate::state) fn index(chunk: ChunkId, row: &Chunk) -> Vec<(RowKey, Vec<u
     }
     let (live, wanted) = (u8::try_from(row.live()).unwrap_or(u8::MAX), row.wanted);
     if row.is_degraded() {
+        let live = u8::try_from(row.redundancy()).unwrap_or(u8::MAX);
         rows.push((DegradedKey { live, chunk }.row_key(), Wanting { wanted }.encode()));
     }
     if row.phase == Phase::Sealed && live > wanted {
         rows.push((SurplusKey(chunk).row_key(), Excess { live, wanted }.encode()));
     }
     if let Phase::Garbage { tokens_end } = row.phase
-        && row.kept().next().is_some()
+        && (row.kept().next().is_some() || row.role != ChunkRole::Plain)
     {
         rows.push((GarbageKey { tokens_end, chunk }.row_key(), KeyOnly.encode()));
+    }
+    if row.encoding().is_some() {
+        rows.push((EncodingKey(chunk).row_key(), KeyOnly.encode()));
+    }
+    if row.phase == Phase::Sealed && row.replicas_to_end_decoding().is_some() {
+        rows.push((DecodingKey(chunk).row_key(), KeyOnly.encode()));
     }
     rows
 }
@@ -137,6 +144,7 @@ pub(in crate::state) fn open_on(
         wanted,
         owner,
         replicas,
+        role: ChunkRole::Plain,
     };
     store(tx, id, None, Some(&chunk))?;
     Ok(GrantedChunk {
@@ -315,15 +323,27 @@ fn mark_garbage(tx: &mut Tx<'_>, id: ChunkId, old: &Chunk, users: Users) -> Resu
     };
     let mut new = old.clone();
     new.references = 0;
+    if new.is_shard() {
+        new.role = ChunkRole::Plain;
+    }
     new.phase = Phase::Garbage {
         tokens_end: tx.now().plus(wait_ms),
     };
     store_or_remove(tx, id, old, new)
 }
 
-/// Stores the change of a chunk, or deletes the chunk if it is garbage without replicas.
+/// Takes the stripe away from the chunk `id`, whose row is `old`. The shards become garbage, and wait for their readers.
+pub(in crate::state) fn remove_stripe(tx: &mut Tx<'_>, id: ChunkId, old: &Chunk) -> Result<(), RowsError> {
+    let mut new = old.clone();
+    if let ChunkRole::Striped(stripe) = std::mem::take(&mut new.role) {
+        stripe.ids().try_for_each(|shard| abandon(tx, shard))?;
+    }
+    store_or_remove(tx, id, old, new)
+}
+
+/// Stores the change of a chunk, or deletes the chunk if it is garbage with neither replicas nor a stripe.
 fn store_or_remove(tx: &mut Tx<'_>, id: ChunkId, old: &Chunk, new: Chunk) -> Result<(), RowsError> {
-    let gone = matches!(new.phase, Phase::Garbage { .. }) && new.replicas.is_empty();
+    let gone = matches!(new.phase, Phase::Garbage { .. }) && new.replicas.is_empty() && new.role == ChunkRole::Plain;
     change(tx, id, old, (!gone).then_some(&new))
 }
 
@@ -360,15 +380,23 @@ pub(in crate::state) fn waiting(rows: &dyn Rows, limit: usize) -> Result<Vec<Gar
     Ok(found.into_iter().map(|(row, _)| row).collect())
 }
 
-/// Orders all replicas of a chunk dropped. Returns their bytes.
+/// Orders all replicas and shards of a garbage chunk dropped. Returns their bytes. The shards are not released any earlier, because
+/// a snapshot or salvage can still revive the chunk until then.
 fn drop_replicas(tx: &mut Tx<'_>, id: ChunkId) -> Result<u64, RowsError> {
     let old = tx.require(&ChunkKey(id))?;
     let mut new = old.clone();
     for replica in &mut new.replicas {
         replica.state = ReplicaState::Dropping;
     }
-    store(tx, id, Some(&old), Some(&new))?;
-    Ok(old.length.saturating_mul(old.replicas.len() as u64))
+    let mut bytes = old.length.saturating_mul(old.replicas.len() as u64);
+    if let ChunkRole::Striped(stripe) = std::mem::take(&mut new.role) {
+        for shard in stripe.ids() {
+            abandon(tx, shard)?;
+            bytes = bytes.saturating_add(drop_replicas(tx, shard)?);
+        }
+    }
+    store_or_remove(tx, id, &old, new)?;
+    Ok(bytes)
 }
 
 /// Deletes the row of a replica that `server` has removed. Ignores replicas that were not ordered dropped.

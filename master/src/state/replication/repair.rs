@@ -13,7 +13,7 @@
 //!   disk has one place for a chunk;
 //! * no decision here leaves fewer good replicas than wanted. A replica that its own server reports as damaged is not a
 //!   good one: it may be dropped, to free its place for a good one, as soon as the others are enough to acknowledge a
-//!   write.
+//!   write, or if the chunk can still be decoded from its stripe.
 //!
 //! Replicas on a chunkserver that is drained or removed may be sources, but do not count as good ones (`conditions`).
 //!
@@ -30,6 +30,7 @@ use super::chunk_lookup;
 use super::chunks::{self, min_replicas};
 use crate::state::cluster::conditions;
 use crate::state::commands::reply::{Outcome, Refusal};
+use crate::state::erasure::stripes;
 use crate::state::key::{self, Chunk, ChunkKey, Key as _, Phase, Replica, ReplicaState, ReplicationKey, ServerKey};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx, at_most};
@@ -59,7 +60,7 @@ pub(in crate::state) fn add(tx: &mut Tx<'_>, plans: &[ReplicationPlan]) -> Resul
 
 /// Carries out each of `plans`, which come with the chunk that they are about. `step` must refuse a plan before it
 /// changes anything; the outcome names the chunks of refused plans.
-pub(super) fn each_chunk<'b, P>(
+pub(in crate::state) fn each_chunk<'b, P>(
     tx: &mut Tx<'b>,
     plans: impl Iterator<Item = (ChunkId, P)>,
     mut step: impl FnMut(&mut Tx<'b>, P) -> Result<(), ApplyError>,
@@ -83,6 +84,9 @@ pub(super) fn addable(
     targets: &[ServerId],
 ) -> Result<Chunk, ApplyError> {
     let old = as_planned(tx, chunk, planned)?;
+    if old.is_encoded() {
+        return Err(Refusal::ReplicasChanged { chunk }.into());
+    }
     at_most(old.replicas.len() + targets.len(), REPLICAS_MAX)?;
     let mut taken: BTreeSet<ServerId> = old.replicas.iter().map(|replica| replica.server).collect();
     for server in targets.iter().copied() {
@@ -96,7 +100,7 @@ pub(super) fn addable(
 }
 
 /// Returns the chunk `id` if it is sealed and has exactly the `planned` replicas. Refuses the plan otherwise.
-fn as_planned(tx: &Tx<'_>, id: ChunkId, planned: &[Replica]) -> Result<Chunk, ApplyError> {
+pub(in crate::state) fn as_planned(tx: &Tx<'_>, id: ChunkId, planned: &[Replica]) -> Result<Chunk, ApplyError> {
     match tx.get(&ChunkKey(id))? {
         Some(chunk) if chunk.phase == Phase::Sealed && chunk.replicas == planned => Ok(chunk),
         Some(chunk) if chunk.phase == Phase::Sealed => Err(Refusal::ReplicasChanged { chunk: id }.into()),
@@ -174,6 +178,7 @@ fn drop_replica(tx: &mut Tx<'_>, plan: &ReplicaDrop) -> Result<(), ApplyError> {
     // A report that the replica's own server has not confirmed is no reason to drop the replica, but reason enough not
     // to rely on it.
     let needed = match chunk_lookup::damage(tx.rows(), chunk, plan.server)? {
+        Some(damage) if damage.confirmed && stripes::is_decodable(tx.rows(), (chunk, &old), |_| true)? => 0,
         Some(damage) if damage.confirmed => min_replicas(old.wanted).max(1),
         Some(_) | None => old.wanted.max(1),
     };

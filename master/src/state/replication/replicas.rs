@@ -6,6 +6,9 @@
 //! A chunk that other extents name too, or that a snapshot shows, keeps the highest number that was ever asked for: a
 //! command for one file must not take replicas away from another one. So a chunk whose extent was split may keep more
 //! replicas than its file wants.
+//!
+//! An encoded chunk stays encoded as long as its stripe survives as many failures as the wanted replicas would. Otherwise it is
+//! decoded.
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
@@ -40,6 +43,9 @@ pub(in crate::state) fn set(tx: &mut Tx<'_>, file: Ino, asked: u8, from: u64) ->
         }
         let mut new = old.clone();
         new.wanted = asked;
+        if old.stripe().is_some_and(|stripe| asked > stripe.equivalent_replicas()) {
+            new.start_decoding();
+        }
         chunks::change(tx, extent.chunk, &old, Some(&new))?;
     }
     let mut inode = tx.require(&InodeKey(file))?;

@@ -20,6 +20,7 @@ use crate::state::replication::repair::{CreatedReplica, ReplicaDrop, Replication
 mod access;
 mod balance;
 mod edits;
+mod erasure;
 mod events;
 mod holes;
 mod inventory;
@@ -215,6 +216,7 @@ fn chunks(golden: &mut Golden) {
             wanted: 3,
             owner: Ino(2),
             replicas: replicas.to_vec(),
+            role: ChunkRole::Plain,
         };
         golden.row(&format!("chunk.{name}"), &ChunkKey(CHUNK), &chunk);
     }
@@ -975,6 +977,7 @@ fn bytes_are_frozen() {
         locks::all,
         merges::gathering,
         posix::all,
+        erasure::all,
     ] {
         part(&mut golden);
     }
@@ -998,6 +1001,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.extend(access::refusals());
     all.extend([Refusal::HolderEnded, Refusal::Locked]);
     all.extend(posix::refusals());
+    all.push(Refusal::NotEncodable { chunk: CHUNK });
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(
@@ -1014,7 +1018,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
 
 proptest! {
     #[test]
-    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=56) {
+    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=59) {
         let mut framed = vec![1];
         framed.extend(&bytes);
         for bytes in [&bytes, &framed] {

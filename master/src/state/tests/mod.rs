@@ -17,6 +17,7 @@ mod changes;
 mod conditions;
 mod copies;
 mod edits;
+pub(crate) mod erasure;
 mod events;
 mod exactly_once;
 mod fleet;

@@ -48,6 +48,7 @@ fn found(counter: u64, servers: u32) -> FoundChunk {
         length: 10,
         crc: counter as u32,
         replicas: (1..=servers).map(replica).collect(),
+        stripe: None,
     }
 }
 

@@ -4,6 +4,8 @@
 //! first. One that could not be checked is no finding if its chunk has as many good replicas as wanted: after a
 //! chunkserver was lost and all its chunks were replicated again, the masters keep the rows of its replicas in case it
 //! comes back.
+//!
+//! Each shard of an erasure-coded chunk, including its parity, counts as a chunk that wants one replica.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -11,7 +13,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use gabion_cli::tree::print;
 use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Progress, Table, text};
-use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, Walk};
+use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, StoredExtent, Walk};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;
 use serde::Serialize;
@@ -177,6 +179,9 @@ pub struct Arguments {
     /// Number of files to verify in parallel
     #[arg(short, long, value_name = "N", default_value = "8", value_parser = clap::value_parser!(u8).range(1..=64))]
     jobs: u8,
+    /// Also decode each data shard of erasure-coded files from the other shards, and verify the result
+    #[arg(long)]
+    decode: bool,
 }
 
 /// Checks every replica of every chunk of a path and of all files below it, and prints the findings.
@@ -186,7 +191,7 @@ pub struct Arguments {
 pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Failure> {
     let (_, entry) = client.resolve(&arguments.path).await?;
     let progress = Progress::new(quiet, if entry.is_file() { 1 } else { entry.children }, entry.length);
-    let found = check(client, &arguments.path, entry, arguments.jobs.into(), &progress).await;
+    let found = check(client, arguments, entry, &progress).await;
     let took = progress.finish();
     let (checked, findings) = (found.checked, &found.findings);
     print(format, &Report { checked, findings }, findings, || table(findings))?;
@@ -202,9 +207,9 @@ pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: 
     super::end(findings.iter().map(|finding| finding.kind.severity()))
 }
 
-/// Checks `root` and all files below it; files that are removed meanwhile are skipped.
-async fn check(client: &Client, root: &FsPath, entry: Entry, jobs: usize, progress: &Progress) -> Found {
-    let verifier = &Verifier::new(client);
+/// Checks the path in `arguments` and all files below it; files that are removed meanwhile are skipped.
+async fn check(client: &Client, arguments: &Arguments, entry: Entry, progress: &Progress) -> Found {
+    let (root, verifier) = (&arguments.path, &Verifier::new(client));
     let first = entry.is_file().then(|| Ok((root.clone(), entry.clone())));
     let walk = entry.is_directory().then(|| Walk::new(client.clone(), root.clone()));
     let below = Box::pin(futures_util::stream::unfold(walk, |walk| async move {
@@ -217,13 +222,13 @@ async fn check(client: &Client, root: &FsPath, entry: Entry, jobs: usize, progre
             match next {
                 Ok((path, entry)) if entry.is_file() => {
                     let bar = progress.file(path.as_str(), entry.length);
-                    check_file(client, verifier, &path, &bar).await
+                    check_file(client, verifier, &path, arguments.decode, &bar).await
                 }
                 Ok(_) => Found::default(),
                 Err(error) => Found::default().with_unreadable(root, &error),
             }
         })
-        .buffer_unordered(jobs);
+        .buffer_unordered(arguments.jobs.into());
     let mut all = Found::default();
     while let Some(found) = running.next().await {
         all.add(found);
@@ -233,9 +238,15 @@ async fn check(client: &Client, root: &FsPath, entry: Entry, jobs: usize, progre
     all
 }
 
-async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar: &FileProgress) -> Found {
+async fn check_file(
+    client: &Client,
+    verifier: &Verifier<'_>,
+    path: &FsPath,
+    decode: bool,
+    bar: &FileProgress,
+) -> Found {
     let mut found = Found::default();
-    let (entry, mut extents) = match client.locate(path).await {
+    let (entry, mut extents) = match client.locate_stored(path).await {
         Ok(located) => located,
         Err(error) => return found.with_unreadable(path, &error),
     };
@@ -243,7 +254,8 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
     let (mut next, mut relocations) = (0, 0);
     // A chunk may hold several ranges of a file that was overwritten.
     let mut seen = HashSet::new();
-    while let Some(extent) = extents.get(next) {
+    while let Some(stored) = extents.get(next) {
+        let extent = &stored.extent;
         if seen.contains(&extent.chunk) {
             bar.advance(extent.length);
             next += 1;
@@ -251,10 +263,17 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
         }
         let asked = extent.replicas.iter().map(|replica| verifier.verify(extent, replica));
         let verdicts = join_all(asked).await;
-        let expired = verdicts.iter().any(|verdict| is_expired(verdict.as_ref()));
+        let decoded = match stored.proxies.first().filter(|_| decode) {
+            Some(proxy) => Some(verifier.verify(extent, proxy).await),
+            None => None,
+        };
+        let expired = verdicts
+            .iter()
+            .chain(&decoded)
+            .any(|verdict| is_expired(verdict.as_ref()));
         if relocations < RELOCATIONS_MAX && (expired || has_moved(client, extent, &verdicts).await) {
             relocations += 1;
-            match client.locate(path).await {
+            match client.locate_stored(path).await {
                 // If it is still the same file, its unchecked chunks have new tokens, wherever they are in the file by then.
                 Ok((again, fresh)) if again.ino == entry.ino => {
                     (extents, next) = (fresh, 0);
@@ -264,7 +283,9 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
                 Err(error) => return found.with_unreadable(path, &error),
             }
         }
-        let mut findings: Vec<_> = too_few(path, &entry, extent).into_iter().collect();
+        let wanted = wanted(&entry, stored);
+        let mut findings: Vec<_> = too_few(path, wanted, extent).into_iter().collect();
+        findings.extend(decoded.and_then(|verdict| undecodable(path, extent, verdict)));
         let mut good = 0;
         for (replica, verdict) in extent.replicas.iter().zip(&verdicts) {
             let wrong = check_replica(client, path, extent, replica, verdict).await;
@@ -273,7 +294,7 @@ async fn check_file(client: &Client, verifier: &Verifier<'_>, path: &FsPath, bar
             found.checked.copies += u64::from(verdict.is_ok());
             found.checked.bytes += if verdict.is_ok() { extent.chunk_length } else { 0 };
         }
-        found.add_chunk(findings, good, usize::from(entry.replicas));
+        found.add_chunk(findings, good, wanted);
         found.checked.chunks += 1;
         seen.insert(extent.chunk);
         bar.advance(extent.length);
@@ -303,10 +324,31 @@ async fn has_moved(client: &Client, extent: &Extent, verdicts: &[Result<ReplicaC
     }
 }
 
-fn too_few(path: &FsPath, entry: &Entry, extent: &Extent) -> Option<Finding> {
+/// Returns how many replicas a chunk of the file `entry` should have.
+fn wanted(entry: &Entry, stored: &StoredExtent) -> usize {
+    if stored.is_encoded { 1 } else { entry.replicas.into() }
+}
+
+fn too_few(path: &FsPath, wanted: usize, extent: &Extent) -> Option<Finding> {
     let known = extent.replicas.len();
-    let what = || format!("{known} of {} replicas", entry.replicas);
-    (known < usize::from(entry.replicas)).then(|| Finding::new(path, Some(extent), Kind::TooFew, what()))
+    (known < wanted).then(|| {
+        Finding::new(
+            path,
+            Some(extent),
+            Kind::TooFew,
+            format!("{known} of {wanted} replicas"),
+        )
+    })
+}
+
+/// Returns the finding if decoding a shard has failed. It names no server, because it is not known which shard is at fault.
+fn undecodable(path: &FsPath, extent: &Extent, verdict: Result<ReplicaCheck, Error>) -> Option<Finding> {
+    let (kind, what) = match verdict {
+        Ok(verdict) => classify(&verdict, extent.chunk_length, extent.chunk_crc)?,
+        Err(error) if error.code() == ErrorCode::Internal => (Kind::Differs, error.to_string()),
+        Err(error) => (Kind::Unchecked, error.to_string()),
+    };
+    Some(Finding::new(path, Some(extent), kind, what))
 }
 
 async fn check_replica(

@@ -35,6 +35,7 @@ pub(super) fn salvage() -> Vec<String> {
             length: 7,
             crc: 8,
             replicas: vec![(ServerId(9), ReplicaNumber(10))],
+            stripe: None,
         }],
         extents: vec![extent],
         replicas: 11,

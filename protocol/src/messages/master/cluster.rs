@@ -159,6 +159,14 @@ pub enum Admin {
     Roots(super::RootRequest),
     /// A request about the holders of file locks. Answer: `Response::Holders`.
     Holders(super::HolderRequest),
+    /// A request about erasure coding. It needs [`crate::erasure::LEVEL_ERASURE`]. Answer: `Response::Erasure`.
+    Erasure(super::ErasureRequest),
+    /// Reads a page of what [`Self::DiskStatus`] reads. Masters know it from [`crate::hello::LEVEL_LARGE_FLEETS`] on.
+    /// Answer: `Response::DiskPage`.
+    DiskPage {
+        /// The chunkserver after which the page begins; `None` for the first page.
+        after: Option<ServerId>,
+    },
 }
 
 impl Admin {
@@ -171,10 +179,15 @@ impl Admin {
             Self::Roots(request) => !matches!(request, super::RootRequest::Retire { apply: true, .. }),
             Self::Holders(request) => !matches!(request, super::HolderRequest::Evict { apply: true, .. }),
             Self::Keys(request) => !matches!(request, super::KeyRequest::Change { apply: true, .. }),
+            Self::Erasure(request) => matches!(
+                request,
+                super::ErasureRequest::List { .. } | super::ErasureRequest::Survey { .. }
+            ),
             Self::Audit(_)
             | Self::ScrubStatus
             | Self::InventoryStatus
             | Self::DiskStatus
+            | Self::DiskPage { .. }
             | Self::InspectChunk { .. }
             | Self::LookUpChunks { .. }
             | Self::LookUpInode { .. }

@@ -97,6 +97,12 @@ pub enum Order {
         /// The number of the oldest root key that is not retired.
         oldest: u32,
     },
+    /// Build this shard: the masters have logged its row. Repeated with each heartbeat until a result is reported. Needs
+    /// [`crate::erasure::LEVEL_ERASURE`].
+    Encode(super::EncodeOrder),
+    /// Read all shards of a new stripe, and prove by decoding that they can replace the chunk. Repeated with each heartbeat until
+    /// [`OrderResult::StripeChecked`] is reported. Needs [`crate::erasure::LEVEL_ERASURE`].
+    CheckStripe(super::StripeInfo),
 }
 
 /// An order to make a replica of a sealed chunk from others.
@@ -215,6 +221,13 @@ pub enum OrderResult {
         chunk: ChunkId,
         /// The number of the replica.
         replica: ReplicaNumber,
+    },
+    /// The check of a new stripe has ended.
+    StripeChecked {
+        /// The id of the stripe's first shard, which identifies this attempt to encode the chunk.
+        first_shard: ChunkId,
+        /// Why the check failed, for people; `None` if it passed.
+        failure: Option<String>,
     },
 }
 

@@ -16,6 +16,7 @@ mod command;
 mod condition;
 mod disk;
 mod edit;
+mod erasure;
 mod finding;
 mod fleet;
 mod freshness;
@@ -33,10 +34,12 @@ mod programs;
 mod quota;
 mod record;
 mod recovery;
+mod replica;
 mod roots;
 mod salvage;
 mod scrub;
 mod settings;
+mod shard_extents;
 mod snapshots;
 mod tls;
 mod trash;
@@ -67,6 +70,10 @@ pub use edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
     SourceRange,
 };
+pub use erasure::{
+    DirectoryPolicy, EncodeOrder, ErasureAnswer, ErasurePolicy, ErasureRequest, ErasureSavings, ErasureUsage,
+    FoundShard, FoundStripe, LostStripe, SHARD_GENERATION, ShardInfo, StripeInfo, StripeState,
+};
 pub use finding::{Event, EventPage, EventsFrom, Finding, Severity};
 pub use fleet::{
     CompactOrder, CompactionInput, Damage, Heartbeat, Load, Order, OrderResult, Registration, ReplicaSource,
@@ -85,7 +92,7 @@ pub use locks::{
 };
 pub use metadata::{AttributeFilter, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
-    ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Replica, Seal, UploadOptions,
+    ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Seal, UploadOptions,
 };
 pub use options::{FileHandle, QueryOptions};
 pub use overview::{
@@ -102,6 +109,7 @@ pub use record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use recovery::{
     BackupFile, BackupRequest, BackupSource, ExportPage, MissingFile, RecoveryAnswer, RestoreRequest, RestoreStatus,
 };
+pub use replica::Replica;
 pub use roots::{HeldRoots, LEVEL_ROOTS, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use salvage::{
     ChunkLookup, ChunkStanding, FoundChunk, KnownInode, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent,
@@ -637,4 +645,24 @@ pub enum Response {
     Holders(Vec<HolderInfo>),
     /// The result of the last of a list of mutations.
     Mutated(Box<Mutated>),
+    /// The answer to a request about erasure coding.
+    Erasure(ErasureAnswer),
+    /// The stripe that was asked for; `None` if the chunk is not encoded, or does not exist.
+    Stripe(Option<Box<StripeInfo>>),
+    /// What erasure coding saves.
+    ErasureSavings(ErasureSavings),
+    /// The disks of some chunkservers.
+    DiskPage {
+        /// The chunkservers, in the order of their numbers.
+        servers: Vec<ServerDisks>,
+        /// Whether more chunkservers follow.
+        more: bool,
+    },
+    /// Roughly what a chunkserver holds.
+    ServerEstimate {
+        /// The plan, whose counts may be extrapolated.
+        plan: Box<ServerPlan>,
+        /// Whether the leader has examined all replicas of the server.
+        is_exact: bool,
+    },
 }

@@ -2,10 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ServerAccess, TrashAfter, TrashRef};
+use super::{Replica, ServerAccess, TrashAfter, TrashRef};
 use crate::ids::{ChunkId, Generation, Ino, ServerId};
 use crate::path::FsPath;
-use crate::token::Token;
 
 /// How an upload and the file it becomes are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,17 +212,21 @@ pub enum Query {
         /// The right.
         right: crate::access::Right,
     },
-}
-
-/// A replica of a chunk, and the right to use it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replica {
-    /// The chunkserver that holds it.
-    pub server: ServerId,
-    /// The right to read or write it.
-    pub token: Token,
-    /// Whether the server sends heartbeats and the replica is not reported damaged.
-    pub healthy: bool,
+    /// Reads the stripe of an encoded chunk, with tokens for its shards. A chunkserver may ask only about a stripe in which it
+    /// takes part. Masters know it from [`crate::erasure::LEVEL_ERASURE`] on. Answer: `Response::Stripe`.
+    Stripe {
+        /// The encoded chunk, or one of its shards.
+        chunk: ChunkId,
+    },
+    /// Reads how much space erasure coding saves. Masters know it from [`crate::erasure::LEVEL_ERASURE`] on. Answer:
+    /// `Response::ErasureSavings`.
+    ErasureSavings,
+    /// As [`Self::ServerPlan`], but the leader examines only some thousands of replicas, and estimates the rest. Masters know
+    /// it from [`crate::hello::LEVEL_LARGE_FLEETS`] on. Answer: `Response::ServerEstimate`.
+    ServerEstimate {
+        /// The chunkserver.
+        server: ServerId,
+    },
 }
 
 /// A chunk granted for writing. The write chain is in the order of `replicas`.

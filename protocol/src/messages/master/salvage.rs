@@ -67,6 +67,8 @@ pub struct FoundChunk {
     pub crc: u32,
     /// The sealed replicas that have this length and CRC.
     pub replicas: Vec<(ServerId, ReplicaNumber)>,
+    /// The chunk's stripe, if it has been encoded. There may then be no replicas.
+    pub stripe: Option<super::FoundStripe>,
 }
 
 /// A range of a salvaged file, and the chunk that holds it.

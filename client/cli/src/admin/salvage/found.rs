@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::hint::Hint;
 use gabion_protocol::messages::data::{ReplicaRecord, Stored};
-use gabion_protocol::messages::master::{ChunkLookup, ChunkStanding, FoundChunk};
+use gabion_protocol::messages::master::{ChunkLookup, ChunkStanding, FoundChunk, LostStripe};
 use gabion_protocol::{ChunkId, Ino, ServerId};
+
+use super::stripes::ShardGroup;
 
 /// The memory that a file takes besides its chunks, with its share of the maps that hold it.
 const FILE_BYTES: u64 = 256;
@@ -39,6 +41,10 @@ pub(super) struct FoundFile {
     pub(super) is_known: bool,
     /// Whether a chunk belongs to an upload whose lease has not ended.
     pub(super) is_open: bool,
+    /// Whether any piece is erasure-coded.
+    pub(super) has_stripes: bool,
+    /// The best stripe of each encoded chunk, and what the masters know about that chunk. This is emptied at the end of a scan.
+    stripes: BTreeMap<ChunkId, (ShardGroup, ChunkStanding)>,
     memory: u64,
 }
 
@@ -48,6 +54,10 @@ pub(super) struct FoundFiles {
     pub(super) files: BTreeMap<Ino, FoundFile>,
     /// The highest inode that was left out. It and all below it need another scan.
     pub(super) left_out: Option<Ino>,
+    /// The stripes of known chunks that were encoded after the backup. Their files are restored where they are.
+    pub(super) lost_stripes: Vec<LostStripe>,
+    /// The chunks whose stripes the masters know, and which still have all their shards.
+    intact: ChunkSet,
     memory: u64,
     memory_max: u64,
 }
@@ -66,6 +76,11 @@ impl ChunkSet {
     pub(super) fn insert(&mut self, chunk: ChunkId) {
         let (word, bit) = Self::bit(chunk);
         *self.0.entry(word).or_default() |= bit;
+    }
+
+    fn remove(&mut self, chunk: ChunkId) {
+        let (word, bit) = Self::bit(chunk);
+        self.0.entry(word).and_modify(|bits| *bits &= !bit);
     }
 
     pub(super) fn contains(&self, chunk: ChunkId) -> bool {
@@ -117,6 +132,7 @@ impl FoundFile {
             length: chosen.length,
             crc: chosen.crc,
             replicas: same.map(|(server, record)| (*server, record.replica)).collect(),
+            stripe: None,
         };
         // Most files have one chunk, and a vector would make room for four.
         if self.pieces.is_empty() {
@@ -131,6 +147,43 @@ impl FoundFile {
         });
         memory as u64
     }
+
+    /// Makes the chunk of `group` a piece of this file, or adds the stripe to the piece that its whole replicas have made.
+    fn add_encoded(&mut self, group: ShardGroup, standing: ChunkStanding) {
+        let (id, length, crc) = (group.hint.chunk, group.stripe.layout.length(), group.hint.crc);
+        let is_lost = standing == ChunkStanding::Lost;
+        let is_usable = group.is_decodable() && (group.is_lost || !is_lost);
+        self.has_stripes = true;
+        let stripe = Some(group.stripe).filter(|_| is_lost && is_usable);
+        self.is_open |= standing == ChunkStanding::Open;
+        match self.pieces.binary_search_by_key(&id, |piece| piece.found.chunk) {
+            Ok(at) if (self.pieces[at].found.length, self.pieces[at].found.crc) == (length, crc) => {
+                self.pieces[at].found.stripe = stripe;
+            }
+            Ok(_) => self.has_disagreement = true,
+            Err(_) if !is_usable => self.has_damage = true,
+            Err(at) => {
+                let found = FoundChunk {
+                    chunk: id,
+                    generation: group.hint.generation,
+                    length,
+                    crc,
+                    replicas: Vec::new(),
+                    stripe,
+                };
+                let (offset, hint) = (group.offset, group.hint.written);
+                self.pieces.insert(
+                    at,
+                    Piece {
+                        found,
+                        offset,
+                        hint,
+                        is_lost,
+                    },
+                );
+            }
+        }
+    }
 }
 
 impl FoundFiles {
@@ -138,6 +191,8 @@ impl FoundFiles {
         Self {
             files: BTreeMap::new(),
             left_out: None,
+            lost_stripes: Vec::new(),
+            intact: ChunkSet::default(),
             memory: 0,
             memory_max,
         }
@@ -152,7 +207,55 @@ impl FoundFiles {
             return;
         }
         let file = self.files.entry(record.owner).or_default();
-        let memory = file.add(replicas, record, lookup.standing) + if file.memory == 0 { FILE_BYTES } else { 0 };
+        let memory = file.add(replicas, record, lookup.standing);
+        self.count(record.owner, lookup, memory);
+    }
+
+    /// Adds a stripe to its file, unless salvage has no use for it. `lookup` is about the encoded chunk.
+    pub(super) fn add_stripe(&mut self, group: ShardGroup, lookup: ChunkLookup) {
+        let (id, owner, memory) = (group.hint.chunk, group.owner, group.memory());
+        // Stripes arrive in the order of their age, so the youngest complete one decides.
+        match (group.is_complete(), group.is_lost) {
+            (true, false) => self.intact.insert(id),
+            (true, true) => self.intact.remove(id),
+            (false, _) => {}
+        }
+        if (lookup.standing == ChunkStanding::Settled && !group.is_lost) || Some(owner) <= self.left_out {
+            return;
+        }
+        let stripes = &mut self.files.entry(owner).or_default().stripes;
+        if stripes.get(&id).is_none_or(|(other, _)| group.is_better_than(other)) {
+            stripes.insert(id, (group, lookup.standing));
+        }
+        self.count(owner, lookup, memory);
+    }
+
+    /// Ends a scan by deciding what becomes of each stripe. `replicated` has the chunks of which a whole replica exists.
+    pub(super) fn resolve_stripes(&mut self, replicated: &ChunkSet) {
+        for file in self.files.values_mut() {
+            for (chunk, (group, standing)) in std::mem::take(&mut file.stripes) {
+                let is_known = matches!(standing, ChunkStanding::Settled | ChunkStanding::Detached { .. });
+                if is_known && group.is_lost && group.is_decodable() && !self.intact.contains(chunk) {
+                    self.lost_stripes.push(LostStripe {
+                        chunk,
+                        crc: group.hint.crc,
+                        has_replicas: replicated.contains(chunk),
+                        stripe: group.stripe.clone(),
+                    });
+                }
+                if standing != ChunkStanding::Settled {
+                    file.add_encoded(group, standing);
+                }
+            }
+        }
+        self.files
+            .retain(|_, file| !file.pieces.is_empty() || !file.unsealed.is_empty() || file.has_damage);
+    }
+
+    /// Adds `memory` to what the file `owner` takes, and leaves out the lowest inodes if the limit is exceeded.
+    fn count(&mut self, owner: Ino, lookup: ChunkLookup, memory: u64) {
+        let file = self.files.entry(owner).or_default();
+        let memory = memory + if file.memory == 0 { FILE_BYTES } else { 0 };
         file.is_known |= lookup.is_file_known;
         file.memory += memory;
         self.memory += memory;

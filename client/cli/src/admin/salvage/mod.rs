@@ -3,6 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | `scan`, `found` | finding the orphaned chunks, and grouping them by file |
+//! | `stripes` | grouping the shards of erasure-coded chunks |
 //! | `layout`, `notes` | where in its file each chunk belongs, and what is uncertain about that |
 //! | `plan` | the paths of the new files, and the commands that create them |
 //! | `rebuild` | salvaging one file |
@@ -17,11 +18,12 @@ mod plan;
 mod rebuild;
 mod report;
 mod scan;
+mod stripes;
 
 use futures_util::StreamExt as _;
 use gabion_client::terminal::{Failure, Tally, text};
 use gabion_protocol::hello::LEVEL_SALVAGE;
-use gabion_protocol::limits::REPLY_SLOTS;
+use gabion_protocol::limits::{REPLY_SLOTS, SALVAGED_STRIPES_MAX};
 use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, Ino};
 
@@ -36,6 +38,8 @@ use scan::Scanner;
 const FILES_IN_FLIGHT: usize = REPLY_SLOTS as usize;
 /// After so many failures the command stops: they probably have a common cause, such as a quota.
 const FAILURES_MAX: u64 = 100;
+/// The memory limit of a scan that only counts.
+const COUNTING_BYTES: u64 = 256 << 20;
 
 pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Failure> {
     check_cluster(context, &arguments).await?;
@@ -48,6 +52,13 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
         let found = context.until_stopped(scanner.scan(highest, arguments.memory.0)).await?;
         check_servers(&scanner, &arguments)?;
         owner_max = found.left_out;
+        for stripes in found.lost_stripes.chunks(SALVAGED_STRIPES_MAX) {
+            context.check_stopped()?;
+            if arguments.apply {
+                context.operator.attach_stripes(stripes.to_vec()).await?;
+            }
+            report.totals.stripes += stripes.len() as u64;
+        }
         let rebuilder = Rebuilder {
             context,
             arguments: &arguments,
@@ -69,7 +80,7 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
             "warning: chunks that are stored only on {server} may be missing: {why}"
         ));
     }
-    let has_files = tally.done > 0;
+    let has_files = tally.done > 0 || report.totals.stripes > 0;
     tally.finish("file", "salvaged", &mut |line| note(line))?;
     if report.totals.waiting_files > 0 {
         let files = text::count(report.totals.waiting_files, "file");
@@ -81,6 +92,30 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
     match has_files && !arguments.apply {
         true => context.not_applied(),
         false => Ok(()),
+    }
+}
+
+/// Returns the number of chunks in restored files that were erasure-coded after the backup, and that only salvage can make readable.
+/// Unless `force` is set, it fails if a chunkserver does not list all its replicas.
+pub(super) async fn count_lost_stripes(context: &Context, force: bool) -> Result<u64, Failure> {
+    let mut scanner = Scanner::new(&context.operator).await?;
+    let (mut owner_max, mut count) = (Some(Ino(u64::MAX)), 0);
+    while let Some(highest) = owner_max {
+        let found = context.until_stopped(scanner.scan(highest, COUNTING_BYTES)).await?;
+        owner_max = found.left_out;
+        count += found.lost_stripes.len() as u64;
+    }
+    match scanner.problems.first_key_value().filter(|_| count == 0 && !force) {
+        Some((server, why)) => {
+            let message =
+                format!("the restore cannot be finished yet, because {server} did not list all its replicas ({why})");
+            Err(Failure::code(
+                ErrorCode::Conflict,
+                message,
+                "bring the chunkserver back, or add --force",
+            ))
+        }
+        None => Ok(count),
     }
 }
 

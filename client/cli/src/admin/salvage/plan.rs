@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 
 use gabion_protocol::keys::{hex, sha256};
+use gabion_protocol::limits::SALVAGED_STRIPES_MAX;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{FoundChunk, SalvageStep, SalvagedExtent, UNFINISHED_DIRECTORY};
 use gabion_protocol::path::PathError;
@@ -42,6 +43,8 @@ pub(super) struct Plan {
     pub(super) modified_ms: Option<i64>,
     /// The chunks that `files` need and that have still to be adopted.
     pub(super) lost: HashMap<ChunkId, FoundChunk>,
+    /// Whether any chunk of the file is erasure-coded, which makes its commands longer.
+    pub(super) has_stripes: bool,
 }
 
 /// Returns those of `pieces` that are lost and that `files` need.
@@ -72,6 +75,14 @@ impl Plan {
         paths.filter(|paths| !paths.iter().any(FsPath::is_in_snapshot))
     }
 
+    fn extents_max(&self) -> usize {
+        if self.has_stripes {
+            SALVAGED_STRIPES_MAX
+        } else {
+            EXTENTS_MAX
+        }
+    }
+
     fn paths_from(&self, stem: &str) -> Result<Vec<FsPath>, PathError> {
         let path = |file: &Content| match file.notes.contains(&Note::Extra) {
             true => FsPath::parse(&format!("{stem}.extra")),
@@ -82,7 +93,7 @@ impl Plan {
 
     /// Returns the paths at which the files are built; `None` if one command creates them.
     pub(super) fn unfinished_paths(&self, to: &FsPath) -> Result<Option<Vec<FsPath>>, PathError> {
-        if self.files.iter().map(|file| file.extents.len()).sum::<usize>() <= EXTENTS_MAX {
+        if self.files.iter().map(|file| file.extents.len()).sum::<usize>() <= self.extents_max() {
             return Ok(None);
         }
         let mut digest = [0; 32];
@@ -125,7 +136,7 @@ impl Plan {
     /// Returns the step that continues `file` at `start`. It takes the chunks that it adopts out of `lost`.
     fn step(&self, file: &Content, path: &FsPath, start: u64, lost: &mut HashMap<ChunkId, FoundChunk>) -> SalvageStep {
         let mut rest = file.extents.range(start..).map(|(_, extent)| *extent);
-        let extents: Vec<SalvagedExtent> = rest.by_ref().take(EXTENTS_MAX).collect();
+        let extents: Vec<SalvagedExtent> = rest.by_ref().take(self.extents_max()).collect();
         SalvageStep {
             path: path.clone(),
             start,
@@ -159,6 +170,7 @@ mod tests {
             files,
             replicas: 3,
             modified_ms: None,
+            has_stripes: false,
         }
     }
 

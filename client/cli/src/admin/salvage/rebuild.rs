@@ -154,6 +154,7 @@ impl Rebuilder<'_> {
         Ok(Plan {
             ino,
             original: self.original(name).await?,
+            has_stripes: file.has_stripes,
             lost: lost_chunks(file.pieces, &files),
             files,
             replicas: wanted

@@ -42,6 +42,9 @@ pub(super) struct Totals {
     /// The orphaned chunks that are adopted, and their bytes.
     chunks: u64,
     bytes: u64,
+    /// The chunks of restored files whose shards are reattached.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) stripes: u64,
     /// The number of files with each note.
     notes: BTreeMap<&'static str, u64>,
     /// Inodes that have only unsealed or damaged replicas.
@@ -52,6 +55,10 @@ pub(super) struct Totals {
     pub(super) servers: Vec<String>,
     /// The chunkservers that have not listed all of them, each with the reason.
     pub(super) incomplete_servers: BTreeMap<String, String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 #[derive(Debug)]
@@ -116,9 +123,16 @@ impl<'a> Report<'a> {
         }
         let files = |count| text::count(count, "file");
         let servers = text::count(totals.servers.len() as u64, "chunkserver");
-        if totals.files == 0 {
+        if totals.stripes > 0 {
+            say(&format!(
+                "{} the shards of {} to restored files; these files were erasure-coded after the backup, and keep their paths",
+                if totals.applied { "reattached" } else { "would reattach" },
+                text::count(totals.stripes, "chunk")
+            ));
+        }
+        if totals.files + totals.stripes == 0 {
             say(&format!("found nothing to salvage on {servers}"));
-        } else {
+        } else if totals.files > 0 {
             say(&format!(
                 "{} {} from {} ({}) on {servers}: {} complete, {} without a name",
                 if totals.applied { "salvaged" } else { "would salvage" },

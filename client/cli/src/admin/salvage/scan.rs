@@ -10,6 +10,7 @@ use gabion_protocol::messages::data::{ReplicaRecord, Stored};
 use gabion_protocol::{ChunkId, Ino, ServerId};
 
 use super::found::{ChunkSet, FoundFiles, Replicas, majority};
+use super::stripes::{ShardGroup, ShardGroups};
 
 /// Records that wait to be merged, from all servers together.
 const BUFFERED_RECORDS: usize = 100_000;
@@ -22,8 +23,11 @@ pub(super) struct Scanner<'a> {
     pub(super) servers: BTreeMap<ServerId, String>,
     /// The servers whose list of replicas is incomplete or missing, by name, each with the reason.
     pub(super) problems: BTreeMap<String, String>,
-    /// The chunks that have a sealed replica.
+    /// The chunks that have a sealed replica, or enough shards.
     pub(super) sealed: ChunkSet,
+    /// The chunks that have a sealed replica.
+    replicated: ChunkSet,
+    shards: ShardGroups,
 }
 
 /// How far one server has been read.
@@ -44,6 +48,8 @@ impl<'a> Scanner<'a> {
             servers: servers.map(|server| (server.server, server.name)).collect(),
             problems: BTreeMap::new(),
             sealed: ChunkSet::default(),
+            replicated: ChunkSet::default(),
+            shards: ShardGroups::default(),
         })
     }
 
@@ -68,6 +74,9 @@ impl<'a> Scanner<'a> {
                 self.look_up(std::mem::replace(&mut waiting, rest), &mut found).await?;
             }
             if until.is_none() {
+                let last = self.shards.take(true);
+                self.look_up_stripes(last, &mut found).await?;
+                found.resolve_stripes(&self.replicated);
                 return Ok(found);
             }
         }
@@ -112,11 +121,30 @@ impl<'a> Scanner<'a> {
         for record in chunks.iter().filter_map(majority) {
             if record.state == Stored::Sealed {
                 self.sealed.insert(record.chunk);
+                self.replicated.insert(record.chunk);
             }
             asked.push((record.chunk, record.owner));
         }
         for (replicas, lookup) in chunks.iter().zip(self.operator.look_up_chunks(asked).await?) {
-            found.add(replicas, lookup);
+            if !majority(replicas).is_some_and(|record| self.shards.add(replicas, record, lookup.standing)) {
+                found.add(replicas, lookup);
+            }
+        }
+        let groups = self.shards.take(false);
+        self.look_up_stripes(groups, found).await
+    }
+
+    /// Asks the masters about the chunks that `groups` encode, and adds the stripes to `found`.
+    async fn look_up_stripes(&mut self, groups: Vec<ShardGroup>, found: &mut FoundFiles) -> Result<(), Failure> {
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let asked = groups.iter().map(|group| (group.hint.chunk, group.owner)).collect();
+        for (group, lookup) in groups.into_iter().zip(self.operator.look_up_chunks(asked).await?) {
+            if group.is_decodable() {
+                self.sealed.insert(group.hint.chunk);
+            }
+            found.add_stripe(group, lookup);
         }
         Ok(())
     }

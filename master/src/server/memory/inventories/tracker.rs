@@ -176,7 +176,9 @@ impl Tracker {
         };
         let pair = (*theirs, ours.digest);
         if pair.0 == pair.1 {
-            self.checked.insert(bucket);
+            if self.checked.len() < usize::from(BUCKETS) {
+                self.checked.insert(bucket);
+            }
             self.differing.remove(&bucket);
             self.forgotten.remove(&bucket);
             return;

@@ -83,6 +83,7 @@ impl Refusal {
             | Self::BalanceStopped
             | Self::ExtentsChanged { .. }
             | Self::Locked
+            | Self::NotEncodable { .. }
             | Self::Leased { .. } => ErrorCode::Conflict,
             Self::ServerForeign { .. }
             | Self::ServerStale { .. }

@@ -605,6 +605,12 @@ pub enum Refusal {
     /// A list of mutations contains a change that needs a command of its own.
     #[error("this change cannot be part of a list of mutations")]
     NotMutation,
+    /// A stripe would protect the chunk less than its replicas, or the chunk or its policy has changed.
+    #[error("chunk {chunk} cannot be encoded as planned")]
+    NotEncodable {
+        /// The chunk.
+        chunk: ChunkId,
+    },
 }
 
 fn quota_limit(limit: &u64, is_bytes: &bool) -> String {

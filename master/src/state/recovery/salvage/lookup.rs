@@ -68,7 +68,7 @@ pub fn chunk(rows: &dyn Rows, id: ChunkId, owner: Ino) -> Result<ChunkLookup, Ro
         _ if is_lost(rows, id, row.as_ref())? => ChunkStanding::Lost,
         Some(row) if row.phase == Phase::Open => ChunkStanding::Open,
         // An adopted chunk belongs to the salvaged file, which has a new inode.
-        Some(row) if row.live() > 0 && (row.owner != owner || !is_file_known) => ChunkStanding::Detached {
+        Some(row) if row.has_data() && (row.owner != owner || !is_file_known) => ChunkStanding::Detached {
             length: row.length,
             crc: row.crc,
         },

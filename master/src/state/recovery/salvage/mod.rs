@@ -6,11 +6,13 @@
 //! Invariants: a chunk is adopted once, in the same entry as the first extent that names it; no file changes unless it is
 //! in the directory of unfinished files; no replica that a server was ordered to remove becomes live.
 
+mod adoption;
 pub mod lookup;
+pub(in crate::state) mod stripes;
 
 use gabion_protocol::checksum;
-use gabion_protocol::ids::{Ino, ReplicaNumber, ServerId};
-use gabion_protocol::limits::{BATCH_ROWS_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX};
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, BLOCK_BYTES};
 use gabion_protocol::messages::master::{
     AttributeChange, FoundChunk, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent, UNFINISHED_DIRECTORY, UploadOptions,
 };
@@ -18,12 +20,10 @@ use gabion_protocol::messages::master::{
 use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::files::{changes, uploads};
-use crate::state::key::{
-    Chunk, ChunkKey, CountersKey, Extent, ExtentKey, Phase, Replica, ReplicaState, ServerKey, UnknownKey,
-};
+use crate::state::key::{ChunkKey, Extent, ExtentKey};
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::namespace::{attributes, names, targets};
-use crate::state::replication::{chunks, inventory};
+use crate::state::replication::chunks;
 use crate::state::tx::{ApplyError, Tx, at_most};
 
 /// The permission bits of a salvaged file. The original ones are lost, so only the owner may read it.
@@ -121,7 +121,9 @@ fn extend(tx: &mut Tx<'_>, file: Ino, step: &SalvageStep, modified_ms: i64) -> R
 /// Adds a reference to the chunk of an extent, and returns the extent's row. A garbage chunk becomes sealed again.
 fn reference(tx: &mut Tx<'_>, extent: &SalvagedExtent) -> Result<Extent, ApplyError> {
     let chunk = extent.chunk;
-    let row = tx.get(&ChunkKey(chunk))?.filter(|row| row.live() > 0);
+    let row = tx
+        .get(&ChunkKey(chunk))?
+        .filter(|row| row.has_data() && !row.is_shard());
     let row = row.ok_or(Refusal::NotSalvageable { chunk })?;
     if extent.length == 0 || extent.chunk_offset.saturating_add(extent.length) > row.length {
         return Err(Refusal::Ranges.into());
@@ -138,56 +140,14 @@ fn reference(tx: &mut Tx<'_>, extent: &SalvagedExtent) -> Result<Extent, ApplyEr
 
 /// Stores a lost chunk as a sealed chunk of `file`, still without references. Returns whether it is degraded.
 fn adopt(tx: &mut Tx<'_>, found: &FoundChunk, file: Ino, wanted: u8) -> Result<bool, ApplyError> {
-    let FoundChunk { chunk, length, .. } = *found;
-    let old = tx.get(&ChunkKey(chunk))?;
-    if !lookup::is_lost(tx.rows(), chunk, old.as_ref())? {
-        return Err(Refusal::NotSalvageable { chunk }.into());
+    let chunk = found.chunk;
+    let (old, mut row) = adoption::rows(tx, found, file, wanted)?;
+    if let Some(stripe) = &found.stripe {
+        stripes::attach(tx, chunk, &mut row, stripe, !found.replicas.is_empty())?;
     }
-    if !(1..=CHUNK_BYTES_MAX).contains(&length) {
-        return Err(Refusal::SealLength { chunk, length }.into());
-    }
-    at_most(found.replicas.len(), usize::from(u8::MAX))?;
-    // Replicas that were being written and that nobody has found stay as they are: repair completes them.
-    let mut row = Chunk {
-        phase: Phase::Sealed,
-        generation: found.generation,
-        length,
-        crc: found.crc,
-        references: 0,
-        wanted,
-        owner: file,
-        replicas: old.as_ref().map(|old| old.replicas.clone()).unwrap_or_default(),
-    };
-    for &(server, number) in &found.replicas {
-        if may_become_live(tx, &row, server, number)? && inventory::release(tx, &UnknownKey { server, chunk, number })?
-        {
-            make_live(&mut row, server, number);
-        }
-    }
-    if row.live() == 0 {
+    if !row.has_data() {
         return Err(Refusal::NotSalvageable { chunk }.into());
     }
     chunks::store(tx, chunk, old.as_ref(), Some(&row))?;
     Ok(row.is_degraded())
-}
-
-/// Returns whether the replica `number` on `server` may count for the chunk `row`.
-fn may_become_live(tx: &Tx<'_>, row: &Chunk, server: ServerId, number: ReplicaNumber) -> Result<bool, ApplyError> {
-    let is_registered = tx.get(&ServerKey(server))?.is_some_and(|server| !server.retired);
-    // A number that can still be issued could end up in an order to drop another replica.
-    let is_issued = number.0 < tx.require(&CountersKey)?.replica;
-    let is_dropping = row.replica_state(server, number) == Some(ReplicaState::Dropping);
-    Ok(is_registered && is_issued && !is_dropping && row.replica_on(server, ReplicaState::Live).is_none())
-}
-
-/// Makes the replica `number` the one that `server` holds of the chunk `row`.
-fn make_live(row: &mut Chunk, server: ServerId, number: ReplicaNumber) {
-    row.replicas
-        .retain(|replica| (replica.server, replica.number) != (server, number));
-    // A server keeps one replica of a chunk, so any other that the row names there was replaced by this one.
-    for replaced in row.replicas.iter_mut().filter(|replica| replica.server == server) {
-        replaced.state = ReplicaState::Dropping;
-    }
-    let state = ReplicaState::Live;
-    row.replicas.push(Replica { server, number, state });
 }

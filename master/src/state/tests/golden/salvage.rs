@@ -15,6 +15,7 @@ pub(super) fn all(golden: &mut Golden) {
             length: 4,
             crc: 5,
             replicas: vec![(SERVER, NUMBER)],
+            stripe: None,
         }],
         extents: vec![SalvagedExtent {
             offset: 6,

@@ -1,6 +1,7 @@
 //! Random mutations among snapshots, quotas, the trash and reclaiming. After each step the state must be consistent, and must
 //! show what the naive [`Tree`] shows.
 
+use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{QuotaChange, QuotaLimits};
 
 use super::tree::{Kind, Listing, Node, Tree, create_symlink};
@@ -418,6 +419,10 @@ impl Model {
             self.world
                 .mutate(vec![mutation(*file, "/", EditAction::Release)])
                 .unwrap();
+        }
+        let expired = self.world.machine.now().plus(KEEP_OPEN_MS);
+        while !self.tree.kept.is_disjoint(&self.tree.linked) && self.world.machine.now() < expired {
+            self.world.reclaim_all();
         }
         self.world.reclaim_all();
         self.world.machine.obey();

@@ -259,6 +259,26 @@ fn a_file_is_written_and_then_read_while_its_other_name_is_being_reclaimed() {
 }
 
 #[test]
+fn a_release_leaves_a_linked_file_to_the_other_client_that_keeps_it() {
+    let mut world = World::new();
+    let (file, directory) = (world.make("/f", create_file()), world.make("/d", create_directory()));
+    world.make("/d/g", link(file));
+    let remove_open = |world: &mut World, at: &str| {
+        let mut removal = mutation(ROOT, at, EditAction::Remove);
+        removal.edit.options.keep_open = true;
+        assert!(world.mutate(vec![removal]).unwrap().is_kept_open);
+    };
+    world.run(discard("/d")).unwrap();
+    remove_open(&mut world, "/f");
+    let (what, to) = (TrashRef::Ino(directory), Some(path("/d")));
+    world.run(ClientCommand::Restore { what, to }).unwrap();
+    remove_open(&mut world, "/d/g");
+    world.change(file, EditAction::Release).unwrap();
+    world.change(file, truncate(1)).unwrap();
+    world.machine.check();
+}
+
+#[test]
 fn an_unnamed_file_can_be_linked_for_as_long_as_it_is_renewed() {
     let mut world = World::new();
     let [renewed, forgotten] = [(); 2].map(|()| world.make("/", EditAction::CreateUnnamed { mode: 0o600 }));

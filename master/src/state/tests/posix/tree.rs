@@ -39,6 +39,8 @@ pub(super) struct Tree {
     /// The files that are kept open, and those among them that have never had a name.
     pub(super) kept: BTreeSet<Ino>,
     unnamed: BTreeSet<Ino>,
+    /// The inodes that have ever had several names. A release does not end their keeping.
+    pub(super) linked: BTreeSet<Ino>,
     /// The directories that have snapshots.
     pub(super) pinned: Vec<Ino>,
 }
@@ -57,6 +59,7 @@ impl Tree {
             entries: BTreeMap::new(),
             kept: BTreeSet::new(),
             unnamed: BTreeSet::new(),
+            linked: BTreeSet::new(),
             pinned: Vec::new(),
         }
     }
@@ -192,6 +195,9 @@ impl Tree {
                 self.add(at, new, now)?;
             }
             EditAction::HardLink { file } => {
+                if self.is_live(*file) {
+                    self.linked.insert(*file);
+                }
                 let is_linkable = self.is_live(*file) || (self.unnamed.remove(file) && self.kept.remove(file));
                 (is_linkable && !self.is_directory(*file)).then_some(())?;
                 self.add(at, *file, now)?;
@@ -238,6 +244,7 @@ impl Tree {
             }
             EditAction::KeepOpen | EditAction::Release if self.is_live(*base) => {}
             EditAction::KeepOpen => self.kept.get(base).map(drop)?,
+            EditAction::Release if self.linked.contains(base) => self.kept.get(base).map(drop)?,
             EditAction::Release => self.kept.take(base).map(drop)?,
             EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => return None,
         }

@@ -19,6 +19,7 @@ pub(in crate::admin::salvage) fn file(chunks: &[Written<'_>]) -> FoundFile {
             length: bytes.len() as u64,
             crc: gabion_protocol::checksum::crc(bytes.as_bytes()),
             replicas: Vec::new(),
+            stripe: None,
         },
         offset: *offset,
         hint: hint.clone().map_or_else(Hint::default, |(written_us, position)| {

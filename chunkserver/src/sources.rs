@@ -3,6 +3,7 @@
 //! Wrong bytes were either damaged in transit, or the source has a bad replica. The source is asked to re-read it, and
 //! sets it aside itself.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,8 +14,8 @@ use gabion_protocol::net::Connection;
 use gabion_protocol::token::Token;
 use gabion_protocol::{ChunkId, WireError};
 
-use crate::peers::Peers;
-use crate::storage::DiskError;
+use crate::peers::{Peers, unexpected};
+use crate::storage::{DiskError, Packet};
 
 /// Timeout for one reply of a source: its disk may be busy, and no client waits for this replica.
 const ANSWER: Duration = Duration::from_secs(10);
@@ -23,7 +24,7 @@ const VERIFY: Duration = Duration::from_secs(120);
 
 /// Why a replica could not be created.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The masters have ordered the replica dropped.
     #[error("the replica was deleted at the masters' request")]
     Dropped,
@@ -40,7 +41,7 @@ pub(super) enum Failure {
 
 /// A source that sent wrong bytes.
 #[derive(Debug)]
-pub(super) struct SuspectSource {
+pub(crate) struct SuspectSource {
     connection: Connection,
     source: Token,
     chunk: ChunkId,
@@ -49,7 +50,7 @@ pub(super) struct SuspectSource {
 }
 
 /// Sends `request` to a source and returns its reply.
-pub(super) async fn ask(connection: &Connection, request: &Request) -> Result<(Response, Bytes), WireError> {
+pub(crate) async fn ask(connection: &Connection, request: &Request) -> Result<(Response, Bytes), WireError> {
     connection.call(Kind::DataRequest, request, Bytes::new(), ANSWER).await
 }
 
@@ -57,7 +58,7 @@ pub(super) async fn ask(connection: &Connection, request: &Request) -> Result<(R
 ///
 /// # Errors
 /// [`Failure::Wrong`] if it has others.
-pub(super) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc): (u64, u32)) -> Result<(), Failure> {
+pub(crate) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc): (u64, u32)) -> Result<(), Failure> {
     if (length, crc) == (known_length, known_crc) {
         return Ok(());
     }
@@ -68,9 +69,44 @@ pub(super) fn check_indexed((length, crc): (u64, u32), (known_length, known_crc)
     )))
 }
 
+/// Reads the whole blocks in `range` with `request`, and checks them against their CRCs. `known` has the length and CRC of the chunk
+/// according to the masters.
+pub(crate) async fn read_blocks(
+    connection: &Connection,
+    request: fn(Token, u64, u32) -> Request,
+    (token, known): (Token, (u64, u32)),
+    range: Range<u64>,
+) -> Result<Packet, Failure> {
+    let (offset, wanted) = (range.start, range.end - range.start);
+    let (answer, payload) = ask(connection, &request(token, offset, wanted as u32)).await?;
+    let Response::Blocks {
+        offset: from,
+        crcs,
+        chunk_length,
+        chunk_crc,
+    } = answer
+    else {
+        return Err(unexpected(token.grant.server).into());
+    };
+    check_indexed((chunk_length, chunk_crc), known)?;
+    if (from, payload.len() as u64) != (offset, wanted) {
+        return Err(Failure::Wrong(format!(
+            "requested {wanted} bytes at offset {offset}, but received {} bytes at offset {from}",
+            payload.len()
+        )));
+    }
+    let packet = Packet::verify(token.grant.chunk, offset, crcs, payload);
+    packet.map_err(|error| Failure::Wrong(error.to_string()))
+}
+
+/// Returns the request for a read that the source may throttle.
+pub(crate) fn background_read(token: Token, offset: u64, length: u32) -> Request {
+    Request::Read { token, offset, length }
+}
+
 /// The attempts to read one chunk from its sources.
 #[derive(Debug)]
-pub(super) struct Attempts<'a> {
+pub(crate) struct Attempts<'a> {
     peers: &'a Peers,
     chunk: ChunkId,
     /// Length and CRC of the chunk, as the masters have them.
@@ -82,7 +118,7 @@ pub(super) struct Attempts<'a> {
 impl<'a> Attempts<'a> {
     /// Returns the state before the first attempt to read `chunk`, which has the length and CRC `known`. Sources that
     /// send wrong bytes are added to `suspects`.
-    pub(super) fn new(
+    pub(crate) fn new(
         peers: &'a Peers,
         chunk: ChunkId,
         known: (u64, u32),
@@ -98,7 +134,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Connects to a source; returns `None` if that fails.
-    pub(super) async fn connect(&mut self, access: &ServerAccess) -> Option<Connection> {
+    pub(crate) async fn connect(&mut self, access: &ServerAccess) -> Option<Connection> {
         let connected = self.peers.connection(access.server, Some(access)).await;
         let failed = |error| {
             self.reasons
@@ -111,7 +147,7 @@ impl<'a> Attempts<'a> {
     ///
     /// # Errors
     /// `failure`, if it is not the source's.
-    pub(super) fn failed(&mut self, connection: Connection, source: Token, failure: Failure) -> Result<(), Failure> {
+    pub(crate) fn failed(&mut self, connection: Connection, source: Token, failure: Failure) -> Result<(), Failure> {
         let server = source.grant.server;
         self.reasons.push(format!("chunkserver number {server}: {failure}"));
         match failure {
@@ -133,8 +169,13 @@ impl<'a> Attempts<'a> {
         Ok(())
     }
 
+    /// Records why another way of getting the chunk has failed.
+    pub(crate) fn note(&mut self, reason: String) {
+        self.reasons.push(reason);
+    }
+
     /// Returns the failure after every source was tried.
-    pub(super) fn into_failure(mut self) -> Failure {
+    pub(crate) fn into_failure(mut self) -> Failure {
         if self.reasons.is_empty() {
             self.reasons
                 .push("the masters did not provide a chunkserver to copy it from".to_owned());
@@ -146,7 +187,7 @@ impl<'a> Attempts<'a> {
 impl SuspectSource {
     /// Asks the source to re-read its replica. A damaged replica is reported by the source itself; one that is sound
     /// but not what the masters have is returned as a result to report.
-    pub(super) async fn verify_source(self) -> Option<OrderResult> {
+    pub(crate) async fn verify_source(self) -> Option<OrderResult> {
         let request = Request::Verify { token: self.source };
         let asked = self
             .connection

@@ -1,0 +1,180 @@
+//! Compares the chunk files of a large disk with their records, after the start and behind foreground work.
+//!
+//! The masters drop surplus replicas once a server's digests have proved that it holds its own. Digests are computed from the
+//! records, so a server withholds them until it knows that the files are there too.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use gabion_protocol::ChunkId;
+
+use crate::storage::disks::disk::Disk;
+use crate::storage::error::DiskError;
+use crate::storage::index::Index;
+use crate::storage::start::recover::{file_damage, has_sealed_file};
+use crate::storage::store::Store;
+
+/// Records in one step. Their files take a spinning disk a fraction of a second.
+const STEP_RECORDS: usize = 64;
+/// Longest wait before each step while the disk has foreground work.
+const PATIENCE: Duration = Duration::from_millis(20);
+/// Wait before a step is repeated, because the disk does not answer or the masters have not taken the earlier reports.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+impl Store {
+    /// Returns whether this server may report its digests. The replicas of a disk that has failed or hangs are not part of them.
+    pub(crate) fn may_report_digests(&self) -> bool {
+        let is_unchecked = |disk: &Arc<Disk>| disk.has_unchecked_files.load(Ordering::Acquire) && disk.serves();
+        !self.disks().iter().any(is_unchecked)
+    }
+
+    /// Compares the files that the start has left out, and reports those that are gone or have another length.
+    pub(crate) async fn check_files(&self) {
+        let disks = self.disks().iter();
+        let unchecked = disks.filter(|disk| disk.has_unchecked_files.load(Ordering::Acquire));
+        join_all(unchecked.map(|disk| self.check_files_of(disk))).await;
+    }
+
+    async fn check_files_of(&self, disk: &Arc<Disk>) {
+        let mut after = None;
+        while !disk.has_failed() {
+            disk.foreground.wait_until_idle(PATIENCE).await;
+            match self.check_step(disk, after).await {
+                Ok(Some(last)) => after = Some(last),
+                // The masters must have the reports before they get the digests.
+                Ok(None) if !self.damage().is_empty() => tokio::time::sleep(RETRY_DELAY).await,
+                Ok(None) => {
+                    disk.has_unchecked_files.store(false, Ordering::Release);
+                    tracing::info!(dir = %disk.dir.display(), "finished checking the chunk files");
+                    return;
+                }
+                Err(error) => {
+                    tracing::debug!(dir = %disk.dir.display(), %error, "cannot check the chunk files; retrying");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Checks the next records after `after`, and returns the last of them; `None` if there are no more.
+    async fn check_step(&self, disk: &Arc<Disk>, after: Option<ChunkId>) -> Result<Option<ChunkId>, DiskError> {
+        let dir = disk.dir.clone();
+        let step = move |index: &Index| {
+            let mut records = Vec::new();
+            index.records_from(after, |chunk, record| {
+                records.extend((Some(chunk) != after).then_some((chunk, record)));
+                records.len() < STEP_RECORDS
+            })?;
+            let mut damaged = Vec::new();
+            for (chunk, record) in records.iter().filter(|(_, record)| has_sealed_file(record)) {
+                // A drop deletes the record before the file. So the file should be there if the record still is.
+                if let Some(what) = file_damage(&dir, *chunk, record)
+                    && index.record(*chunk)?.as_ref() == Some(record)
+                {
+                    damaged.push((*chunk, record.replica, what));
+                }
+            }
+            Ok((records.last().map(|(chunk, _)| *chunk), damaged))
+        };
+        let (last, damaged) = disk.read_index(&disk.scrubs, step).await?;
+        for (chunk, replica, what) in damaged {
+            while !self.takes_reports() {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            tracing::error!(%chunk, %replica, what, "found damaged replica at startup");
+            self.report(chunk, replica, &what);
+        }
+        Ok(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ReplicaNumber;
+
+    use super::*;
+    use crate::storage::chunks::data_dirs::chunk_path;
+    use crate::storage::index::change::put;
+    use crate::storage::start::recover::FILES_AT_START_MAX;
+    use crate::storage::testing::{HANG_TIMEOUT, chunk, new, open, packet, write};
+
+    const LENGTH: u64 = 1 << 20;
+
+    /// Opens a store with `files` large chunks again, after the second has lost its file and the last has lost a byte.
+    async fn restarted(dir: &std::path::Path, files: u64) -> Store {
+        let store = open(&[dir]);
+        write(&store, new(1, 1), &packet(1, LENGTH as usize)).await;
+        let found = store.find(chunk(1), ReplicaNumber(1)).await.unwrap().unwrap();
+        let records = (2..=files).map(|counter| put(chunk(counter), Arc::clone(&found.record)));
+        found.disk.commit(records.collect()).await.unwrap();
+        for counter in 3..=files {
+            let file = std::fs::File::create(chunk_path(dir, chunk(counter))).unwrap();
+            file.set_len(LENGTH - u64::from(counter == files)).unwrap();
+        }
+        store.close().await;
+        drop((found, store));
+        open(&[dir])
+    }
+
+    fn damaged(store: &Store) -> Vec<u64> {
+        store.damage().iter().map(|damage| damage.chunk.counter).collect()
+    }
+
+    #[tokio::test]
+    async fn a_small_disk_is_checked_before_it_serves() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), FILES_AT_START_MAX as u64);
+        let store = restarted(dir.path(), files).await;
+        assert_eq!((damaged(&store), store.may_report_digests()), (vec![2, files], true));
+    }
+
+    #[tokio::test]
+    async fn a_large_disk_serves_first_and_proves_nothing_until_it_is_checked() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), FILES_AT_START_MAX as u64 + 1);
+        let store = restarted(dir.path(), files).await;
+        assert_eq!(store.load().chunks, files);
+        assert_eq!((damaged(&store), store.may_report_digests()), (vec![], false));
+        let masters = async {
+            while damaged(&store).len() < 2 {
+                tokio::time::sleep(PATIENCE).await;
+            }
+            assert_eq!((damaged(&store), store.may_report_digests()), (vec![2, files], false));
+            store.damage_taken(&store.damage());
+        };
+        let checked = tokio::time::timeout(HANG_TIMEOUT, async { tokio::join!(store.check_files(), masters) });
+        checked.await.unwrap();
+        assert_eq!((damaged(&store), store.may_report_digests()), (vec![], true));
+    }
+
+    /// Prints how long a store with a million replicas of 64 MiB on twelve disks takes from its start to its first read. Only
+    /// the first replica has a file, which makes no difference because the start looks at none.
+    #[tokio::test]
+    #[ignore = "a measurement; run it by name with --ignored"]
+    async fn a_million_replicas_at_the_start() {
+        let (dirs, replicas) = ([(); 12].map(|()| tempfile::tempdir().unwrap()), 1_000_000);
+        let dirs = dirs.each_ref().map(tempfile::TempDir::path);
+        let store = open(&dirs);
+        write(&store, new(1, 1), &packet(1, LENGTH as usize)).await;
+        let found = store.find(chunk(1), ReplicaNumber(1)).await.unwrap().unwrap();
+        // The record of a chunk of 64 MiB has the CRCs of 1,024 blocks.
+        let mut record = (*found.record).clone();
+        record.length = 64 * LENGTH;
+        record.crcs = (0..1024_u32).map(|block| block.wrapping_mul(0x9e37_79b9)).collect();
+        let record = Arc::new(record);
+        for (counters, disk) in Vec::from_iter(2..=replicas)
+            .chunks(200)
+            .zip(store.disks().iter().cycle())
+        {
+            let records = counters.iter().map(|counter| put(chunk(*counter), Arc::clone(&record)));
+            disk.commit(records.collect()).await.unwrap();
+        }
+        store.close().await;
+        drop((found, store));
+        let began = std::time::Instant::now();
+        let store = open(&dirs);
+        store.read(chunk(1), ReplicaNumber(1), 0, 1).await.unwrap();
+        println!("{replicas} replicas: the first read after {:?}", began.elapsed());
+        assert_eq!(store.load().chunks, replicas);
+    }
+}

@@ -1,0 +1,49 @@
+//! The planner in a cluster of a thousand servers.
+
+use super::tests::{POLICY, silent, view};
+use super::*;
+use crate::plan::cluster_view::{Budget, Policy};
+
+/// Plans the repair of `chunks` chunks of `length` bytes, which have each lost a replica on the first of `servers`. Each server has
+/// so many `disks`, and `cluster` is the budget of all.
+fn begun(cluster: u64, (servers, disks): (u32, u16), chunks: u32, length: u64) -> usize {
+    let (source, target) = (128 << 20, 128 << 20);
+    let budget = Budget {
+        source,
+        target,
+        cluster,
+    };
+    let mut all = Vec::from_iter((1..=servers).map(|number| silent(number, if number == 1 { 60 } else { 0 })));
+    all.iter_mut().for_each(|server| server.candidate.disks_ok = disks);
+    let fleet = ClusterView::new(all, Policy { budget, ..POLICY }).following_disks(true);
+    let budget = fleet.budget_of(ServerId(2));
+    let chunk = |counter: u32| {
+        // Both remaining replicas are in the same rack.
+        let first = 2 + counter % (servers - 3);
+        let mut view = view(3, &[1, first, first + 2].map(|server| (server, ReplicaState::Live)));
+        (view.id.counter, view.chunk.length) = (counter.into(), length);
+        view
+    };
+    let chunks: Vec<_> = (0..chunks).map(chunk).collect();
+    let plan = plan(&fleet, &chunks, &Progress::default(), 5);
+    let (mut read, mut written) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    for ((_, target), source) in &plan.sources {
+        *read.entry(source).or_default() += weight(length);
+        *written.entry(target).or_default() += weight(length);
+    }
+    assert!(read.values().all(|bytes| *bytes <= budget.source));
+    assert!(written.values().all(|bytes| *bytes <= budget.target));
+    for ((chunk, target), source) in plan.sources.iter().take(servers as usize / 4) {
+        assert_ne!(fleet.rack(*target), fleet.rack(*source), "{chunk}");
+    }
+    plan.adds.len()
+}
+
+#[test]
+fn repair_grows_with_the_servers_and_their_disks_unless_an_operator_limits_it() {
+    assert_eq!(begun(u64::MAX, (1000, 1), 1000, 64 << 20), 1000);
+    assert_eq!(begun(u64::MAX, (1000, 1), 9000, 10), IN_PROGRESS_MAX);
+    assert_eq!(begun(16 << 30, (1000, 12), 1000, 64 << 20), 256);
+    let per_server = [1, 2, 4, 12].map(|disks| begun(u64::MAX, (101, disks), 2000, 64 << 20).div_ceil(100));
+    assert_eq!(per_server, [2, 2, 4, 8]);
+}

@@ -1,0 +1,255 @@
+//! Answers operators' requests about erasure coding. The leader keeps no state for them: a request that covers a whole tree is a
+//! series of requests, each of which continues at a cursor.
+
+use gabion_protocol::erasure::{LEVEL_ERASURE, Scheme};
+use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::{ERASURE_POLICIES_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::messages::master::{DirectoryPolicy, ErasureAnswer, ErasurePolicy, ErasureRequest};
+use gabion_protocol::messages::{decode, encode};
+use gabion_protocol::path::FsPath;
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::count;
+
+use crate::plan::erasure::eligibility::Survey;
+use crate::plan::erasure::placement::Racks;
+use crate::server::requests::query::refused;
+use crate::server::shared::{Master, read_many};
+use crate::state::erasure::ErasureStep;
+use crate::state::erasure::policies::{self, Applied};
+use crate::state::erasure::walk::{self, Position, Tree};
+use crate::state::rows::{Rows, RowsError};
+use crate::state::{Command, Refusal, read};
+
+/// Policies in one answer: with the longest paths they fit a message.
+const POLICIES_PAGE: usize = 32;
+/// Entries and extents that one request visits.
+const SURVEY_ROWS: usize = 16 << 10;
+
+impl Master {
+    /// Answers an operator's request about erasure coding.
+    ///
+    /// # Errors
+    /// The reason why the request is refused, or a redirect to the leader.
+    pub(in crate::server) async fn erasure_request(&self, request: ErasureRequest) -> Result<ErasureAnswer, WireError> {
+        self.require_level(LEVEL_ERASURE, "cannot use erasure coding").await?;
+        match request {
+            ErasureRequest::Set {
+                path,
+                scheme,
+                after_ms,
+                ignores_racks,
+            } => {
+                let directory = self.policy_directory(&path).await?;
+                let racks = Racks::registered(&self.repair_fleet().await?);
+                let policy = ErasurePolicy {
+                    scheme: choose_scheme(&racks, scheme, ignores_racks)?,
+                    after_ms,
+                    ignores_racks,
+                };
+                self.set_policy(directory, Some(policy), path).await
+            }
+            ErasureRequest::Clear { path } => self.set_policy(self.policy_directory(&path).await?, None, path).await,
+            ErasureRequest::List { after } => {
+                read_many(self.view().await?, move |view| {
+                    let all = policies::page(view, after, ERASURE_POLICIES_MAX)?;
+                    let named = all
+                        .into_iter()
+                        .filter_map(|applied| with_path(view, Some(applied)).transpose());
+                    Ok(ErasureAnswer::Policies(
+                        named.take(POLICIES_PAGE).collect::<Result<_, _>>()?,
+                    ))
+                })
+                .await
+            }
+            ErasureRequest::Survey { path, cursor } => self.survey_tree(path, cursor, Purpose::Count).await,
+            ErasureRequest::Decode { path, cursor } => self.survey_tree(path, cursor, Purpose::Decode).await,
+            ErasureRequest::Attach(stripes) => {
+                self.ensure_ids_unused().await?;
+                self.propose(&Command::Erasure(ErasureStep::Attach { stripes })).await?;
+                self.memory.repairs.wake();
+                Ok(ErasureAnswer::Done)
+            }
+        }
+    }
+
+    /// Returns the directory at `path`, if it can have a policy.
+    async fn policy_directory(&self, path: &FsPath) -> Result<Ino, WireError> {
+        let (path, cannot) = (
+            path.clone(),
+            format!("cannot change the erasure-coding policy of {path}"),
+        );
+        read_many(self.view().await?, move |view| {
+            let place = read::resolve(view, &path).map_err(|error| refused(&cannot, error))?;
+            match (place.at, place.inode.is_directory()) {
+                (Some(_), _) => Err(Refusal::InSnapshot { path }.to_wire(&cannot)),
+                (None, false) => Err(Refusal::NotDirectory { path }.to_wire(&cannot)),
+                (None, true) => Ok(place.ino),
+            }
+        })
+        .await
+    }
+
+    /// Sets or removes a policy, and returns the one that applies to `path` afterwards.
+    async fn set_policy(
+        &self,
+        directory: Ino,
+        policy: Option<ErasurePolicy>,
+        path: FsPath,
+    ) -> Result<ErasureAnswer, WireError> {
+        self.propose(&Command::Erasure(ErasureStep::SetPolicy { directory, policy }))
+            .await?;
+        self.memory.encodings.wake.notify_one();
+        read_many(self.view().await?, move |view| {
+            let applied = tree(view, &path)?.0.policy;
+            Ok(ErasureAnswer::Policies(with_path(view, applied)?.into_iter().collect()))
+        })
+        .await
+    }
+
+    /// Visits the next files of the tree at `path`.
+    async fn survey_tree(
+        &self,
+        path: FsPath,
+        cursor: Option<Vec<u8>>,
+        purpose: Purpose,
+    ) -> Result<ErasureAnswer, WireError> {
+        let position: Option<Position> = cursor.map(|bytes| decode(&bytes)).transpose().map_err(|error| {
+            WireError::new(
+                ErrorCode::InvalidArgument,
+                format!("cannot continue at this cursor: {error}"),
+            )
+        })?;
+        let fleet = self.repair_fleet().await?;
+        let mut survey = Survey::new(Racks::among(&fleet, fleet.takers()), wall_ms());
+        survey.to_decode = (purpose == Purpose::Decode).then(Vec::new);
+        let surveyed = read_many(self.view().await?, move |view| {
+            let (tree, path) = tree(view, &path)?;
+            if purpose == Purpose::Decode {
+                refuse_policies(view, &tree, &path)?;
+            }
+            let next = walk::step(
+                view,
+                tree,
+                &position.unwrap_or_default(),
+                &mut { SURVEY_ROWS },
+                &mut survey,
+            )?;
+            let answer = ErasureAnswer::Surveyed {
+                policy: with_path(view, tree.policy)?,
+                usage: survey.usage,
+                cursor: next.map(|position| encode(&position)),
+            };
+            Ok((answer, survey.to_decode.unwrap_or_default()))
+        });
+        let (answer, chunks) = surveyed.await?;
+        if !chunks.is_empty() {
+            self.propose(&Command::Erasure(ErasureStep::Decode { chunks })).await?;
+            self.memory.repairs.wake();
+        }
+        Ok(answer)
+    }
+}
+
+/// Why a tree is visited.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Count,
+    Decode,
+}
+
+/// Returns the tree at `path`, and its path without symlinks.
+fn tree(rows: &dyn Rows, path: &FsPath) -> Result<(Tree, FsPath), WireError> {
+    let cannot = |error| refused(&format!("cannot find {path}"), error);
+    let (place, (path, _)) = (
+        read::resolve(rows, path).map_err(cannot)?,
+        read::follow(rows, path).map_err(cannot)?,
+    );
+    let tree = Tree {
+        ino: place.ino,
+        is_directory: place.inode.is_directory(),
+        at: place.at,
+        policy: policies::nearest(rows, &path)?,
+    };
+    Ok((tree, path))
+}
+
+/// Returns a policy with the path of its directory; `None` if the directory has none, because it is in the trash.
+fn with_path(rows: &dyn Rows, applied: Option<Applied>) -> Result<Option<DirectoryPolicy>, RowsError> {
+    let Some((directory, policy)) = applied else {
+        return Ok(None);
+    };
+    Ok(read::path_of(rows, directory)?.map(|path| DirectoryPolicy {
+        directory,
+        path,
+        policy,
+    }))
+}
+
+/// Refuses to decode a tree if a policy applies to any part of it, because that would encode the files again.
+fn refuse_policies(rows: &dyn Rows, tree: &Tree, path: &FsPath) -> Result<(), WireError> {
+    // A snapshot shares its chunks with the live files, whose path lacks the two names that lead into it.
+    let mut names: Vec<&str> = path.names().collect();
+    if let Some(at) = names
+        .iter()
+        .position(|name| *name == SNAPSHOT_DIRECTORY)
+        .filter(|_| tree.at.is_some())
+    {
+        names.drain(at..names.len().min(at + 2));
+    }
+    let inside: String = names.iter().flat_map(|name| ["/", name]).chain(["/"]).collect();
+    let overlaps = |other: &DirectoryPolicy| {
+        let other = format!("{}/", other.path.trim_end_matches('/'));
+        other.starts_with(&inside) || inside.starts_with(&other)
+    };
+    let mut found = with_path(rows, tree.policy)?;
+    for applied in policies::page(rows, None, ERASURE_POLICIES_MAX)? {
+        if found.is_none() {
+            found = with_path(rows, Some(applied))?.filter(overlaps);
+        }
+    }
+    let Some(DirectoryPolicy { path: directory, .. }) = found else {
+        return Ok(());
+    };
+    let message = format!("cannot decode {path}: the policy of {directory} would encode the files again");
+    let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
+    Err(error.help("remove that policy first with `gabion ec clear`"))
+}
+
+/// Returns the scheme that was `asked` for if it fits the cluster, or the best one if none was asked for.
+fn choose_scheme(racks: &Racks, asked: Option<Scheme>, ignores_racks: bool) -> Result<Scheme, WireError> {
+    let best = racks.best_scheme(ignores_racks);
+    let narrowest = Scheme::USUAL[Scheme::USUAL.len() - 1];
+    let scheme = asked.or(best).unwrap_or(narrowest);
+    if racks.fits(scheme, ignores_racks) {
+        return Ok(scheme);
+    }
+    let servers = count(racks.servers() as u64, "chunkserver");
+    let (problem, remedy) = if racks.fits(scheme, true) {
+        let problem = format!(
+            "no rack may hold more than {} of the {} shards, but the cluster has {servers} in {}",
+            scheme.parity(),
+            scheme.shards(),
+            count(racks.racks() as u64, "rack")
+        );
+        (
+            problem,
+            "add chunkservers in other racks, or use --ignore-racks if the files need not survive the loss of a rack",
+        )
+    } else {
+        let problem = format!(
+            "it needs {} chunkservers, but the cluster has {servers}",
+            scheme.shards()
+        );
+        (problem, "add chunkservers")
+    };
+    let help = match best {
+        Some(best) => format!("use --scheme {best}, or {remedy}"),
+        None => remedy.to_owned(),
+    };
+    let error = WireError::new(
+        ErrorCode::TooFewServers,
+        format!("cannot use the scheme {scheme}: {problem}"),
+    );
+    Err(error.action(Action::GiveUp).help(help))
+}

@@ -1,0 +1,157 @@
+//! The orders to build and check the shards of new stripes, and the results that chunkservers report.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::{ChunkId, ServerId};
+use gabion_protocol::limits::{HEALTH_TEXT_BYTES_MAX, REPLICATION_SOURCES_MAX};
+use gabion_protocol::messages::master::{EncodeOrder, Order, OrderResult, ReplicaSource};
+use gabion_protocol::text::cut;
+use parking_lot::Mutex;
+
+use crate::plan::compaction::ReplicaResult;
+use crate::plan::erasure::progress::{Reports, checker, target};
+use crate::plan::search::chunk_view;
+use crate::server::access::{OrderAccess, Signer};
+use crate::server::shared::Master;
+use crate::state::erasure::stripes::{Shard, StripeRows};
+use crate::state::key::{Phase, ReplicaState};
+use crate::state::read;
+use crate::state::rows::{Rows, RowsError};
+
+/// Returns the orders for one chunkserver: the shards that it has still to build, and the stripes that it has to check. Only
+/// the stripes of `chunks` are considered.
+///
+/// # Errors
+/// [`RowsError`] if the rows cannot be read.
+pub(in crate::server) fn stripe_orders(
+    rows: &dyn Rows,
+    access: &OrderAccess,
+    chunks: &[ChunkId],
+    reports: &Mutex<Reports>,
+) -> Result<Vec<Order>, RowsError> {
+    let mut orders = Vec::new();
+    for &id in chunks {
+        let row = read::chunk(rows, id)?.filter(|row| row.encoding().is_some());
+        let Some(mut stripe) = row.map(|row| StripeRows::read(rows, id, &row)).transpose()?.flatten() else {
+            continue;
+        };
+        let is_own = |shard: &&Shard| target(shard).is_some_and(|replica| replica.server == access.target);
+        let Some(own) = stripe.shards.iter().find(is_own) else {
+            continue;
+        };
+        let mut signer = access.signer(rows)?;
+        if reports.lock().of(own).is_none() {
+            orders.extend(encode_order(rows, access, &mut signer, &stripe, own)?.map(Order::Encode));
+            continue;
+        }
+        let is_due =
+            |checker: (ChunkId, ServerId)| checker.1 == access.target && !reports.lock().checked.contains_key(&checker);
+        let built = checker(&stripe)
+            .is_some_and(is_due)
+            .then(|| reports.lock().all_built(&stripe));
+        if let Some(built) = built.flatten() {
+            // The check compares the shards with what their servers have reported, which is what will be committed.
+            for (shard, built) in stripe.shards.iter_mut().zip(built) {
+                shard.chunk.crc = built.crc;
+                shard
+                    .chunk
+                    .replicas
+                    .iter_mut()
+                    .for_each(|replica| replica.state = ReplicaState::Live);
+            }
+            orders.push(Order::CheckStripe(signer.stripe(&stripe, &access.fleet)?));
+        }
+    }
+    Ok(orders)
+}
+
+fn encode_order(
+    rows: &dyn Rows,
+    access: &OrderAccess,
+    signer: &mut Signer<'_>,
+    stripe: &StripeRows,
+    shard: &Shard,
+) -> Result<Option<EncodeOrder>, RowsError> {
+    let Some((view, replica)) = chunk_view(rows, stripe.id)?.zip(target(shard)) else {
+        return Ok(None);
+    };
+    let mut sources = access.sources(&view, signer)?;
+    // The shards of a stripe begin with different replicas, unless their server has one itself.
+    let turn = shard.index % sources.len().max(1);
+    sources.rotate_left(turn);
+    sources.sort_by_key(|source| (!source.healthy, source.server != access.target));
+    let accesses = signer.accesses();
+    let sources = sources.into_iter().filter_map(|source| {
+        let access = accesses.iter().find(|access| access.server == source.server)?.clone();
+        let token = source.token;
+        Some(ReplicaSource { access, token })
+    });
+    Ok(Some(EncodeOrder {
+        shard: shard.id,
+        replica: replica.number,
+        index: shard.index as u8,
+        chunk: stripe.id,
+        generation: stripe.chunk.generation,
+        crc: stripe.chunk.crc,
+        layout: stripe.stripe.layout,
+        sources: sources.take(REPLICATION_SOURCES_MAX).collect(),
+    }))
+}
+
+impl Master {
+    /// Records those results of `server` that are about uncommitted stripes, and returns the others.
+    ///
+    /// # Errors
+    /// If the rows cannot be read.
+    pub(in crate::server) async fn take_stripe_results(
+        &self,
+        server: ServerId,
+        mut done: Vec<OrderResult>,
+    ) -> Result<Vec<OrderResult>, WireError> {
+        let named = done.iter().filter_map(|result| match *result {
+            OrderResult::Replicated { chunk, .. } | OrderResult::ReplicationFailed { chunk, .. } => Some(chunk),
+            OrderResult::StripeChecked { first_shard, .. } => Some(first_shard),
+            OrderResult::Dropped { .. } | OrderResult::SourceDiffers { .. } | OrderResult::Intact { .. } => None,
+        });
+        let named: Vec<ChunkId> = named.collect();
+        let shards = self.read_stale(move |view| {
+            let mut shards = BTreeSet::new();
+            for &id in &named {
+                // A shard is open until its stripe is committed.
+                let row = read::chunk(view, id)?.filter(|row| row.is_shard() && row.phase == Phase::Open);
+                shards.extend(row.map(|_| id));
+            }
+            Ok(shards)
+        });
+        let (shards, all) = (shards.await?, done.len());
+        let mut reports = self.memory.encodings.reports.lock();
+        done.retain(|result| {
+            let (shard, result) = match *result {
+                OrderResult::Replicated { chunk, length, crc, .. } if shards.contains(&chunk) => {
+                    (chunk, ReplicaResult::Made { length, crc })
+                }
+                OrderResult::ReplicationFailed { chunk, ref why, .. } if shards.contains(&chunk) => {
+                    tracing::warn!(%server, shard = %chunk, why, "a chunkserver failed to build a shard");
+                    (chunk, ReplicaResult::Failed)
+                }
+                OrderResult::StripeChecked {
+                    first_shard,
+                    ref failure,
+                } if shards.contains(&first_shard) => {
+                    let failure = failure.as_ref().map(|why| cut(why, HEALTH_TEXT_BYTES_MAX).to_owned());
+                    reports.checked.entry((first_shard, server)).or_insert(failure);
+                    return false;
+                }
+                _ => return true,
+            };
+            // The first result stands, because the check may already have been ordered with it.
+            reports.built.entry((shard, server)).or_insert(result);
+            false
+        });
+        if done.len() < all {
+            self.memory.encodings.wake.notify_one();
+        }
+        Ok(done)
+    }
+}

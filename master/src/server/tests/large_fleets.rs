@@ -1,0 +1,127 @@
+//! What a master must do differently, or not at all, when it has many chunkservers.
+
+use gabion_protocol::ErrorCode;
+use gabion_protocol::inventory::Bucket;
+use gabion_protocol::messages::master::*;
+use gabion_protocol::process::monotonic;
+
+use super::fake::*;
+use crate::server::chunkservers::heartbeat::FOLLOWERS_PREPARE_FROM;
+
+#[test]
+fn a_server_that_waits_for_a_slow_master_is_alive() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let masters = cluster.start().await;
+        let master = &masters[0].master;
+        // Once a session opens, the cluster has its final feature level.
+        cluster.client().await;
+        let mut server = FakeServer::register(&cluster, "one").await;
+        server.beat().await.unwrap();
+        // From the next tick on, no request gets the state time, as if the log were applied slowly.
+        let slow = master.grant_rows.copying.lock().await;
+        let polling = Polling::until("state time has moved");
+        while master.grant_rows.current().is_some() {
+            polling.pause().await;
+        }
+        server.beat.load.streams = 7;
+        let (id, incarnation, sent) = (server.beat.server, server.beat.incarnation, monotonic());
+        let heartbeat = tokio::spawn(async move { server.peer.once(&Request::Beat(server.beat.clone())).await });
+        let seen = || master.fleet.read(|fleet| *fleet.seen(id, incarnation).unwrap());
+        let polling = Polling::until("the heartbeat and the wait for its answer are recorded");
+        while seen().load.streams != 7 {
+            polling.pause().await;
+        }
+        let received = seen().last.max(sent);
+        while seen().last < received + SECOND {
+            polling.pause().await;
+        }
+        assert!(!heartbeat.is_finished());
+        drop(slow);
+        heartbeat.await.unwrap().unwrap();
+        assert!(master.memory.orders.pending(id).is_empty());
+        stop(masters).await;
+    });
+}
+
+/// Registers the chunkservers with these numbers, one after the other.
+async fn register_numbered(cluster: &Cluster, numbers: std::ops::Range<usize>) -> Vec<FakeServer> {
+    let mut servers = Vec::new();
+    for number in numbers {
+        servers.push(FakeServer::register(cluster, &format!("c{number}")).await);
+    }
+    servers
+}
+
+#[test]
+fn followers_keep_digests_only_in_a_large_cluster() {
+    block_on(async {
+        let cluster = Cluster::with_stable_leader();
+        let masters = cluster.start().await;
+        let mut server = register_numbered(&cluster, 1..FOLLOWERS_PREPARE_FROM).await.remove(0);
+        server.peer.at = masters
+            .iter()
+            .position(|one| !one.raft().is_established_leader())
+            .unwrap();
+        let (follower, beat) = (&masters[server.peer.at].master, Request::Beat(server.beat.clone()));
+        let (id, incarnation) = (server.beat.server, server.beat.incarnation);
+        let has_digests = || follower.replica_digests.known(id, Bucket::new(0).unwrap()).is_some();
+        let polling = Polling::until("the follower has recorded a heartbeat");
+        while follower.fleet.read(|fleet| fleet.seen(id, incarnation).is_none()) {
+            server.peer.once(&beat).await.unwrap();
+            polling.pause().await;
+        }
+        // A scan holds the only permit until it has stored its result.
+        drop(follower.memory.inventories.walks.acquire().await);
+        assert!(!has_digests());
+        register_numbered(&cluster, 0..1).await;
+        let polling = Polling::until("the follower has the digests");
+        while !has_digests() {
+            server.peer.once(&beat).await.unwrap();
+            polling.pause().await;
+        }
+        stop(masters).await;
+    });
+}
+
+#[test]
+fn more_disks_than_fit_a_message_are_listed_in_pages() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let masters = cluster.start().await;
+        let mut servers = register_numbered(&cluster, 0..5).await;
+        let disk = DiskInfo {
+            disk: None,
+            directory: "d".repeat(400),
+            state: DiskState::Serving,
+            why: String::new(),
+            bytes_total: 1,
+            bytes_free: 1,
+            copies: None,
+        };
+        for server in &mut servers {
+            let report = DiskReport {
+                server: server.beat.server,
+                incarnation: server.beat.incarnation,
+                disks: vec![disk.clone(); 250],
+                leaving: Vec::new(),
+            };
+            server.peer.ask(&Request::Disks(Box::new(report))).await.unwrap();
+        }
+        let mut operator = cluster.operator().await;
+        let refused = operator.peer.ask(&Request::Admin(Admin::DiskStatus)).await;
+        assert_eq!(refused.unwrap_err().code, ErrorCode::LimitExceeded);
+        let (mut pages, mut after) = (Vec::new(), None);
+        for _ in 0..3 {
+            let answer = operator.peer.ask(&Request::Admin(Admin::DiskPage { after })).await;
+            let Ok(Response::DiskPage { servers, more }) = answer else {
+                panic!("{answer:?}");
+            };
+            assert!(servers.iter().all(|server| server.disks.len() == 250));
+            after = servers.last().map(|last| last.server);
+            pages.push((Vec::from_iter(servers.iter().map(|listed| listed.server.0)), more));
+        }
+        assert_eq!(pages, [(vec![1, 2], true), (vec![3, 4], true), (vec![5], false)]);
+        stop(masters).await;
+    });
+}

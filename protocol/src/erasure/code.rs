@@ -1,0 +1,141 @@
+//! The arithmetic of parity: a Reed-Solomon code with a Cauchy matrix **[format]**.
+//!
+//! Bytes are elements of GF(2⁸) with the polynomial 0x11d. Parity shard i is the bytewise sum of the data shards j, each multiplied
+//! by (128 ⊕ j) / ((128 + i) ⊕ j). Both count from 0, so the first parity shard is a plain XOR. Every square submatrix of a Cauchy
+//! matrix is invertible, which is why any k shards yield all the others.
+
+use super::layout::Scheme;
+use crate::limits::{DATA_SHARDS_MAX, PARITY_SHARDS_MAX};
+
+const DATA_MAX: usize = DATA_SHARDS_MAX as usize;
+const PARITY_MAX: usize = PARITY_SHARDS_MAX as usize;
+
+/// The factor of each data shard in each parity shard.
+pub static COEFFICIENTS: [[u8; DATA_MAX]; PARITY_MAX] = {
+    let mut matrix = [[0; DATA_MAX]; PARITY_MAX];
+    let mut cell = 0;
+    while cell < PARITY_MAX * DATA_MAX {
+        let (i, j) = (cell / DATA_MAX, cell % DATA_MAX);
+        matrix[i][j] = multiply(128 ^ j as u8, inverse((128 + i as u8) ^ j as u8));
+        cell += 1;
+    }
+    matrix
+};
+
+/// Bytes that are computed at a time. They fit into vector registers.
+const TILE: usize = 128;
+const WORDS: usize = TILE / 8;
+
+/// Multiplies each of the eight bytes of `word` by two.
+const fn double(word: u64) -> u64 {
+    let high = word & 0x8080_8080_8080_8080;
+    // This has the low seven bits set in each byte that overflows.
+    let overflows = high - (high >> 7);
+    ((word ^ high) << 1) ^ (overflows & 0x1d1d_1d1d_1d1d_1d1d)
+}
+
+pub(super) const fn multiply(mut left: u8, mut right: u8) -> u8 {
+    let mut product = 0;
+    while right > 0 {
+        product ^= left * (right & 1);
+        (left, right) = (double(left as u64) as u8, right >> 1);
+    }
+    product
+}
+
+/// Returns `value` to the power of 254, which is its inverse.
+const fn inverse(value: u8) -> u8 {
+    let (mut power, mut product, mut step) = (value, 1, 0);
+    while step < 7 {
+        power = multiply(power, power);
+        product = multiply(product, power);
+        step += 1;
+    }
+    product
+}
+
+/// Computes `length` bytes of the shard `target` from the bytes at the same offset in other shards. Each source comes with its
+/// index, and counts as padded with zeros. This encodes if the sources are the data shards, and decodes otherwise.
+///
+/// Returns `None` unless the sources are as many different shards as the scheme has data shards.
+#[must_use]
+pub fn compute(scheme: Scheme, sources: &[(usize, &[u8])], target: usize, length: usize) -> Option<Vec<u8>> {
+    let indexes: Vec<usize> = sources.iter().map(|(index, _)| *index).collect();
+    let factors = factors(scheme, &indexes, target)?;
+    let inputs: Vec<&[u8]> = sources.iter().map(|(_, bytes)| *bytes).collect();
+    Some(weighted_sum(&factors, &inputs, length))
+}
+
+/// Returns the factor of each of the shards `sources` in the shard `target`, by Gauss-Jordan elimination.
+pub(super) fn factors(scheme: Scheme, sources: &[usize], target: usize) -> Option<Vec<u8>> {
+    let size = scheme.data();
+    let shards = || sources.iter().copied().chain([target]);
+    if sources.len() != size || shards().any(|shard| shard >= scheme.shards()) {
+        return None;
+    }
+    let share = |shard: usize, data: usize| match shard.checked_sub(size) {
+        Some(parity) => COEFFICIENTS[parity][data],
+        None => u8::from(shard == data),
+    };
+    // There is one equation for each data shard: its shares in the sources must add up to its share in the target.
+    let equation = |data| shards().map(|shard| share(shard, data)).collect();
+    let mut equations: Vec<Vec<u8>> = (0..size).map(equation).collect();
+    for column in 0..size {
+        let found = (column..size).find(|row| equations[*row][column] != 0)?;
+        equations.swap(column, found);
+        let scale = inverse(equations[column][column]);
+        let pivot: Vec<u8> = equations[column].iter().map(|value| multiply(*value, scale)).collect();
+        for equation in &mut equations {
+            let times = equation[column];
+            for (value, subtracted) in equation.iter_mut().zip(&pivot) {
+                *value ^= multiply(*subtracted, times);
+            }
+        }
+        equations[column] = pivot;
+    }
+    Some(equations.iter().map(|equation| equation[size]).collect())
+}
+
+/// Returns the first `length` bytes of the sum of `inputs`, each multiplied by its factor.
+///
+/// It applies Horner's rule to the bits of the factors: double the sum, and then add each input whose factor has the next bit. That
+/// needs no table lookups, so the compiler vectorises it for every processor.
+fn weighted_sum(factors: &[u8], inputs: &[&[u8]], length: usize) -> Vec<u8> {
+    let with_bit = |bit: u32| -> Vec<&[u8]> {
+        let chosen = factors.iter().zip(inputs).filter(|(factor, _)| *factor >> bit & 1 == 1);
+        chosen.map(|(_, input)| *input).collect()
+    };
+    let steps: Vec<Vec<&[u8]>> = (0..u8::BITS).rev().map(with_bit).skip_while(Vec::is_empty).collect();
+    let mut output = Vec::with_capacity(length.next_multiple_of(TILE));
+    for start in (0..length).step_by(TILE) {
+        let mut sum = [0; WORDS];
+        for step in &steps {
+            sum.iter_mut().for_each(|word| *word = double(*word));
+            for input in step {
+                let rest = input.get(start..).unwrap_or_default();
+                let padded;
+                let tile = match rest.first_chunk::<TILE>() {
+                    Some(tile) => tile,
+                    None => {
+                        padded = pad(rest);
+                        &padded
+                    }
+                };
+                for (word, added) in sum.iter_mut().zip(tile.as_chunks().0) {
+                    *word ^= u64::from_le_bytes(*added);
+                }
+            }
+        }
+        output.extend_from_slice(sum.map(u64::to_le_bytes).as_flattened());
+    }
+    output.truncate(length);
+    output
+}
+
+/// Fills the end of an input up to a whole tile.
+#[cold]
+fn pad(rest: &[u8]) -> [u8; TILE] {
+    let mut tile = [0; TILE];
+    tile[..rest.len()].copy_from_slice(rest);
+    tile
+}
