@@ -70,6 +70,18 @@ pub(crate) struct Update {
 }
 
 impl Update {
+    /// Returns whether it would leave everything but the times of `file` as it is.
+    pub(crate) fn changes_only_times_of(&self, file: &Metadata) -> bool {
+        let is_same = |new: &Option<String>, old| new.as_ref().is_none_or(|new| new == old);
+        let changes_nothing = |change: &AttributeChange| match change {
+            AttributeChange::Owner { owner, group } => {
+                is_same(owner, &file.attributes.owner) && is_same(group, &file.attributes.group)
+            }
+            AttributeChange::Set { .. } | AttributeChange::Remove { .. } => false,
+        };
+        self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
+    }
+
     /// Returns the update in the form in which it is sent at this moment. There are no times below feature level 3.
     pub(crate) fn stamp(self, clock: &Clock) -> (AttributeUpdate, Option<MutationTimes>) {
         let times = clock.is_exact().then(|| MutationTimes {

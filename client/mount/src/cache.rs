@@ -178,6 +178,15 @@ impl Cache {
         }
     }
 
+    /// Keeps the last answer about a file that has been closed. The open file knew of all changes until `last_contact`.
+    pub(crate) fn closed(&self, node: Node, metadata: &Metadata, asked: Instant, last_contact: Instant) {
+        let mut changes = self.changes.lock();
+        match *changes.time(node) <= last_contact {
+            true => changes.answers.put(node, (metadata.clone(), asked)),
+            false => changes.answers.pop(&node),
+        };
+    }
+
     /// Forgets the answer about a file that was open, and has learnt more since.
     pub(crate) fn forget_answer(&self, node: Node) {
         self.changes.lock().answers.pop(&node);

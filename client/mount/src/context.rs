@@ -16,8 +16,10 @@ use crate::args::Arguments;
 use crate::attributes::{Owners, Update};
 use crate::cache::Cache;
 use crate::kernel::Kernel;
+use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place};
+use crate::recent_content::RecentContent;
 use crate::space::Space;
 use crate::times::Clock;
 
@@ -63,6 +65,8 @@ pub(crate) struct Context {
     pub(crate) nodes: Nodes,
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
+    pub(crate) list_ahead: ListAhead,
+    pub(crate) recent_content: RecentContent,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) locks: Arc<Locks>,
@@ -80,9 +84,10 @@ pub(crate) struct Context {
 impl Context {
     /// Connects to the cluster. Fails if that is not possible, or `directory` is none.
     pub(crate) async fn connect(arguments: &Arguments, directory: &FsPath) -> Result<Self, Failure> {
-        // Half of the memory is for writes, a quarter for read-ahead, and an eighth for each client.
+        // Half of the memory is for writes, a quarter for reads, and an eighth for each client.
         let eighth = arguments.memory / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
+        let recent_bytes = share(2) / 8;
         let mut config = arguments.config()?;
         config.memory_bytes_max = eighth;
         let wait = config.wait;
@@ -128,12 +133,14 @@ impl Context {
             nodes: Nodes::new(root),
             owners: Owners::new(arguments.uid, arguments.gid),
             cache: Cache::new(arguments.cache.0),
+            list_ahead: ListAhead::default(),
+            recent_content: RecentContent::new(recent_bytes),
             clock,
             kernel: Kernel::default(),
             space: Space::default(),
             write_memory: Arc::new(Semaphore::new(share(4))),
             write_memory_max: share(4),
-            read_memory: Arc::new(Semaphore::new(share(2))),
+            read_memory: Arc::new(Semaphore::new(share(2) - recent_bytes)),
             flush_bytes_max: eighth.min(CHUNK_BYTES_DEFAULT),
             client,
         })

@@ -13,6 +13,7 @@
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
+//! | [`list_ahead`], [`recent_content`] | saving the queries of `stat`, and the reads of files that were just written |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
@@ -32,10 +33,12 @@ mod file;
 mod filesystem;
 mod helper;
 mod kernel;
+mod list_ahead;
 mod locks;
 mod mount_table;
 mod name_encoding;
 mod nodes;
+mod recent_content;
 mod serve;
 mod session;
 mod space;

@@ -112,6 +112,8 @@ impl Batch {
         own.mode = update.mode.or(own.mode);
         own.modified = update.modified.or(own.modified);
         own.accessed = update.accessed.or(own.accessed);
+        // A program may repeat a change any number of times.
+        own.changes.retain(|change| !update.changes.contains(change));
         own.changes.extend(update.changes);
     }
 

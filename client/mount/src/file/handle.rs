@@ -35,6 +35,8 @@ pub(crate) struct Handle {
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
     /// cut them in two at the end of a page.
     pub(crate) is_direct: bool,
+    /// Whether it was opened with `O_DIRECT`, by which a program asks for the bytes that the cluster has.
+    avoids_caches: bool,
     /// The losses of the file before it was opened.
     losses_before: u64,
     state: Mutex<State>,
@@ -76,6 +78,7 @@ impl Handle {
             may_read,
             may_write,
             is_direct,
+            avoids_caches: flags.contains(OFlag::O_DIRECT),
             losses_before: losses,
             state: Mutex::new(State {
                 appends: is_direct,
@@ -134,6 +137,11 @@ impl Handle {
     }
 
     async fn read_stored(&self, range: &Range<u64>) -> Result<Bytes> {
+        if !self.avoids_caches
+            && let Some(bytes) = self.file.recently_written(range)
+        {
+            return Ok(bytes);
+        }
         for _ in 0..READ_ATTEMPTS {
             let reader = self.file.reader().await?;
             let read = self

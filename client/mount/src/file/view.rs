@@ -136,6 +136,13 @@ impl View {
         self.asked.max(self.changed)
     }
 
+    /// Returns when the masters were asked for [`Self::known`], and [`Self::last_contact`]. Returns `None` unless that answer is
+    /// all there is to know about the file.
+    pub(super) fn current(&self) -> Option<(Instant, Instant)> {
+        let is_complete = self.unstored.is_none() && !self.is_gone;
+        self.asked.filter(|_| is_complete).zip(self.last_contact())
+    }
+
     /// Returns what programs see of the file, which is `node`.
     pub(super) fn shown(&mut self, node: Node, lifetime: Duration) -> Stat {
         let mut shown = Stat::new(node, self.known.clone(), lifetime);
@@ -158,6 +165,10 @@ impl View {
     pub(super) fn learn(&mut self, answer: &Metadata, asked: Instant) -> bool {
         let is_overtaken = self.changed.is_some_and(|changed| asked <= changed)
             || (answer.generation == self.known.generation && self.asked.is_some_and(|other| asked < other));
+        if is_overtaken && is_older(self.known.generation, answer.generation) {
+            // The answer is not taken, but it proves that the view is outdated.
+            self.asked = None;
+        }
         if is_overtaken || self.is_gone || is_older(answer.generation, self.known.generation) {
             return false;
         }

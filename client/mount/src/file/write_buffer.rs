@@ -122,6 +122,17 @@ impl WriteBuffer {
         }
     }
 
+    /// Returns the pieces if they begin at offset 0, have no gap, and are at most `bytes_max`.
+    pub(super) fn contiguous(&self, bytes_max: u64) -> Option<Vec<Bytes>> {
+        self.pieces.last_key_value().filter(|(_, last)| last.end <= bytes_max)?;
+        let mut end = 0;
+        let next = |(offset, piece): (&u64, &Piece)| {
+            let follows = std::mem::replace(&mut end, piece.end) == *offset;
+            piece.bytes.clone().filter(|_| follows)
+        };
+        self.pieces.iter().map(next).collect()
+    }
+
     /// Returns a range outside of which no byte is changed.
     pub(super) fn span(&self) -> Range<u64> {
         let start = self.pieces.first_key_value().map_or(u64::MAX, |(start, _)| *start);

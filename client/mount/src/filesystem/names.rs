@@ -10,6 +10,7 @@ use super::tables::Filesystem;
 use crate::attributes::{SETGID, Stat, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_name};
+use crate::list_ahead::{PAGE_ENTRIES, Page};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
@@ -56,18 +57,64 @@ impl Filesystem {
         name: &str,
         may_be_outdated: impl Future<Output = bool>,
     ) -> Result<Found> {
-        // The entry is read again, because the file may be written meanwhile.
-        if self.cached(directory, name).is_some()
-            && may_be_outdated.await
-            && let Some(stat) = self.cached(directory, name)
-        {
-            return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
+        let is_cached = self.cached(directory, name).is_some();
+        let page = (!is_cached).then(|| self.page_to_read(directory, name)).flatten();
+        if (is_cached || page.is_some()) && may_be_outdated.await {
+            if let Some(page) = page {
+                self.context.list_ahead.begin(directory, &page);
+                self.list_ahead(directory, page).await;
+            }
+            // The entry is read again, because the file may be written meanwhile.
+            if let Some(stat) = self.cached(directory, name) {
+                return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
+            }
         }
         let (place, asked) = (self.child(directory, name)?, Instant::now());
         let metadata = self.find(&place).await.inspect_err(|_| {
             self.context.cache.take_name(directory, name);
         })?;
+        if !is_cached && !place.is_in_snapshot() {
+            self.context.list_ahead.missed(directory, name, asked);
+        }
         Ok(self.found(directory, &place, metadata, asked).await)
+    }
+
+    /// Returns the page of `directory` that is worth reading instead of looking `name` up.
+    fn page_to_read(&self, directory: Node, name: &str) -> Option<Page> {
+        let cache = &self.context.cache;
+        // The totals count everything below the directory, which is at least its own entries.
+        let entries = || {
+            cache
+                .answer(directory)
+                .map_or(u64::MAX, |(known, _)| known.entry.children)
+        };
+        let is_recent = |since| !cache.left(since).is_zero();
+        self.context.list_ahead.next_page(directory, name, entries, is_recent)
+    }
+
+    /// Fills the cache with a page of `directory`. If that fails, the lookups go to the masters.
+    async fn list_ahead(&self, directory: Node, page: Page) {
+        let Ok(place) = self.context.nodes.place(directory) else {
+            return;
+        };
+        let (at, asked) = (self.context.at(&place), Instant::now());
+        let page = at
+            .list(
+                &place.path,
+                page.after.as_deref(),
+                PAGE_ENTRIES,
+                AttributeFilter::for_stat(),
+            )
+            .await;
+        let page = page.ok().filter(|_| !self.context.cache.has_changed(directory, asked));
+        for metadata in page.into_iter().flat_map(|page| page.entries) {
+            self.context
+                .cache
+                .keep_name(directory, &metadata.entry.name, &metadata.entry);
+            // An open file is left alone, because the kernel would not hear of its change.
+            let node = self.context.nodes.live(metadata.entry.ino);
+            self.context.cache.keep_answer(node, &metadata, asked);
+        }
     }
 
     /// Returns the node that had this name within the cache time. The answer about the node itself says where it was.

@@ -156,9 +156,13 @@ impl Drop for OpenFile {
             .get(&self.node)
             .is_some_and(|entry| std::ptr::eq(entry.as_ptr(), self))
         {
-            self.context.cache.forget_answer(self.node);
+            let view = &self.state.get_mut().view;
+            match view.current() {
+                Some((asked, last_contact)) => self.context.cache.closed(self.node, &view.known, asked, last_contact),
+                None => self.context.cache.forget_answer(self.node),
+            }
             table.remove(&self.node);
-            if let Some(generation) = self.state.get_mut().view.pages() {
+            if let Some(generation) = view.pages() {
                 self.context.cache.keep_pages(self.node, generation);
             }
         }
@@ -328,13 +332,18 @@ impl OpenFile {
         self.kept.lock().is_some()
     }
 
-    /// Sets attributes after the edits that were made so far, in the same step if possible. Times alone wait for their flush.
+    /// Sets attributes after the edits that were made so far, in the same step if possible. Times wait for the flush of those edits.
+    /// So do a mode and an owner that this mount has just created the file with, which `tar` sets for every file.
     pub(crate) async fn update(self: &Arc<Self>, author: Author, update: Update) -> Result<()> {
         let (flushed, left) = {
             let state = &mut *self.state.lock();
             let left = match state.batch.as_mut().filter(|batch| !batch.is_append()) {
                 Some(batch) => {
-                    let can_wait = update.mode.is_none() && update.changes.is_empty();
+                    let cache = &self.context.cache;
+                    let is_new =
+                        cache.is_young(self.node) && state.view.asked.is_some_and(|asked| !cache.left(asked).is_zero());
+                    let can_wait = (update.mode.is_none() && update.changes.is_empty())
+                        || (is_new && update.changes_only_times_of(&state.view.known));
                     state.view.set_attributes(&update, self.context.clock.now());
                     batch.update(update, author);
                     if can_wait {

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use gabion_client::{ErrorCode, FileReader};
 
@@ -42,6 +43,19 @@ impl OpenFile {
             return Err(Errno::ESTALE);
         }
         Ok(())
+    }
+
+    /// Returns the stored bytes of `range` if this mount has written them recently, and the file has not changed since.
+    pub(in crate::file) fn recently_written(&self, range: &Range<u64>) -> Option<Bytes> {
+        let generation = {
+            let view = &self.state.lock().view;
+            // After an append, the view does not know the generation until it has asked.
+            let counts = |asked: &Instant| !view.is_gone && !self.context.cache.left(*asked).is_zero();
+            view.asked.filter(counts).map(|_| view.known.generation)?
+        };
+        let content = self.context.recent_content.read(self.node, generation, range.end)?;
+        let within = |offset: u64| offset.min(content.len() as u64) as usize;
+        Some(content.slice(within(range.start)..within(range.end)))
     }
 
     /// Returns a reader that has all edits that are stored.

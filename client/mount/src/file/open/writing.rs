@@ -6,6 +6,7 @@ use std::time::Instant;
 use futures_util::future::try_join;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use gabion_client::{AttributeFilter, Error, File, Metadata};
+use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Done, Flight, OpenFile, State, outcome};
@@ -145,11 +146,17 @@ impl OpenFile {
     async fn store(self: Arc<Self>, batch: Batch, previous: Option<Done>) -> Result<()> {
         let turn = outcome(previous.clone()).map_err(|_| Error::interrupted("write"));
         let sent = Instant::now();
+        let content = batch.ranges.contiguous(SMALL_CHUNK_BYTES);
         // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
         let (locks, clock) = (&self.context.locks, &self.context.clock);
         let storing = Box::pin(batch.store(locks, clock, |clients| self.writer_for(clients), turn));
         let ((), stored) = try_join(outcome(previous), storing.map(Ok)).await?;
         let stored = stored.map_err(by_inode);
+        if let (Ok(Stored::Ranges(file)), Some(content)) = (&stored, content) {
+            self.context
+                .recent_content
+                .keep(self.node, file, content.concat().into());
+        }
         let result = match &stored {
             Ok(stored) => self.result_for_times(stored).await,
             Err(_) => None,
