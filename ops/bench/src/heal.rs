@@ -69,7 +69,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// The phase with which the others are compared.
 const HELD_BACK: &str = "replicas are held back";
 /// Duration of the maintenance: longer than the phase that it lasts for.
-const MAINTENANCE: Duration = Duration::from_secs(3600);
+pub(crate) const MAINTENANCE: Duration = Duration::from_secs(3600);
 /// Longest wait for any of the expected states.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
@@ -187,14 +187,14 @@ async fn heal(client: &Client, nodes: &Nodes, path: &FsPath, mut load: Option<&m
 }
 
 /// Returns whether the masters count `server` as lost.
-async fn is_lost(client: &Client, server: ServerId) -> Result<bool> {
+pub(crate) async fn is_lost(client: &Client, server: ServerId) -> Result<bool> {
     let status = client.operator().status().await?;
     let is = |of: &ServerInfo| of.server == server && of.health == Health::Lost;
     Ok(status.servers.iter().any(is))
 }
 
 /// Returns whether no chunk has fewer replicas than wanted.
-async fn all_there(client: &Client) -> Result<bool> {
+pub(crate) async fn all_there(client: &Client) -> Result<bool> {
     let mut after = None;
     loop {
         let (under, more) = client.operator().unhealthy_chunks(ChunkProblem::Under, after).await?;
@@ -205,12 +205,12 @@ async fn all_there(client: &Client) -> Result<bool> {
     }
 }
 
-async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
+pub(crate) async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while !is_so().await? {
         ensure!(
             Instant::now() < deadline,
-            "timed out after 30 minutes waiting for the repair"
+            "timed out after 30 minutes waiting for the cluster"
         );
         tokio::time::sleep(LOOK).await;
     }

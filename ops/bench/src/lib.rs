@@ -16,9 +16,11 @@
 //! | [`tls`] | the same work with and without TLS |
 //! | [`grants`] | the same work with a full key and with a confined one |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
+//! | [`fleet`] | real masters with up to a thousand simulated chunkservers |
 //! | [`heal`] | repair after the loss of a chunkserver, and what that costs clients |
 //! | [`reclaim`] | reclaim of a removed tree of small files, and what that costs clients |
 //! | [`beside`] | the load of these two, and what its clients measure |
+//! | [`erasure`] | erasure-coded files, compared with replicated ones |
 //! | [`local`] | a temporary cluster for one measurement |
 //! | [`nodes`] | finding, killing and starting the processes of a cluster |
 //! | [`rates`] | many clients at once, each operation timed |
@@ -30,8 +32,10 @@
 mod append;
 mod beside;
 mod data;
+mod erasure;
 mod failover;
 mod fill;
+mod fleet;
 mod goals;
 mod grants;
 mod heal;
@@ -158,6 +162,12 @@ Examples:
   # Use a temporary cluster with four chunkservers
   gabion-bench --local 3x4 heal --size 1GiB")]
     Heal(heal::RepairArguments),
+    /// Compare erasure-coded files with replicated ones: space, downloads with servers down, encoding and rebuilding
+    #[command(after_help = "\
+Examples:
+  # Use a temporary cluster with seven chunkservers
+  gabion-bench --local 3x7 erasure --size 1GiB")]
+    Erasure(erasure::ErasureArguments),
     /// Delete a tree of small files, and measure how fast the space is reclaimed and how clients are affected
     Reclaim(reclaim::Reclaim),
     /// Compare uploads, downloads and small files with and without TLS. This switches the cluster's TLS mode back and
@@ -174,6 +184,14 @@ Examples:
   # Measure the cost of grants on a temporary cluster
   gabion-bench --local 3x3 grants")]
     Grants(grants::Grants),
+    /// Measure three masters with up to 1,000 simulated chunkservers, on a temporary cluster in the current directory
+    #[command(after_help = "\
+Examples:
+  # Run all scenarios with 1,000 chunkservers, and keep the loaded cluster for the next run
+  gabion-bench fleet --saved fleet-cluster
+  # Measure the loss of a rack in a smaller cluster
+  gabion-bench fleet --servers 100 --chunks 100000 --only rack")]
+    Fleet(fleet::Fleet),
     /// Show the CPU and memory usage of each node in a local cluster
     Usage(UsageArguments),
 }
@@ -227,8 +245,8 @@ pub fn main() -> ExitCode {
 async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let work = async {
         match arguments.local {
-            // With `all`, each measurement makes a cluster for itself.
-            Some(shape) if !matches!(arguments.what, Benchmark::All(_)) => {
+            // With `all` and `fleet`, each measurement makes a cluster for itself.
+            Some(shape) if !matches!(arguments.what, Benchmark::All(_) | Benchmark::Fleet(_)) => {
                 local::run(shape, arguments.what.hosts(), &arguments.script).await
             }
             _ => measure(arguments).await.map(|()| ExitCode::SUCCESS),
@@ -268,9 +286,11 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Failover(faults) => failover::show(format, &failover::run(connect().await?, faults, script).await?),
         Benchmark::Fill(files) => fill::show(format, &fill::run(&connect().await?, files, script).await?),
         Benchmark::Heal(sizes) => heal::show(format, &heal::run(&connect().await?, sizes, script).await?),
+        Benchmark::Erasure(files) => erasure::show(format, &erasure::run(&connect().await?, files, script).await?),
         Benchmark::Reclaim(tree) => reclaim::show(format, &reclaim::run(&connect().await?, tree).await?),
         Benchmark::Tls(work) => report::throughput(format, &tls::run(&connect().await?, work).await?),
         Benchmark::Grants(work) => grants::show(format, &grants::run(&connect().await?, work).await?),
+        Benchmark::Fleet(options) => fleet::show(format, &Box::pin(fleet::run(options)).await?),
         Benchmark::Usage(usage) => show_usage(format, &watch(usage).await?),
     };
     gabion_protocol::output::data(&text).map_err(|_| anyhow::anyhow!("cannot write the report"))

@@ -1,5 +1,7 @@
 //! Measures a mounted directory beside the client library, which does the same work in turns with it.
 
+mod tree;
+
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -60,7 +62,7 @@ pub(crate) struct Step {
     mount_seconds: Vec<f64>,
 }
 
-/// A mount with the default settings, which ends when this is dropped.
+/// A mount with the default settings, except that it bypasses the trash. It ends when this is dropped.
 struct Mounted {
     path: PathBuf,
     program: PathBuf,
@@ -71,7 +73,8 @@ impl Mounted {
         std::fs::create_dir_all(&path)?;
         let program = std::env::current_exe()?.with_file_name("gabion-mount");
         let status = Command::new(&program)
-            .args(["--quiet", directory.as_str()])
+            // The benchmark leaves nothing in the trash.
+            .args(["--quiet", "--now", directory.as_str()])
             .arg(&path)
             .status();
         ensure!(
@@ -135,6 +138,7 @@ impl Bench<'_> {
             self.small_files(&mount, 1, Goal::Ratio(0.6)).await?;
             self.small_files(&mount, 32, Goal::Ratio(0.7)).await?;
             self.large_file(&mount, source.clone()).await?;
+            self.tree(&scratch.path().join("tree")).await?;
             self.client.delete_all(&self.path("round")?).await?;
         }
         Ok(())
@@ -210,7 +214,12 @@ impl Bench<'_> {
         });
         let library = library.await?;
         for (what, files, millis) in [("stat", calls, 0.25), ("stat from the cache", 1, 0.01)] {
-            let stat = move |top: &Path, call| top.join(format!("names/{}", call % files)).metadata().map(drop);
+            // In ascending order, the mount would answer from listings.
+            let stat = move |top: &Path, call| {
+                top.join(format!("names/{}", files - 1 - call % files))
+                    .metadata()
+                    .map(drop)
+            };
             let seconds = mount
                 .time(move |top| (0..calls).try_for_each(|call| stat(top, call)))
                 .await?;

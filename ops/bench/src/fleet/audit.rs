@@ -1,0 +1,85 @@
+//! The check after each scenario: the simulated replicas equal the masters' rows, and no order has dropped a needed replica.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use gabion_protocol::messages::master::{Query, ReplicaState, Response};
+use gabion_protocol::{ChunkId, ErrorCode};
+
+use super::caller::{Caller, unexpected};
+use super::cluster::{Cluster, DEADLINE, seconds_until};
+use super::figures::Figures;
+use super::simulator::Simulator;
+use super::writer::share;
+
+/// All chunks that have changed in the scenario are compared, and at most this many of the others.
+const UNCHANGED_MAX: usize = 100_000;
+/// Number of clients that read the rows.
+const READERS: usize = 96;
+/// How long a chunk may differ, because orders and their results are on their way.
+const SETTLE: Duration = Duration::from_secs(30);
+
+/// Compares the simulated chunkservers with the masters. Fails at the first difference.
+pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
+    let simulator = Arc::clone(&cluster.simulator);
+    let chunks: Arc<[ChunkId]> = simulator.ledger.lock().chunks_to_audit(UNCHANGED_MAX).into();
+    let (readers, count) = ((0..READERS).map(|_| cluster.caller()).collect(), chunks.len());
+    let compare = move |mut caller: Caller, number: u64| {
+        let (simulator, chunk) = (Arc::clone(&simulator), chunks[number as usize]);
+        async move {
+            let began = Instant::now();
+            while let Some(difference) = difference(&mut caller, &simulator, chunk).await? {
+                ensure!(
+                    began.elapsed() < SETTLE,
+                    "chunk {chunk} differs from the masters' rows: {difference}"
+                );
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            Ok(caller)
+        }
+    };
+    share(readers, count as u64, compare).await?;
+    let wrongly_dropped = cluster.simulator.ledger.lock().wrongly_dropped;
+    if let Some(chunk) = wrongly_dropped {
+        anyhow::bail!("the masters ordered a needed replica of chunk {chunk} to be dropped");
+    }
+    figures.add("chunks found equal to the masters' rows", count as f64);
+    Ok(())
+}
+
+/// Returns how the simulated replicas of `chunk` differ from its row, if they do. Every live replica must exist, and every
+/// replica that exists must be in the row.
+async fn difference(caller: &mut Caller, simulator: &Simulator, chunk: ChunkId) -> Result<Option<String>> {
+    let rows = match caller.query(Query::Chunk { chunk }).await {
+        Ok(Response::Chunk(info)) => info.replicas,
+        Ok(other) => return Err(unexpected(&other).into()),
+        Err(error) if error.code == ErrorCode::NotFound => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+    let mut named = 0;
+    for &(server, number, state) in &rows {
+        let exists = simulator.holds(server, chunk, number);
+        if !exists && state == ReplicaState::Live {
+            return Ok(Some(format!(
+                "chunkserver number {server} lacks the live replica {number}"
+            )));
+        }
+        named += u8::from(exists);
+    }
+    let stored = simulator.ledger.lock().stored(chunk);
+    Ok((named != stored).then(|| format!("{stored} replicas exist, but the row names {rows:?}")))
+}
+
+/// Waits until every chunk has three replicas, and the masters are making no more.
+pub(super) async fn wait_until_whole(cluster: &Cluster) -> Result<()> {
+    let began = Instant::now();
+    let is_whole = || cluster.simulator.ledger.lock().with_fewer_than(3) == 0;
+    let whole = seconds_until(began, DEADLINE, is_whole).await;
+    whole.context("the masters have not given every chunk three replicas")?;
+    while cluster.operator.replicas_in_progress().await? > 0 {
+        ensure!(began.elapsed() < DEADLINE, "the masters keep copying replicas");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}

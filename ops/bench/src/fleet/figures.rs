@@ -1,0 +1,153 @@
+//! The results of the scenarios, each with its goal if it has one.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gabion_client::terminal::{Columns, Format, or_dash};
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use super::options::Scenario;
+use crate::report;
+
+/// A scenario is inconclusive if the simulator's timers are later than this at the 99th percentile, in milliseconds.
+const LATENESS_MS_MAX: f64 = 100.0;
+
+/// One result.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Figure {
+    scenario: String,
+    what: &'static str,
+    /// `None` if what was to be measured failed, or did not happen in time.
+    value: Option<f64>,
+    at_most: Option<f64>,
+    at_least: Option<f64>,
+    /// Whether the simulator was too slow for times and rates to count.
+    is_inconclusive: bool,
+}
+
+impl Figure {
+    pub(super) fn at_most(&mut self, goal: f64) {
+        self.at_most = Some(goal);
+    }
+
+    pub(super) fn at_least(&mut self, goal: f64) {
+        self.at_least = Some(goal);
+    }
+
+    fn goal(&self) -> String {
+        let most = self.at_most.map(|goal| format!("at most {goal}"));
+        let goal = most.or_else(|| self.at_least.map(|goal| format!("at least {goal}")));
+        goal.unwrap_or_default()
+    }
+
+    fn verdict(&self) -> &'static str {
+        let is_met =
+            |value| self.at_most.is_none_or(|goal| value <= goal) && self.at_least.is_none_or(|goal| value >= goal);
+        match self.value.is_some_and(is_met) {
+            _ if self.at_most.or(self.at_least).is_none() => "",
+            _ if self.is_inconclusive => "inconclusive",
+            true => "met",
+            false => "missed",
+        }
+    }
+}
+
+/// The results of one scenario.
+#[derive(Debug)]
+pub(super) struct Figures {
+    scenario: Scenario,
+    list: Vec<Figure>,
+    is_inconclusive: bool,
+}
+
+impl Figures {
+    pub(super) fn of(scenario: Scenario) -> Self {
+        Self {
+            scenario,
+            list: Vec::new(),
+            is_inconclusive: false,
+        }
+    }
+
+    /// Adds a result, and returns it so that it can be given a goal.
+    pub(super) fn add(&mut self, what: &'static str, value: impl Into<Option<f64>>) -> &mut Figure {
+        let at = self.list.len();
+        self.list.push(Figure {
+            scenario: self.scenario.to_string(),
+            what,
+            value: value.into().filter(|value| value.is_finite()),
+            at_most: None,
+            at_least: None,
+            is_inconclusive: false,
+        });
+        &mut self.list[at]
+    }
+
+    /// Adds how late the simulator's timers were, from samples in milliseconds.
+    pub(super) fn judge_timers(&mut self, late_ms: &[f64]) {
+        let late = report::percentile(late_ms, 0.99);
+        self.add("simulator's timers late, p99 ms", late);
+        self.is_inconclusive = late > LATENESS_MS_MAX;
+    }
+
+    pub(super) fn into_list(mut self) -> Vec<Figure> {
+        for figure in &mut self.list {
+            figure.is_inconclusive = self.is_inconclusive;
+        }
+        self.list
+    }
+}
+
+/// Collects how many milliseconds late this process's timers fire, for as long as the result is kept.
+pub(super) fn watch_timers() -> Arc<Mutex<Vec<f64>>> {
+    const PERIOD: Duration = Duration::from_millis(50);
+    let samples = Arc::new(Mutex::new(Vec::new()));
+    let kept = Arc::downgrade(&samples);
+    tokio::spawn(async move {
+        loop {
+            let began = Instant::now();
+            tokio::time::sleep(PERIOD).await;
+            let Some(samples) = kept.upgrade() else { return };
+            // A long stall counts for every timer that it has delayed.
+            let late = began.elapsed().saturating_sub(PERIOD);
+            let delayed = (0..).map_while(|earlier| late.checked_sub(PERIOD * earlier));
+            samples.lock().extend(delayed.map(|late| late.as_secs_f64() * 1000.0));
+        }
+    });
+    samples
+}
+
+/// Returns the results as text in `format`.
+pub(crate) fn show(format: Format, figures: &[Figure]) -> String {
+    if format != Format::Table {
+        return report::json(&figures);
+    }
+    let number = |value: f64| format!("{value:.*}", if value.fract() == 0.0 || value >= 100.0 { 0 } else { 2 });
+    Columns::of(figures)
+        .words("scenario", |figure| &figure.scenario)
+        .words("what", |figure| figure.what)
+        .numbers("measured", |figure| or_dash(figure.value.map(number)))
+        .words("goal", Figure::goal)
+        .words("result", Figure::verdict)
+        .text()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_goal_is_met_only_by_a_value_from_a_punctual_simulator() {
+        let verdicts = |late_ms| {
+            let mut figures = Figures::of(Scenario::Idle);
+            figures.add("", 2.0).at_most(2.0);
+            figures.add("", 2.0).at_least(3.0);
+            figures.add("", None).at_most(2.0);
+            figures.judge_timers(&[late_ms]);
+            Vec::from_iter(figures.into_list().iter().map(Figure::verdict))
+        };
+        assert_eq!(verdicts(100.0), ["met", "missed", "missed", ""]);
+        assert_eq!(verdicts(101.0), ["inconclusive", "inconclusive", "inconclusive", ""]);
+    }
+}

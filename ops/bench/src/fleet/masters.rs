@@ -1,0 +1,202 @@
+//! The processes of three masters with default settings, on a loopback address of their own.
+
+use std::fs::File;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use gabion_protocol::Incarnation;
+use gabion_protocol::keys::RootKey;
+use gabion_protocol::setup::{MasterAddresses, MasterFile};
+use gabion_protocol::tls::TlsMode;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::options::Fleet;
+use crate::machine::{self, Usage};
+
+/// Number of masters.
+pub(super) const MASTERS: usize = 3;
+/// The file with the root key, in a cluster's directory.
+pub(super) const ROOT_KEY: &str = "root.key";
+/// The port that the benchmark holds to claim an address. The masters' ports follow it.
+const BASE_PORT: u16 = 7000;
+
+/// A loopback address that no other run of the benchmark uses.
+#[derive(Debug)]
+pub(super) struct Host {
+    pub(super) ip: Ipv4Addr,
+    _claim: TcpListener,
+}
+
+impl Host {
+    /// Claims `ip`, or any free address. A saved cluster needs its own address again, because the masters have logged it.
+    pub(super) fn claim(ip: Option<Ipv4Addr>) -> Result<Self> {
+        let claim = |ip| TcpListener::bind((ip, BASE_PORT)).map(|_claim| Self { ip, _claim });
+        if let Some(ip) = ip {
+            ensure!(
+                ip.is_loopback(),
+                "the saved cluster's address {ip} is not a loopback address"
+            );
+            return claim(ip)
+                .with_context(|| format!("cannot listen on {ip}; another run may be using the saved cluster"));
+        }
+        let random = |_| {
+            let [_, b, c, ..] = Incarnation::random().0;
+            Ipv4Addr::new(127, 32, b, c % 254 + 1)
+        };
+        let found = (0..16).map(random).find_map(|ip| claim(ip).ok());
+        found.with_context(|| format!("cannot listen on port {BASE_PORT} of any loopback address"))
+    }
+
+    fn address(&self, ports: u16, master: usize) -> String {
+        format!("{}:{}", self.ip, usize::from(BASE_PORT + ports) + master + 1)
+    }
+}
+
+/// A server process, which is killed when this is dropped.
+#[derive(Debug)]
+pub(super) struct Process(Child);
+
+impl Process {
+    /// Runs `program` with `config` as its configuration. That and its log are files beside `dir`.
+    pub(super) fn start(program: &Path, dir: &Path, config: &str) -> Result<Self> {
+        let file = dir.with_extension("toml");
+        std::fs::write(&file, config).with_context(|| format!("cannot write {}", file.display()))?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(dir.with_extension("log"))?;
+        let mut command = Command::new(program);
+        command.arg("--config").arg(file);
+        let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
+        Ok(Self(
+            started.with_context(|| format!("cannot run {}", program.display()))?,
+        ))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// The masters of one cluster, each known by its position.
+#[derive(Debug)]
+pub(super) struct Masters {
+    processes: [Option<Process>; MASTERS],
+    pub(super) host: Host,
+    pub(super) root: RootKey,
+    pub(super) dir: PathBuf,
+    program: PathBuf,
+    tls: TlsMode,
+}
+
+impl Masters {
+    /// Starts the masters in `dir`, which is empty or holds a copy of a saved cluster.
+    pub(super) fn start(options: &Fleet, dir: &Path, host: Host) -> Result<Self> {
+        let key_file = dir.join(ROOT_KEY);
+        if !key_file.exists() {
+            RootKey::random().create(&key_file)?;
+        }
+        let mut masters = Self {
+            processes: Default::default(),
+            host,
+            root: RootKey::load(&key_file)?,
+            dir: dir.to_owned(),
+            program: options.program("gabion-master")?,
+            tls: if options.shape.tls {
+                TlsMode::Prefer
+            } else {
+                TlsMode::Off
+            },
+        };
+        (0..MASTERS).try_for_each(|master| masters.start_one(master))?;
+        Ok(masters)
+    }
+
+    pub(super) fn start_one(&mut self, master: usize) -> Result<()> {
+        let members = Vec::from_iter((0..MASTERS).map(|member| MasterAddresses {
+            raft: self.host.address(100, member),
+            client: self.host.address(0, member),
+        }));
+        let dir = self.dir_of(master);
+        let file = MasterFile {
+            id: master + 1,
+            dir: &dir,
+            key_file: &self.dir.join(ROOT_KEY),
+            listen: &members[master],
+            members: &members,
+            replicas: 3,
+            tls: Some(self.tls),
+        };
+        let config = format!("http = \"{}\"\n{file}", self.host.address(50, master));
+        self.processes[master] = Some(Process::start(&self.program, &dir, &config)?);
+        Ok(())
+    }
+
+    fn dir_of(&self, master: usize) -> PathBuf {
+        self.dir.join(format!("m{}", master + 1))
+    }
+
+    /// Returns the addresses for clients and chunkservers.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        (0..MASTERS).map(|master| self.host.address(0, master)).collect()
+    }
+
+    pub(super) fn kill(&mut self, master: usize) {
+        self.processes[master] = None;
+    }
+
+    /// Stops all masters gracefully, so that their directories can be copied.
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        for Process(child) in self.processes.iter().flatten() {
+            kill_process(Pid::from_child(child), Signal::TERM)?;
+        }
+        for Process(child) in self.processes.iter_mut().flatten() {
+            while child.try_wait()?.is_none() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails with the end of its log if a master has exited without being killed.
+    pub(super) fn check_running(&mut self) -> Result<()> {
+        for master in 0..MASTERS {
+            let process = self.processes[master].as_mut();
+            if let Some(status) = process.map(|process| process.0.try_wait()).transpose()?.flatten() {
+                let log = std::fs::read_to_string(self.dir_of(master).with_extension("log"))?;
+                let lines: Vec<_> = log.lines().collect();
+                let end = lines[lines.len().saturating_sub(5)..].join("\n");
+                anyhow::bail!("m{} has exited ({status}); its log ends with:\n{end}", master + 1);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn usage(&self, master: usize) -> Result<Usage> {
+        let process = self.processes[master].as_ref();
+        machine::usage(process.context("the master is not running")?.0.id())
+    }
+
+    /// Returns the page at `path` of a master's HTTP port.
+    pub(super) async fn page(&self, master: usize, path: &str) -> Result<String> {
+        let (address, mut answer) = (self.host.address(50, master), String::new());
+        let mut socket = tokio::net::TcpStream::connect(&address).await?;
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+        socket.write_all(request.as_bytes()).await?;
+        socket.read_to_string(&mut answer).await?;
+        let status = answer.lines().next().unwrap_or_default();
+        ensure!(
+            status.ends_with("200 OK"),
+            "the request for {path} was answered with {status:?}"
+        );
+        Ok(answer)
+    }
+}

@@ -1,0 +1,162 @@
+//! Writes files with real commands, and hands their replicas to the simulated chunkservers in memory. This works because the
+//! masters trust a client's seals.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::Result;
+use gabion_protocol::checksum::RunningCrc;
+use gabion_protocol::messages::master::{
+    Change, FileChange, Op, PlacementRequest, Query, Response, Seal, SpliceAt, UploadOptions,
+};
+use gabion_protocol::{FsPath, Ino, ServerId, UploadGeneration};
+
+use super::caller::{Caller, unexpected};
+use super::simulator::Simulator;
+
+/// The checksum of every chunk that is written.
+const CRC: u32 = 0x5eed;
+
+/// Returns the path of the file `number` in the tree `top`, which has a thousand files in each directory.
+pub(super) fn path(top: &str, number: u64) -> Result<FsPath> {
+    Ok(FsPath::parse(&format!("/{top}/{}/{number}", number / 1000))?)
+}
+
+/// A client that writes files.
+#[derive(Debug)]
+pub(super) struct Writer {
+    pub(super) caller: Caller,
+    pub(super) simulator: Arc<Simulator>,
+    pub(super) chunk_bytes: u64,
+}
+
+impl Writer {
+    /// Writes a file of `chunks` full chunks, on other servers than those in `avoid`, and returns its inode.
+    pub(super) async fn write(&mut self, path: FsPath, chunks: u8, avoid: Vec<ServerId>) -> Result<Ino> {
+        let placements = PlacementRequest { chunks, avoid };
+        let (upload, generation, seals) = self.upload(path, placements, self.chunk_bytes).await?;
+        let whole = seals
+            .iter()
+            .fold(RunningCrc::default(), |whole, seal| whole.with(seal.crc, seal.length));
+        let commit = Op::Commit {
+            upload,
+            generation,
+            seals,
+            length: whole.len(),
+            crc: whole.crc(),
+        };
+        match self.caller.command(commit).await? {
+            Response::Entry(entry) => Ok(entry.ino),
+            other => Err(unexpected(&other).into()),
+        }
+    }
+
+    /// Appends so many small chunks to `file` that the masters compact them.
+    pub(super) async fn fragment(&mut self, path: FsPath, file: Ino) -> Result<()> {
+        let (chunks, avoid) = (16, Vec::new());
+        let (upload, generation, seals) = self.upload(path, PlacementRequest { chunks, avoid }, 4096).await?;
+        let what = Change::Splice {
+            upload,
+            generation,
+            seals,
+            at: SpliceAt::End,
+        };
+        let lease = None;
+        self.caller
+            .command(Op::ChangeFile(FileChange { file, lease, what }))
+            .await?;
+        Ok(())
+    }
+
+    /// Opens an upload, stores its chunks with `length` bytes each, and returns their seals.
+    async fn upload(
+        &mut self,
+        path: FsPath,
+        placements: PlacementRequest,
+        length: u64,
+    ) -> Result<(Ino, UploadGeneration, Vec<Seal>)> {
+        let options = UploadOptions {
+            replicas: None,
+            chunk_bytes: Some(self.chunk_bytes),
+            replace: true,
+            parents: true,
+            mode: 0o644,
+            modified_ms: None,
+        };
+        let open = Op::OpenUpload {
+            path,
+            options,
+            placements,
+        };
+        let answer = self.caller.command(open).await?;
+        let Response::Upload {
+            upload,
+            generation,
+            chunks,
+            ..
+        } = answer
+        else {
+            return Err(unexpected(&answer).into());
+        };
+        let mut seals = Vec::new();
+        for (granted, position) in chunks.iter().zip(0..) {
+            for replica in &granted.replicas {
+                self.simulator
+                    .store(replica.server, granted.chunk, replica.token.grant.replica)?;
+            }
+            seals.push(Seal {
+                chunk: granted.chunk,
+                generation: granted.generation,
+                file_offset: position * length,
+                length,
+                crc: CRC,
+                members: granted.replicas.iter().map(|replica| replica.server).collect(),
+            });
+        }
+        Ok((upload, generation, seals))
+    }
+
+    /// Asks where the bytes of a file are, as a reader does.
+    pub(super) async fn locate(&mut self, path: FsPath) -> Result<()> {
+        let locate = Query::Locate {
+            path,
+            ino: None,
+            offset: 0,
+            limit: 16,
+            session: self.caller.last_request().await?.session,
+        };
+        self.caller.query(locate).await?;
+        Ok(())
+    }
+}
+
+/// Runs `operation` for every number below `count`, shared among `workers`, and returns the workers. An operation takes a worker
+/// and gives it back. The first failure ends all.
+pub(super) async fn share<W, F>(
+    workers: Vec<W>,
+    count: u64,
+    operation: impl Fn(W, u64) -> F + Send + Sync + 'static,
+) -> Result<Vec<W>>
+where
+    W: Send + 'static,
+    F: Future<Output = Result<W>> + Send,
+{
+    let shared = Arc::new((AtomicU64::new(0), operation));
+    let mut tasks = tokio::task::JoinSet::new();
+    for mut worker in workers {
+        let shared = Arc::clone(&shared);
+        tasks.spawn(async move {
+            loop {
+                match shared.0.fetch_add(1, Ordering::Relaxed) {
+                    number if number < count => worker = shared.1(worker, number).await?,
+                    _ => return anyhow::Ok(worker),
+                }
+            }
+        });
+    }
+    let mut workers = Vec::new();
+    while let Some(ended) = tasks.join_next().await {
+        workers.push(ended??);
+    }
+    Ok(workers)
+}
