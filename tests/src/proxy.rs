@@ -359,7 +359,9 @@ impl LateOrders {
                 | Order::Compact(_)
                 | Order::CompactWithHint(..)
                 | Order::Verify { .. }
-                | Order::RetireRoots { .. } => None,
+                | Order::RetireRoots { .. }
+                | Order::Encode(_)
+                | Order::CheckStripe(_) => None,
             })
             .collect()
     }

@@ -7,6 +7,7 @@
 
 mod common;
 mod disasters;
+mod erasure;
 mod faults;
 mod files;
 mod mount;

@@ -386,6 +386,15 @@ impl Cluster {
         self.add_node(name, client, Some(raft), namespace);
     }
 
+    /// Starts the empty chunkserver `c{number}`, which the plan does not have.
+    pub fn start_new_chunkserver(&mut self, number: u64) {
+        self.add_chunkserver(number);
+        let name = format!("c{number}");
+        self.write_config(&name);
+        self.start(&name);
+        self.wait_ready();
+    }
+
     fn add_chunkserver(&mut self, number: u64) {
         let name = format!("c{number}");
         self.issue_missing("chunkserver", &name, &format!("{name}.key"));

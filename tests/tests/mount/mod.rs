@@ -13,6 +13,7 @@ macro_rules! needs {
 }
 
 mod calls;
+mod costs;
 mod differential;
 mod exercisers;
 mod faults;

@@ -141,6 +141,7 @@ fn every_setting_is_listed_with_its_default() {
             None => vec!["reserve=1GiB".to_owned()],
         };
         optional.extend(["http=127.0.0.1:7051", "http_token_file=http.token"].map(str::to_owned));
+        optional.push("client_connections=100".to_owned());
         optional.extend(["http_certificate=http.crt", "http_private_key=http.key"].map(str::to_owned));
         let keys: Vec<_> = print(&optional).into_keys().collect();
         assert_eq!(shown.keys().cloned().collect::<Vec<_>>(), keys, "{section}");

@@ -2,7 +2,8 @@
 
 pub(crate) mod balance;
 pub(crate) mod drain;
-pub(crate) mod garbage;
+pub(crate) mod fleet;
+mod garbage;
 pub(crate) mod inventory;
 pub(crate) mod reclaim;
 pub(crate) mod repair;

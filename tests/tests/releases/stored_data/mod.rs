@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::released::{self, Release};
 use gabion_tests::sample::{self, level2};
-use gabion_tests::{Cluster, DEADLINE, MIB, mount};
+use gabion_tests::{Cluster, DEADLINE, MIB, mount, until};
 use serde_json::Value;
 
 /// When the operator finishes the upgrade.
@@ -74,6 +74,22 @@ fn open(release: Release, finish: Finish) {
     assert_same(&now, &catalogue::all(&cluster));
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
+    if release.level >= level2::LEVEL && finish == Finish::AfterWork {
+        cluster.start_new_chunkserver(5);
+        encode_everything(&cluster);
+    }
+}
+
+/// Encodes what is large enough, which includes a file from before the upgrade was finished. No file may read differently.
+fn encode_everything(cluster: &Cluster) {
+    let gabion = |line: &str| cluster.operator().args(line.split(' ')).run().ok();
+    let before = content(&catalogue::tree(cluster, "/"), "/");
+    gabion("ec set / --scheme 2+2 --after 0s --ignore-racks");
+    until("the files are encoded", DEADLINE, || {
+        let bytes = &gabion("ec status / -o json").json()["bytes"];
+        (bytes["queued"] == 0 && bytes["encoded"].as_u64() >= Some(2 * MIB)).then_some(())
+    });
+    assert_eq!(content(&catalogue::tree(cluster, "/"), "/"), before);
 }
 
 /// Bytes of the files below `root`, by their paths below it.
@@ -131,6 +147,8 @@ fn go_on(cluster: &Cluster, kept: &Value) {
         upload.run_with(bytes).ok();
         assert!(read(path) == bytes, "{path} after it was uploaded");
     }
+    let upload = cluster.gabion().args(["upload", "-", "/new/cold"]);
+    upload.run_with(&sample::bytes(2, 2 * MIB)).ok();
     // Quotas bind as they did.
     let too_much = cluster.gabion().args(["upload", "-", "/limited/inner/more"]);
     too_much.run_with(&more).fails(9, &["/limited"]);

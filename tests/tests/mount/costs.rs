@@ -1,0 +1,112 @@
+//! How many requests common programs cause, counted by the servers' metrics. The caches never expire here, so that the counts do
+//! not depend on the speed of the machine.
+
+use gabion_tests::Cluster;
+use gabion_tests::mount::Mount;
+
+use crate::operations::monitoring::http::metrics;
+
+const FILES: f64 = 100.0;
+
+/// Creates `$L/tree` with [`FILES`] files in five directories.
+const TREE: &str =
+    "set +x; for d in $L/tree/{1..5}; do mkdir -p $d; for f in {10..29}; do seq $f > $d/$f; done; done; set -x";
+
+/// The requests for each file.
+#[derive(Debug)]
+struct Costs {
+    commands: f64,
+    queries: f64,
+    reads: f64,
+}
+
+fn start() -> (Cluster, Mount) {
+    let cluster = Cluster::plan()
+        .masters(1)
+        .chunkservers(1)
+        .master_tables("[cluster]\nreplicas = 1")
+        .start();
+    let mount = Mount::start(&cluster, &["--cache", "1h"]);
+    (cluster, mount)
+}
+
+fn costs(cluster: &Cluster, mount: &Mount, script: &str) -> Costs {
+    let counts = || {
+        let (master, server) = (metrics(cluster, "m1"), metrics(cluster, "c1"));
+        let series = |program, operation| {
+            format!("gabion_{program}_request_duration_seconds_count{{operation=\"{operation}\"}}")
+        };
+        [
+            master[&series("master", "command")],
+            master[&series("master", "query")],
+            server[&series("chunkserver", "read")],
+        ]
+    };
+    let before = counts();
+    mount.run(script);
+    let after = counts();
+    let [commands, queries, reads] = [0, 1, 2].map(|kind| (after[kind] - before[kind]) / FILES);
+    let costs = Costs {
+        commands,
+        queries,
+        reads,
+    };
+    eprintln!("{script}: {costs:?}");
+    costs
+}
+
+#[test]
+fn tar_needs_two_commands_for_a_file_and_rm_one() {
+    needs!("tar");
+    let (cluster, mount) = start();
+    mount.run(&format!("{TREE}; tar -cf $L/archive -C $L tree"));
+    assert!(costs(&cluster, &mount, "tar -xf $L/archive").commands <= 2.5);
+    // The mount knows the attributes and the content of what it has just written.
+    assert!(costs(&cluster, &mount, "stat tree/{1..5}/{10..29} > /dev/null").queries <= 0.2);
+    assert!(costs(&cluster, &mount, "diff -r tree $L/tree").reads == 0.0);
+    let removal = costs(&cluster, &mount, "rm -r tree");
+    assert!(removal.commands <= 1.1 && removal.queries <= 1.6);
+}
+
+#[test]
+fn git_status_lists_directories_instead_of_asking_for_each_file() {
+    needs!("git");
+    let (cluster, mount) = start();
+    let git = "git --git-dir $L/git --work-tree . -c core.preloadIndex=false";
+    // Git reads a file again if it is as new as the index.
+    mount.run(&format!(
+        "{TREE}; touch -d yesterday $L/tree/*/*; gabion upload -qr $L/tree /; git init -q --bare $L/git; cd tree; {git} add ."
+    ));
+    let (cold, local) = (Mount::start(&cluster, &["--cache", "1h"]), mount.run("echo -n $L"));
+    let status = costs(
+        &cluster,
+        &cold,
+        &format!("L={local}; cd tree; {git} status > /dev/null; {git} diff --quiet"),
+    );
+    assert!(status.queries <= 0.6 && status.reads == 0.0);
+}
+
+#[test]
+fn what_saves_a_request_hides_no_change() {
+    needs!();
+    let (cluster, mount) = start();
+    let mut program = mount.program();
+    program.run("for name in 'abcde': Path(name).write_text('old')");
+    mount.run("echo new | gabion append - /a; gabion truncate 1 /b; echo more >> c");
+    assert_eq!(
+        program.run("[Path(name).read_text() for name in 'abcd']"),
+        r"['oldnew\n', 'o', 'oldmore\n', 'old']"
+    );
+
+    // A mode that looks unchanged is stored all the same, and a real change does not wait for the flush.
+    program.run("chmod('e', 0o644); f = open('e', O_WRONLY); write(f, b'x')");
+    mount.run("gabion chmod 600 /e");
+    program.run("fchmod(f, 0o644); fsync(f)");
+    assert_eq!(cluster.stat("/e").unwrap().mode, 0o644);
+    program.run("write(f, b'y'); fchmod(f, 0o640)");
+    assert_eq!(cluster.stat("/e").unwrap().mode, 0o640);
+
+    // A name that a listing lacks is still looked up.
+    let cold = Mount::start(&cluster, &["--cache", "1h"]);
+    cold.run("stat a b c d > /dev/null; gabion touch /f; stat f > /dev/null; gabion rm /e; fails 'No such' cat e");
+}
