@@ -258,11 +258,14 @@ fn no_acknowledged_write_is_lost_or_doubled_when_the_command_and_the_leader_are_
     await_more(&cluster);
     killed.signal(Signal::KILL);
     killed.wait();
-    let surviving = slow(&cluster);
+    // A killed run can still have a command on its way. Two runs overtake each other in the same way, and far more often.
+    let surviving = [slow(&cluster), slow(&cluster)];
     await_more(&cluster);
     cluster.kill("m1");
     cluster.start("m1");
-    surviving.wait().ok();
+    for run in surviving {
+        run.wait().ok();
+    }
     assert!(listed(salvage(&cluster).arg("--apply")).is_empty());
 
     let found = contents(&cluster);

@@ -48,9 +48,9 @@ pub(super) struct Plan {
 }
 
 /// Returns those of `pieces` that are lost and that `files` need.
-pub(super) fn lost_chunks(pieces: Vec<Piece>, files: &[Content]) -> HashMap<ChunkId, FoundChunk> {
-    let lost = pieces.into_iter().filter(|piece| piece.is_lost);
-    let mut lost: HashMap<_, _> = lost.map(|piece| (piece.found.chunk, piece.found)).collect();
+pub(super) fn lost_chunks(pieces: &[Piece], files: &[Content]) -> HashMap<ChunkId, FoundChunk> {
+    let lost = pieces.iter().filter(|piece| piece.is_lost);
+    let mut lost: HashMap<_, _> = lost.map(|piece| (piece.found.chunk, piece.found.clone())).collect();
     let extents = files.iter().flat_map(|file| file.extents.values());
     extents.filter_map(|extent| lost.remove_entry(&extent.chunk)).collect()
 }
@@ -166,7 +166,7 @@ mod tests {
         Plan {
             ino: Ino(7),
             original,
-            lost: lost_chunks(found.pieces, &files),
+            lost: lost_chunks(&found.pieces, &files),
             files,
             replicas: 3,
             modified_ms: None,

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use gabion_client::terminal::Failure;
 use gabion_protocol::hint::{FileName, Origin};
-use gabion_protocol::limits::REPLICAS_MAX;
-use gabion_protocol::messages::master::SalvageStep;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, REPLICAS_MAX};
+use gabion_protocol::messages::master::{ChunkStanding, SalvageStep};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
 
 use super::found::{ChunkSet, FoundFile, FoundFiles};
@@ -69,10 +69,38 @@ fn is_about_path(code: ErrorCode) -> bool {
     )
 }
 
+/// Returns whether `failure` may mean that another run has worked on the same file.
+fn suggests_other_run(failure: &Failure) -> bool {
+    let codes = [ErrorCode::Conflict, ErrorCode::Exists, ErrorCode::NotFound];
+    matches!(failure, Failure::Cluster(error) if codes.contains(&error.code))
+}
+
 impl Rebuilder<'_> {
     /// Salvages a file, or only plans it without `--apply`. Returns the plan and the paths of its files; `None` if an
     /// earlier run has done everything.
-    pub(super) async fn salvage(&self, ino: Ino, file: FoundFile) -> Result<Option<(Plan, Vec<FsPath>)>, Failure> {
+    pub(super) async fn salvage(&self, ino: Ino, mut file: FoundFile) -> Result<Option<(Plan, Vec<FsPath>)>, Failure> {
+        match self.attempt(ino, &file).await {
+            // The last command of an interrupted run can take effect after this run has scanned the file.
+            Err(failure) if suggests_other_run(&failure) => self.mark_adopted_chunks(ino, &mut file).await?,
+            result => return result,
+        }
+        self.attempt(ino, &file).await
+    }
+
+    /// Asks the masters which of the file's lost chunks have been adopted since the scan.
+    async fn mark_adopted_chunks(&self, ino: Ino, file: &mut FoundFile) -> Result<(), Failure> {
+        for pieces in file.pieces.chunks_mut(BATCH_ROWS_MAX) {
+            let asked = pieces.iter().map(|piece| (piece.found.chunk, ino)).collect();
+            let lookups = self.context.operator.look_up_chunks(asked).await?;
+            for (piece, lookup) in pieces.iter_mut().zip(lookups) {
+                let (length, crc) = (piece.found.length, piece.found.crc);
+                piece.is_lost &= lookup.standing != ChunkStanding::Detached { length, crc };
+            }
+        }
+        Ok(())
+    }
+
+    async fn attempt(&self, ino: Ino, file: &FoundFile) -> Result<Option<(Plan, Vec<FsPath>)>, Failure> {
         let plan = self.plan(ino, file).await?;
         let to = &self.arguments.to;
         let too_long = || Failure::usage(format!("the path {to} is too long"), "pass a shorter path to --to");
@@ -128,17 +156,17 @@ impl Rebuilder<'_> {
         ))
     }
 
-    async fn plan(&self, ino: Ino, file: FoundFile) -> Result<Plan, Failure> {
+    async fn plan(&self, ino: Ino, file: &FoundFile) -> Result<Plan, Failure> {
         let known = match file.is_known {
             true => self.known_file(ino).await?,
             false => None,
         };
-        let origin = latest_origin(&file);
+        let origin = latest_origin(file);
         let name = match &known {
             Some(known) => Some(FileName::absolute(known.path.clone())),
             None => origin.as_ref().and_then(|origin| origin.name.clone()),
         };
-        let mut files = Vec::from(lay_out(&file, known.as_ref().map(|known| &known.content)));
+        let mut files = Vec::from(lay_out(file, known.as_ref().map(|known| &known.content)));
         files.retain(|file| !file.extents.is_empty());
         let newest = name.as_ref().and_then(|name| self.newest.get(name));
         if newest.is_some_and(|(_, newest)| *newest != ino) {
@@ -155,7 +183,7 @@ impl Rebuilder<'_> {
             ino,
             original: self.original(name).await?,
             has_stripes: file.has_stripes,
-            lost: lost_chunks(file.pieces, &files),
+            lost: lost_chunks(&file.pieces, &files),
             files,
             replicas: wanted
                 .unwrap_or_else(|| self.default_replicas.max(found))
