@@ -169,13 +169,15 @@ impl Ledger {
         self.entry(chunk.counter).stored
     }
 
-    /// Returns all chunks that have changed, and at most `unchanged_max` evenly spaced ones of the others.
+    /// Returns all chunks that have changed, and `unchanged_max` evenly spaced ones of the others if there are so many.
     pub(in crate::fleet) fn chunks_to_audit(&self, unchanged_max: usize) -> Vec<ChunkId> {
         let known = (0..).zip(&self.entries).filter(|(_, entry)| entry.is_known);
         let changed = known.clone().filter(|(_, entry)| entry.has_changed);
         let unchanged = known.filter(|(_, entry)| !entry.has_changed);
-        let step = unchanged.clone().count().div_ceil(unchanged_max).max(1);
-        let chosen = changed.chain(unchanged.step_by(step));
+        let count = unchanged.clone().count();
+        let is_chosen = |position: usize| position * unchanged_max % count < unchanged_max;
+        let sample = unchanged.enumerate().filter(|(position, _)| is_chosen(*position));
+        let chosen = changed.chain(sample.map(|(_, chunk)| chunk));
         chosen.map(|(counter, _)| chunk_id(counter)).collect()
     }
 }
@@ -237,6 +239,8 @@ mod tests {
         ledger.forget_changes();
         ledger.add(2, true);
         assert_eq!(ledger.chunks_to_audit(2), [2, 1, 6].map(chunk_id));
-        assert_eq!(ledger.chunks_to_audit(8).len(), 9);
+        for unchanged_max in 0..=10 {
+            assert_eq!(ledger.chunks_to_audit(unchanged_max).len(), 1 + unchanged_max.min(8));
+        }
     }
 }
