@@ -114,7 +114,7 @@ impl Load {
         tokio::time::sleep(self.phase_duration).await;
     }
 
-    /// Begins a phase, which ends the one before.
+    /// Begins a phase, which ends the one before. Phases with the same name are reported together.
     pub(crate) fn enter(&mut self, phase: &'static str) {
         self.phases.push(phase);
         self.now.send_replace(self.phases.len() as u64);
@@ -150,10 +150,16 @@ impl Load {
                 continue;
             }
             operations.sort_by_key(|operation| operation.began);
-            let mut phases = Vec::new();
-            for (phase, number) in self.phases.iter().zip(1..) {
-                let of = operations.iter().filter(|operation| operation.phase == number);
-                phases.extend(PhaseStats::by(phase, of.copied().collect()));
+            let mut phases: Vec<PhaseStats> = Vec::new();
+            for name in &self.phases {
+                if phases.iter().any(|seen| seen.phase == *name) {
+                    continue;
+                }
+                let has_name = |operation: &&Operation| {
+                    operation.phase != NOT_COUNTED && self.phases[operation.phase as usize - 1] == *name
+                };
+                let of: Vec<_> = operations.iter().filter(has_name).copied().collect();
+                phases.extend(PhaseStats::by(name, &of));
             }
             let p99 = phases.iter().find(|seen| seen.phase == reference);
             let p99 = p99
@@ -217,12 +223,16 @@ impl Operation {
 
 impl PhaseStats {
     /// Returns the figures of `operations`, which are in the order of their starts; `None` if there are none.
-    fn by(phase: &'static str, operations: Vec<Operation>) -> Option<Self> {
-        let (first, last) = operations.first().zip(operations.last())?;
+    fn by(phase: &'static str, operations: &[Operation]) -> Option<Self> {
+        operations.first()?;
+        let periods = operations.chunk_by(|one, next| one.phase == next.phase);
+        let time: Duration = periods
+            .map(|period| period[period.len() - 1].began - period[0].began)
+            .sum();
         let millis: Vec<f64> = operations.iter().map(|one| one.millis).collect();
         Some(Self {
             phase: phase.to_owned(),
-            per_second: operations.len() as f64 / (last.began - first.began).as_secs_f64().max(0.001),
+            per_second: operations.len() as f64 / time.as_secs_f64().max(0.001),
             p50_ms: report::median(&millis),
             p99_ms: report::percentile(&millis, 0.99),
             p99_ratio: f64::NAN,

@@ -49,7 +49,7 @@ pub(crate) struct ErasureArguments {
     /// Number of rounds for each kind of download; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Number of times that a file is repaired, encoded and rebuilt in turn; each takes about a minute
+    /// Number of times that a file is repaired, encoded and rebuilt, and that another is encoded beside clients; each takes about two minutes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     cycles: u8,
     #[command(flatten)]
@@ -200,38 +200,33 @@ impl Run<'_> {
         Ok(seconds)
     }
 
-    /// Encodes a further file while clients read `replicated` and write small files. This shortens the source.
+    /// Encodes further files while clients read `replicated` and write small files. This shortens the source.
     async fn encode_beside_clients(&self, replicated: &FsPath) -> Result<Vec<beside::Clients>> {
-        let (path, top) = (self.top.join("beside")?.join("file")?, self.top.join("load")?);
+        let (arguments, top, mut paths) = (self.arguments, self.top.join("load")?, Vec::new());
         let source = std::fs::File::options().write(true).open(&self.source)?;
-        source.set_len(BESIDE_BYTES.min(self.arguments.size.0))?;
-        data::upload(self.client, &self.source, &path, data::with_parents()).await?;
-        let (_, extents) = self.client.locate(&path).await?;
-        let mut load = Load::begin(
-            self.client,
-            &self.arguments.beside,
-            &top,
-            replicated,
-            self.arguments.size.0,
-        )
-        .await?;
+        source.set_len(BESIDE_BYTES.min(arguments.size.0))?;
+        for cycle in 0..arguments.cycles {
+            paths.push(self.upload(&format!("beside-{cycle}")).await?);
+        }
+        let mut load = Load::begin(self.client, &arguments.beside, &top, replicated, arguments.size.0).await?;
         load.wait().await;
-        load.run_phase(IDLE).await;
-        load.enter("a file is encoded");
-        let encoded = async {
-            self.encode(&path).await?;
-            // The replicas are deleted after the commit, which costs the clients too.
-            for extent in &extents {
-                wait(async || Ok(self.client.operator().chunk(extent.chunk).await?.replicas.is_empty())).await?;
+        // The machine's speed drifts, so the two phases alternate.
+        let alternating = async {
+            for path in &paths {
+                let (_, extents) = self.client.locate(path).await?;
+                load.run_phase(IDLE).await;
+                load.enter("a file is encoded");
+                self.encode(path).await?;
+                // The replicas are deleted after the commit, which costs the clients too.
+                for extent in &extents {
+                    wait(async || Ok(self.client.operator().chunk(extent.chunk).await?.replicas.is_empty())).await?;
+                }
             }
             anyhow::Ok(())
         };
-        let encoded = encoded.await;
+        let alternated = alternating.await;
         let clients = load.end(IDLE).await?;
-        encoded?;
-        self.client.delete(&path).await?;
-        self.client.delete_all(&top).await?;
-        Ok(clients)
+        alternated.map(|()| clients)
     }
 
     /// Downloads both files in turns, and then the encoded one with one and with two servers down.
