@@ -195,7 +195,15 @@ fn chunk_files(cluster: &Cluster) -> BTreeSet<PathBuf> {
 #[test]
 fn masters_from_an_older_copy_make_nobody_remove_anything() {
     let mut cluster = Cluster::plan().short_tokens().master_tables(PERIODS).start();
+    // On a busy machine a client may abandon a chunk and write it again. Its replicas must go while the masters still know them.
+    let await_chunks = |cluster: &Cluster, large: usize, small: usize| {
+        until("the servers hold only the chunks of the files", DEADLINE, || {
+            let (files, held) = (cluster.chunk_files(), cluster.chunks_held() as usize);
+            (files == 3 * large && held == 3 * (large + small)).then_some(())
+        });
+    };
     fill(&cluster, "known", 1);
+    await_chunks(&cluster, 2, 1);
     let masters = cluster.masters();
     masters.iter().for_each(|name| cluster.stop(name));
     for name in &masters {
@@ -205,6 +213,7 @@ fn masters_from_an_older_copy_make_nobody_remove_anything() {
     cluster.wait_ready();
     let before = chunk_files(&cluster);
     fill(&cluster, "forgotten", 3);
+    await_chunks(&cluster, 4, 4);
     let forgotten: BTreeSet<_> = chunk_files(&cluster).difference(&before).cloned().collect();
     assert_eq!(forgotten.len(), 6, "two chunks of a file on three servers");
     let forgotten_term = cluster.status().term;
