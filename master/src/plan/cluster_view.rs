@@ -66,7 +66,7 @@ pub struct Server {
 pub enum ServerAvailability {
     /// They can be read, and count.
     Present,
-    /// The server has been silent for a short time: they count.
+    /// The server has been silent for a short time, or flaps together with many others: they count.
     Silent,
     /// The server has been silent for longer than the last replica of a chunk waits.
     Overdue,
@@ -126,7 +126,7 @@ impl ClusterView {
         }
     }
 
-    /// Returns this view, in which servers that have failed together are only overdue until they have been silent for `longest`.
+    /// Returns this view, in which servers that have failed together are not gone until they have been silent for `longest`.
     #[must_use]
     pub fn holding_back(mut self, longest: Duration) -> Self {
         self.held_back = held_back(self.servers.values(), longest);
@@ -152,13 +152,14 @@ impl ClusterView {
         };
         let is_over = server.candidate.retired || server.candidate.condition == AdminState::Removing;
         let is_maintained = matches!(server.candidate.condition, AdminState::Maintenance { .. });
-        let is_lost = server.flapping || server.health == Health::Lost;
+        let is_held_back = self.held_back.contains(&server.candidate.server);
         match server.health {
             _ if is_over => ServerAvailability::Gone,
             Health::Alive if is_maintained => ServerAvailability::Present,
             Health::Suspect | Health::Lost if is_maintained => ServerAvailability::Silent,
-            _ if is_lost && self.held_back.contains(&server.candidate.server) => ServerAvailability::Overdue,
-            _ if server.flapping => ServerAvailability::Gone,
+            Health::Lost if is_held_back => ServerAvailability::Overdue,
+            Health::Alive if server.flapping && is_held_back => ServerAvailability::Silent,
+            _ if server.flapping && !is_held_back => ServerAvailability::Gone,
             Health::Lost => ServerAvailability::Gone,
             Health::Alive | Health::Suspect if server.candidate.condition == AdminState::Draining => {
                 ServerAvailability::Leaving

@@ -4,6 +4,9 @@
 //! whole rack at full speed, fill its disks, and then drop all those replicas again. So their replicas count as overdue instead
 //! of gone: a chunk that could not survive another loss is repaired at once, and the others wait.
 //!
+//! Servers that flap together usually show that the leader was overloaded, and repair would add to its load. Their replicas count
+//! unless they are silent for long, but no other replica is dropped because of them.
+//!
 //! The decision needs no memory, so a new leader continues where the old one stopped.
 //!
 //! Pure: the state of the fleet is an argument.
@@ -103,7 +106,25 @@ mod tests {
             fleet.standing(ServerId(1))
         };
         assert_eq!(standing(4), ServerAvailability::Gone);
-        assert_eq!(standing(5), ServerAvailability::Overdue);
+        assert_eq!(standing(5), ServerAvailability::Silent);
+    }
+
+    #[test]
+    fn servers_that_flap_together_cause_no_work_while_they_answer() {
+        // Servers 1 to 10 flap, and the first two of them have been silent for `seconds`. Server 11 is dead.
+        let planned = |seconds: u64, holders: &[u32]| {
+            let mut servers = fleet(100, &[seconds, seconds, 0, 0, 0, 0, 0, 0, 0, 0, 9000]);
+            servers[..10].iter_mut().for_each(|server| server.flapping = true);
+            let fleet = ClusterView::new(servers, POLICY).holding_back(LONGEST);
+            let replicas = Vec::from_iter(holders.iter().map(|holder| (*holder, ReplicaState::Live)));
+            let plan = plan(&fleet, &[view(3, &replicas)], &Progress::default(), 1);
+            let added: usize = plan.adds.iter().map(|add| add.targets.len()).sum();
+            (added, plan.drops.len())
+        };
+        assert_eq!(planned(0, &[1, 2, 50]), (0, 0));
+        assert_eq!(planned(0, &[1, 11, 50]), (1, 0), "only the dead server is replaced");
+        assert_eq!(planned(0, &[1, 2, 50, 51]), (0, 0), "no replica is dropped for theirs");
+        assert_eq!(planned(7, &[1, 2, 50]), (2, 0), "a last replica does not wait");
     }
 
     #[test]
