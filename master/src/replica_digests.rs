@@ -9,6 +9,7 @@
 //! rows, all digests are dropped. They decide nothing by themselves: where they differ from what a server reports, the rows
 //! are read.
 
+mod reported;
 mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use crate::state::key::{DamageKey, Key, Kind, ReplicaKey, UnknownKey, Value as _
 use crate::state::rows::{Rows, RowsError};
 use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::View;
+pub(crate) use reported::ReportedDigests;
 pub(crate) use verification::ServerSession;
 use verification::VerificationState;
 
@@ -134,6 +136,13 @@ impl ReplicaDigests {
         self.0.lock().servers.get(&server)?.known(bucket)
     }
 
+    /// Calls `work` with a function like [`Self::known`] for `server`, which takes the lock once for all buckets.
+    pub(crate) fn with_known(&self, server: ServerId, work: impl FnOnce(&dyn Fn(Bucket) -> Option<BucketDigest>)) {
+        let inner = self.0.lock();
+        let digests = inner.servers.get(&server);
+        work(&|bucket| digests?.known(bucket));
+    }
+
     /// Returns whether the verification of `server` in the server session `stay` has begun.
     pub(crate) fn has_session(&self, server: ServerId, stay: ServerSession) -> bool {
         let inner = self.0.lock();
@@ -154,7 +163,7 @@ impl ReplicaDigests {
 
     /// Compares the digests `told` that a server has reported in the server session `stay` with those of the rows. Returns
     /// whether more replicas are verified than before.
-    pub(crate) fn compare(&self, server: ServerId, stay: ServerSession, told: &BTreeMap<Bucket, u64>) -> bool {
+    pub(crate) fn compare(&self, server: ServerId, stay: ServerSession, told: &ReportedDigests) -> bool {
         let mut inner = self.0.lock();
         let Inner {
             servers, verifications, ..

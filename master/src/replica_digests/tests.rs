@@ -196,7 +196,11 @@ fn a_copy_that_becomes_a_live_one_late_is_proved_anew() {
         term: 1,
         since: Duration::from_secs(since),
     };
-    let told = |digest| BTreeMap::from([(Bucket::of(chunk), digest)]);
+    let told = |digest| {
+        let mut reported = ReportedDigests::default();
+        reported.insert(Bucket::of(chunk), digest);
+        reported
+    };
     let next = next_number(&*db).unwrap();
     let holds = |since| ledger.verified_replicas(server, stay(since)).holds(chunk, number);
     let compare = |since, next, told| {

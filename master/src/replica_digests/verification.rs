@@ -5,13 +5,12 @@
 //! to a chunk that was being written when the server went away: its client may seal it long after the server, which came back
 //! with an older disk, was compared.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::ids::ReplicaNumber;
 use gabion_protocol::inventory::Bucket;
 
-use super::BucketDigest;
+use super::{BucketDigest, ReportedDigests};
 use crate::plan::verified_replicas::VerifiedReplicas;
 
 /// A server session: the uninterrupted presence of a server, without a gap, a restart or a lost disk, as the leader of one
@@ -55,18 +54,14 @@ impl VerificationState {
 
     /// Compares the digests that the server has reported in this session with those of the rows. Returns whether more buckets
     /// are verified than before.
-    pub(super) fn compare(
-        &mut self,
-        told: &BTreeMap<Bucket, u64>,
-        ours: impl Fn(Bucket) -> Option<BucketDigest>,
-    ) -> bool {
+    pub(super) fn compare(&mut self, told: &ReportedDigests, ours: impl Fn(Bucket) -> Option<BucketDigest>) -> bool {
         if self.verified_replicas.is_complete() {
             return false;
         }
         let mut news = false;
-        for (bucket, digest) in told {
-            if !self.verified_replicas.has(*bucket) && ours(*bucket).is_some_and(|known| known.digest == *digest) {
-                self.verified_replicas.mark_verified(*bucket);
+        for (bucket, digest) in told.iter() {
+            if !self.verified_replicas.has(bucket) && ours(bucket).is_some_and(|known| known.digest == digest) {
+                self.verified_replicas.mark_verified(bucket);
                 news = true;
             }
         }

@@ -63,7 +63,6 @@ impl Master {
         };
         self.ensure_ids_unused().await?;
         let (inventories, digests) = (&self.memory.inventories, &self.replica_digests);
-        let ours = |bucket| digests.known(server, bucket);
         self.prepare_digests(server);
         if inventories.with(server, epoch.term, |tracker| tracker.loses_disk(report.complete)) {
             self.fleet.restarted(server, monotonic());
@@ -81,7 +80,7 @@ impl Master {
         let (quiet, now) = (self.settings().inventory.quiet.0, monotonic());
         let (judged, more_proved) = inventories.with(server, epoch.term, |tracker| {
             tracker.start_session(stay.since);
-            tracker.take(&report, ours, now);
+            digests.with_known(server, |ours| tracker.take(&report, ours, now));
             let judged = report.listed.as_ref();
             let judged = judged.is_some_and(|page| tracker.takes(page, quiet, now));
             (judged, digests.compare(server, stay, tracker.theirs()))

@@ -20,7 +20,7 @@ use gabion_protocol::messages::master::{BucketPage, BucketRequest, InventoryRepo
 
 use crate::plan::inventory::{Differences, is_sound};
 use crate::plan::verified_replicas::VerifiedReplicas;
-use crate::replica_digests::BucketDigest;
+use crate::replica_digests::{BucketDigest, ReportedDigests};
 
 /// Wait after the first comparison of a bucket before the next one.
 const REST: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ pub(crate) struct Tracker {
     /// Number of replicas found missing.
     pub(crate) missing: u64,
     /// The digests that the server has reported in its present session.
-    theirs: BTreeMap<Bucket, u64>,
+    theirs: ReportedDigests,
     differing: BTreeMap<Bucket, Differing>,
     /// The buckets that were equal, or were compared replica by replica, at some time in the present session.
     checked: BTreeSet<Bucket>,
@@ -136,7 +136,7 @@ impl Tracker {
     pub(crate) fn start_session(&mut self, since: Duration) {
         if self.since != since {
             self.since = since;
-            self.theirs.clear();
+            self.theirs = ReportedDigests::default();
             self.checked.clear();
             self.differing.clear();
             self.asked = None;
@@ -144,7 +144,7 @@ impl Tracker {
     }
 
     /// Returns the digests that the server has reported in its present session.
-    pub(crate) fn theirs(&self) -> &BTreeMap<Bucket, u64> {
+    pub(crate) fn theirs(&self) -> &ReportedDigests {
         &self.theirs
     }
 
@@ -171,10 +171,10 @@ impl Tracker {
 
     /// Compares the two digests of a bucket, and records since when they have differed.
     fn compare_bucket(&mut self, bucket: Bucket, ours: impl Fn(Bucket) -> Option<BucketDigest>, now: Duration) {
-        let (Some(theirs), Some(ours)) = (self.theirs.get(&bucket), ours(bucket)) else {
+        let (Some(theirs), Some(ours)) = (self.theirs.get(bucket), ours(bucket)) else {
             return;
         };
-        let pair = (*theirs, ours.digest);
+        let pair = (theirs, ours.digest);
         if pair.0 == pair.1 {
             if self.checked.len() < usize::from(BUCKETS) {
                 self.checked.insert(bucket);
@@ -359,7 +359,7 @@ impl Tracker {
 
     /// Returns the number of buckets whose digests the server has reported.
     pub(crate) fn reported_buckets(&self) -> usize {
-        self.theirs.len()
+        self.theirs.iter().count()
     }
 
     /// Returns the number of buckets that differ.
