@@ -71,14 +71,18 @@ async fn difference(caller: &mut Caller, simulator: &Simulator, chunk: ChunkId) 
     Ok((named != stored).then(|| format!("{stored} replicas exist, but the row names {rows:?}")))
 }
 
-/// Waits until every chunk has three replicas, and the masters are making no more.
-pub(super) async fn wait_until_whole(cluster: &Cluster) -> Result<()> {
+/// Waits until every chunk has exactly three replicas, and the masters are making no more. A server must not be killed earlier:
+/// the masters may have just decided to drop a surplus replica, which the check would then take for a needed one.
+pub(super) async fn wait_until_settled(cluster: &Cluster) -> Result<()> {
     let began = Instant::now();
     let is_whole = || cluster.simulator.ledger.lock().with_fewer_than(3) == 0;
     let whole = seconds_until(began, DEADLINE, is_whole).await;
     whole.context("the masters have not given every chunk three replicas")?;
-    while cluster.operator.replicas_in_progress().await? > 0 {
-        ensure!(began.elapsed() < DEADLINE, "the masters keep copying replicas");
+    while cluster.operator.replicas_in_progress().await? > 0 || cluster.simulator.ledger.lock().has_surplus() {
+        ensure!(
+            began.elapsed() < DEADLINE,
+            "the masters keep copying or dropping replicas"
+        );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     Ok(())

@@ -56,20 +56,23 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
             let saved = Saved::open_or_load(options, &saved_dir, work).await?;
             note(format_args!("running the scenario {scenario}"));
             let mut cluster = Cluster::start(options, &work.join("cluster"), saved.origin()).await?;
+            // Servers that were slow to connect have caused some repair.
+            audit::wait_until_settled(&cluster).await?;
             let lateness = figures::watch_timers();
             scenarios::run(scenario, &mut cluster, &mut figures).await?;
             figures.judge_timers(&lateness.lock());
             audit::run(&cluster, &mut figures).await?;
             cluster.stop().await
         };
-        if let Err(error) = Box::pin(measured).await {
+        let result = Box::pin(measured).await;
+        all.extend(figures.into_list());
+        if let Err(error) = result {
             // The earlier scenarios may have taken hours.
             if !all.is_empty() {
                 note(show(Format::Table, &all));
             }
             return Err(error.context(format!("the scenario {scenario} failed")));
         }
-        all.extend(figures.into_list());
     }
     Ok(all)
 }

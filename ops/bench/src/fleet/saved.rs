@@ -97,7 +97,7 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
     cluster.start_servers(0).await?;
     write_chunks(&cluster, "loaded", shape.chunks - encoded).await?;
     // If a server was suspect meanwhile, some chunks have only two replicas.
-    super::audit::wait_until_whole(&cluster).await?;
+    super::audit::wait_until_settled(&cluster).await?;
     cluster.stop_servers().await;
     cluster.masters.stop().await?;
     copy_masters(&cluster.masters.dir, dir)?;

@@ -164,6 +164,17 @@ impl Ledger {
         self.short[..replicas].iter().sum()
     }
 
+    /// Returns whether a chunk that must be kept has more readable replicas than it needs.
+    pub(in crate::fleet) fn has_surplus(&self) -> bool {
+        let needed = |entry: &Entry| match entry.role {
+            Role::Plain => WANTED,
+            Role::Encoded(_) => 0,
+            Role::Shard(_) => 1,
+        };
+        let mut kept = self.entries.iter().filter(|entry| !entry.is_disposable);
+        kept.any(|entry| entry.readable > needed(entry))
+    }
+
     /// Returns the number of replicas of `chunk` on all servers.
     pub(in crate::fleet) fn stored(&self, chunk: ChunkId) -> u8 {
         self.entry(chunk.counter).stored
@@ -195,7 +206,9 @@ mod tests {
     #[test]
     fn only_a_surplus_or_disposable_replica_may_be_dropped() {
         let mut ledger = with_replicas(4);
+        assert!(ledger.has_surplus());
         ledger.dropped(7);
+        assert!(!ledger.has_surplus());
         assert_eq!((ledger.wrongly_dropped, ledger.with_fewer_than(3)), (None, 0));
         ledger.add(7, true);
         ledger.lost(7);
