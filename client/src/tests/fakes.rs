@@ -833,6 +833,8 @@ impl State {
                     more: false,
                 }))
             }
+            // A client asks for it whenever a request for chunks has timed out, and gets by without it.
+            Query::Status => Err(WireError::new(ErrorCode::Protocol, "these masters report no status")),
             other => panic!("not expected: {other:?}"),
         }
     }
