@@ -141,7 +141,7 @@ fn a_killed_client_leaves_whole_files_or_none() {
     drop(running.wait());
     gate.open();
     assert!(count_whole_files(&cluster) < FILES);
-    let _ = upload().run().ok();
+    cluster.assert_stored(upload().run());
     assert_eq!(count_whole_files(&cluster), FILES);
     cluster.assert_undamaged();
 }
