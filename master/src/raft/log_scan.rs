@@ -8,7 +8,7 @@ use rocksdb::{DB, IteratorMode, ReadOptions};
 use super::codec;
 use super::log_chain::{Chain, LogError};
 use super::log_keys;
-use super::log_store::Tail;
+use super::log_tail::Tail;
 use super::types::Entry;
 
 /// Opens the log in `path` without changing it.

@@ -1,11 +1,13 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::*;
+use crate::raft::log_keys;
 use crate::raft::machine::{Machine, StateMachine};
 use crate::raft::replay::replay_committed;
 use crate::raft::snapshots::Snapshots;

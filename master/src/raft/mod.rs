@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`types`] | the types that Raft is instantiated with; errors |
 //! | [`codec`], `applied` | how the log's entries are encoded on disk; the log position that is stored with the rows |
-//! | `log_store`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
+//! | `log_store`, `log_tail`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
 //! | `log_retention`, `log_sizes`, `old_entries` | how many old entries the log keeps, and their verification |
 //! | [`machine`], `replay`, `snapshot_gap`, `state_hashes` | applies committed entries to the state rows; recovers after a start; hashes them |
 //! | [`snapshots`] | complete copies of the rows, for masters that lag too far behind the log |
@@ -42,6 +42,7 @@ mod log_retention;
 pub(crate) mod log_scan;
 mod log_sizes;
 pub(crate) mod log_store;
+mod log_tail;
 mod log_writer;
 pub mod machine;
 mod membership;

@@ -15,7 +15,7 @@ use rocksdb::{DB, WriteBatch, WriteOptions};
 use super::codec::{self, AppliedState};
 use super::directory::{self, COMPLETE};
 use super::log_chain::LogError;
-use super::log_store::Tail;
+use super::log_tail::Tail;
 use super::node::StartError;
 use super::snapshots::Snapshots;
 use super::types::{Entry, LogId, MasterNode, Membership, StoredMembership, Vote, log_id};
