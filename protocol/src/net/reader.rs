@@ -11,10 +11,13 @@ use crate::buffer::Pool;
 use crate::frame::{Frame, FrameError, FrameLimits, HEADER_BYTES, Head};
 use crate::limits::IDLE_MS_MAX;
 
-/// Bytes that the buffer requests from the kernel at once: many small frames come in one read.
+/// The most bytes that the buffer requests from the kernel at once: many small frames come in one read.
 const READ_BYTES: usize = 64 << 10;
-/// The same after a frame with a large payload: the next is likely to have one too, and the part of it that is read
-/// into the buffer must be copied once more.
+/// The size with which the buffer begins. It grows whenever a read fills it, so that a server's many quiet connections
+/// take little memory.
+const READ_BYTES_FIRST: usize = 1 << 10;
+/// The most bytes to request after a frame with a large payload: the next is likely to have one too, and the part of it
+/// that is read into the buffer must be copied once more.
 const READ_BYTES_HEAD: usize = 4 << 10;
 /// Length from which on a payload is large, bytes.
 const LARGE_BYTES: usize = 32 << 10;
@@ -22,6 +25,8 @@ const LARGE_BYTES: usize = 32 << 10;
 pub(super) struct FrameReader<R> {
     half: R,
     buffer: BytesMut,
+    /// The size that the buffer gets when it is renewed.
+    size: usize,
     /// Most bytes to request before the next header is parsed.
     ahead: usize,
     pool: Pool,
@@ -32,7 +37,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(super) fn new(half: R, pool: Pool) -> Self {
         Self {
             half,
-            buffer: BytesMut::with_capacity(READ_BYTES),
+            buffer: BytesMut::new(),
+            size: READ_BYTES_FIRST,
             ahead: READ_BYTES,
             pool,
             patience: CoarseTimeout::new(Duration::from_millis(IDLE_MS_MAX)),
@@ -102,9 +108,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     async fn fill(&mut self, most: usize) -> Result<bool, FrameError> {
-        self.buffer.reserve(READ_BYTES / 4);
+        let spare = |buffer: &BytesMut| buffer.capacity() - buffer.len();
+        if spare(&self.buffer) < self.size / 4 {
+            self.buffer.reserve(self.size - self.buffer.len().min(self.size / 2));
+        }
+        let offered = spare(&self.buffer);
         let mut room = (&mut self.buffer).limit(most);
         let read = timed(&mut self.patience, self.half.read_buf(&mut room)).await?;
+        if read == offered {
+            self.size = READ_BYTES.min(self.size * 4);
+        }
         Ok(read > 0)
     }
 }
@@ -133,4 +146,31 @@ async fn timed<T>(patience: &mut CoarseTimeout, read: impl Future<Output = std::
         ))
     };
     patience.run(read).await.unwrap_or_else(silent)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+    use crate::frame::Kind;
+
+    #[tokio::test]
+    async fn the_buffer_grows_only_for_a_peer_that_fills_it() {
+        let (mut peer, half) = tokio::io::duplex(1 << 20);
+        let mut reader = FrameReader::new(half, Pool::new(0));
+        for (bursts, frames, size) in [(500, 1, READ_BYTES_FIRST), (2, 2000, READ_BYTES)] {
+            for _ in 0..bursts {
+                let mut burst = BytesMut::new();
+                (0..frames).for_each(|stream| Head::write(Kind::MasterRequest, 0, stream, &[7; 100], 0, &mut burst));
+                peer.write_all(&burst).await.unwrap();
+                for stream in 0..frames {
+                    let frame = reader.next(FrameLimits::FULL).await.unwrap().unwrap();
+                    assert_eq!((frame.stream, &frame.message[..]), (stream, &[7; 100][..]));
+                    assert!(reader.buffer.capacity() <= 2 * size);
+                }
+            }
+            assert_eq!(reader.size, size);
+        }
+    }
 }

@@ -117,7 +117,7 @@ async fn write_frames(
         socket,
         sealer,
         pool,
-        gathered: BytesMut::with_capacity(GATHER_BYTES),
+        gathered: BytesMut::new(),
         patience: CoarseTimeout::new(STALL),
         wrote,
     };
@@ -156,7 +156,7 @@ struct Writer<'a> {
     socket: &'a TcpStream,
     sealer: Option<Sealer>,
     pool: Pool,
-    /// Headers and small frames that wait for a system call.
+    /// Headers and small frames that wait for a system call. It grows with the traffic.
     gathered: BytesMut,
     patience: CoarseTimeout,
     /// Notified of every write that made progress.
