@@ -151,6 +151,15 @@ impl ClusterUsage {
         self.taking_part().all(|fill| fill.ppm().abs_diff(self.mean_ppm) <= ppm)
     }
 
+    /// Returns the server that takes part, `is_open`, and is the emptiest after it has received one more byte.
+    fn emptiest(&self, is_open: impl Fn(ServerId) -> bool) -> Option<ServerId> {
+        let scaled =
+            |fill: &ServerUsage, by: &ServerUsage| (u128::from(fill.bytes_most) + 1) * u128::from(by.bytes_total);
+        let open = self.taking_part().filter(|fill| is_open(fill.candidate.server));
+        let emptiest = open.min_by(|one, other| scaled(one, other).cmp(&scaled(other, one)))?;
+        Some(emptiest.candidate.server)
+    }
+
     /// Returns whether moving a replica of `bytes` from `from` to `to` brings servers closer to within `aim` millionths
     /// of the mean.
     fn is_better(&self, from: &ServerUsage, to: &ServerUsage, bytes: u64, aim: u32) -> bool {
@@ -199,6 +208,8 @@ pub struct Balancer<'a> {
     planned: BTreeSet<ChunkId>,
     /// Sources whose next replica does not fit into a budget yet.
     waiting: BTreeSet<ServerId>,
+    /// The emptiest server that has budget left. If it cannot take a replica from a source, no other server can.
+    emptiest: Option<ServerId>,
 }
 
 /// The decision about a replica that might be moved.
@@ -224,6 +235,7 @@ impl<'a> Balancer<'a> {
         avoid: &'a BTreeSet<(ChunkId, ServerId)>,
     ) -> Self {
         Self {
+            emptiest: levels.emptiest(|server| has_room(&busy.to, server, budget)),
             fleet,
             levels,
             aim,
@@ -248,27 +260,25 @@ impl<'a> Balancer<'a> {
 
     /// Returns the fullest server that may give a replica away and is not passed over.
     fn next_source(&self, is_passed_over: impl Fn(ServerId) -> bool) -> Option<ServerId> {
-        let sources = self.levels.taking_part();
-        let able = sources.filter(|fill| !is_passed_over(fill.candidate.server) && self.may_give(fill));
+        let (sources, target) = (self.levels.taking_part(), self.levels.fills.get(&self.emptiest?)?);
+        let able = sources.filter(|fill| self.may_give(fill, target) && !is_passed_over(fill.candidate.server));
         let fullest = able.max_by_key(|fill| (fill.least_ppm(), std::cmp::Reverse(fill.candidate.server)))?;
         Some(fullest.candidate.server)
     }
 
-    /// Returns whether a server may give a replica away, and another one may take it.
-    fn may_give(&self, from: &ServerUsage) -> bool {
-        let mut targets = self.levels.taking_part();
+    /// Returns whether a server may give a replica away, and `to` may take it.
+    fn may_give(&self, from: &ServerUsage, to: &ServerUsage) -> bool {
         let server = from.candidate.server;
         !self.waiting.contains(&server)
             && has_room(&self.busy.from, server, self.budget)
-            && targets.any(|to| {
-                has_room(&self.busy.to, to.candidate.server, self.budget)
-                    && self.levels.is_better(from, to, 1, self.aim)
-            })
+            && self.levels.is_better(from, to, 1, self.aim)
     }
 
     /// Returns whether more replicas may be moved from `from`.
     fn takes_more_from(&self, from: ServerId) -> bool {
-        self.levels.fills.get(&from).is_some_and(|fill| self.may_give(fill))
+        let fill = |server| self.levels.fills.get(&server);
+        let both = fill(from).zip(self.emptiest.and_then(fill));
+        both.is_some_and(|(from, to)| self.may_give(from, to))
     }
 
     /// Decides whether the replica that `from` has of the chunk `view` is moved, and counts it if so.
@@ -286,6 +296,9 @@ impl<'a> Balancer<'a> {
         *self.busy.from.entry(from).or_default() += weight(length);
         *self.busy.to.entry(to).or_default() += weight(length);
         self.planned.insert(unit(view));
+        self.emptiest = self
+            .levels
+            .emptiest(|server| has_room(&self.busy.to, server, self.budget));
         MoveDecision::Moves(ReplicaMove {
             chunk: view.id,
             planned: view.chunk.replicas.clone(),

@@ -18,8 +18,10 @@ use crate::state::rows::{Rows, RowsError};
 
 /// Rows that one round scans: some tens of milliseconds.
 pub const ROUND_ROWS: usize = 4096;
-/// Rows that are read at once.
+/// The most rows that are read at once.
 const PAGE: usize = 256;
+/// Rows that are read first. One large chunk uses up a server's budget, so a round often needs only one row of each server.
+const FIRST_PAGE: usize = 8;
 /// Least rest after a scan that found nothing.
 const REST_MIN: Duration = Duration::from_secs(60);
 /// Rest after such a scan for each round that it took, of some tens of milliseconds each.
@@ -84,14 +86,15 @@ impl Sweep {
         self.walks
             .retain(|_, walk| walk.ended.is_none() || walk.is_resting(now));
         let mut moves = Vec::new();
-        let mut left = ROUND_ROWS;
+        let (mut left, mut pages) = (ROUND_ROWS, BTreeMap::new());
         while let Some(from) = balancer.next_source(|server| self.is_resting(server, now)) {
             if left == 0 {
                 return Ok((moves, true));
             }
             let walk = self.walks.entry(from).or_default();
             walk.go_on(now);
-            left = left.saturating_sub(step(rows, balancer, (from, walk), now, &mut moves)?);
+            let page = *pages.entry(from).and_modify(|page| *page = PAGE).or_insert(FIRST_PAGE);
+            left = left.saturating_sub(step(rows, balancer, (from, walk, page), now, &mut moves)?);
         }
         Ok((moves, false))
     }
@@ -102,16 +105,15 @@ impl Sweep {
     }
 }
 
-/// Reads a page of the replicas of `from`, and adds the moves to `moves`. Returns the number of rows read, at least
-/// one.
+/// Reads up to `limit` replicas of `from`, and adds the moves to `moves`. Returns the number of rows read, at least one.
 fn step(
     rows: &dyn Rows,
     balancer: &mut Balancer<'_>,
-    (from, walk): (ServerId, &mut Walk),
+    (from, walk, limit): (ServerId, &mut Walk, usize),
     now: Duration,
     moves: &mut Vec<ReplicaMove>,
 ) -> Result<usize, RowsError> {
-    let page = read::held(rows, from, walk.after, PAGE)?;
+    let page = read::held(rows, from, walk.after, limit)?;
     for (id, held) in &page {
         if !balancer.takes_more_from(from) {
             return Ok(page.len());
@@ -127,7 +129,7 @@ fn step(
         }
         walk.after = Some(*id);
     }
-    if page.len() < PAGE {
+    if page.len() < limit {
         *walk = match walk.found {
             true => Walk::default(),
             false => Walk {

@@ -529,6 +529,19 @@ fn the_budget_bounds_what_is_under_way_and_holds_no_large_chunk_up() {
     assert_eq!(moves.len(), 1, "the target's budget is used up by one: {moves:?}");
 }
 
+#[test]
+fn one_round_begins_a_move_to_each_of_many_empty_servers() {
+    // Each of 24 full servers holds more replicas than one page, and each replica uses up a budget.
+    let files: Vec<File> = (0..24 * 20).map(|at| (at, 1, vec![BUDGET / MIB; 16])).collect();
+    let sim = Sim::new(&[(4000, "r"); 48], 24, &files);
+    let (fleet, avoid) = (sim.fleet(), BTreeSet::new());
+    let levels = sim.levels(&fleet, &Sums::default());
+    let mut balancer = Balancer::new(&fleet, levels, (1000, BUDGET), MovesInFlight::default(), &avoid);
+    let round = Sweep::default().round(&sim.machine.rows, &mut balancer, sim.now);
+    let targets = BTreeSet::from_iter(round.unwrap().0.iter().map(|one| one.to.0));
+    assert_eq!(targets, (25..=48).collect());
+}
+
 #[derive(Debug, Clone)]
 enum Event {
     Kill(u32),

@@ -38,6 +38,10 @@ const LOOK: Duration = Duration::from_secs(2);
 const MOVING: Duration = Duration::from_millis(500);
 /// Most rounds of scanning for a plan that an operator asks for: a million rows, some seconds.
 const PLAN_ROUNDS: usize = 250;
+/// Every row is compared with all servers, so a cluster with more than this many gets proportionally fewer rounds.
+const PLAN_SERVERS: usize = 16;
+/// A plan ends after the round in which it has reached this many pairs of servers, so that it fits a message.
+const PLAN_PAIRS: usize = 1024;
 /// The budget of a plan for an operator, in bytes: it is not limited, because nothing is moved.
 const NO_BUDGET: u64 = u64::MAX / 4;
 
@@ -277,33 +281,29 @@ fn plan(rows: &dyn Rows, scene: &BalanceInput) -> Result<BalancePlan, RowsError>
     let Some(mut balancer) = scene.balancer(&mut BalanceTrigger::default(), levels, flows, NO_BUDGET) else {
         return Ok(plan);
     };
-    let mut sweep = Sweep::default();
-    for _ in 0..PLAN_ROUNDS {
+    let (mut sweep, mut pairs) = (Sweep::default(), BTreeMap::new());
+    for _ in 0..(PLAN_ROUNDS * PLAN_SERVERS).div_ceil(PLAN_SERVERS.max(scene.servers.len())) {
         let (moves, more) = sweep.round(rows, &mut balancer, scene.heartbeats.now)?;
         for one in &moves {
             let length = read::chunk(rows, one.chunk)?.map_or(0, |chunk| chunk.length);
-            add(&mut plan.moves, one, length);
+            let at = *pairs.entry((one.from, one.to)).or_insert_with(|| {
+                plan.moves.push(ServerMoves {
+                    from: one.from,
+                    to: one.to,
+                    copies: 0,
+                    bytes: 0,
+                });
+                plan.moves.len() - 1
+            });
+            plan.moves[at].copies += 1;
+            plan.moves[at].bytes += length;
         }
         plan.more = more;
-        if !more {
+        if !more || pairs.len() >= PLAN_PAIRS {
             break;
         }
     }
     Ok(plan)
-}
-
-/// Adds the move `one` of `length` bytes to the sum for its two servers.
-fn add(moves: &mut Vec<ServerMoves>, one: &ReplicaMove, length: u64) {
-    let (from, to) = (one.from, one.to);
-    match moves.iter_mut().find(|of| (of.from, of.to) == (from, to)) {
-        Some(sum) => (sum.copies, sum.bytes) = (sum.copies + 1, sum.bytes + length),
-        None => moves.push(ServerMoves {
-            from,
-            to,
-            copies: 1,
-            bytes: length,
-        }),
-    }
 }
 
 /// Returns the configured policy in the planner's units.
