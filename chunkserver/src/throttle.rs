@@ -6,8 +6,8 @@
 //! client's request waits for little when it meets one. There is a minimum speed, because a repair that never ends protects no
 //! data.
 //!
-//! A server has one lane for each disk, so more disks repair more. A replica always uses the same lane, and so takes no more than
-//! that fraction of its disk's time.
+//! A server has one lane for each disk, so more disks repair more. A new replica uses the lane of the disk that receives it, because
+//! an empty disk receives most of them. Replicas that are read lie on all disks, and their lanes follow from their ids.
 //!
 //! Invariant: while clients are served, one piece moves at a time in each lane.
 
@@ -98,10 +98,15 @@ impl Throttle {
         }
     }
 
-    /// Returns a clone that uses the lane of `chunk`.
+    /// Returns a clone that uses the lane for reading `chunk`.
     pub(crate) fn for_chunk(&self, chunk: ChunkId) -> Self {
+        self.for_disk((chunk.counter % self.lanes.len() as u64) as usize)
+    }
+
+    /// Returns a clone that uses the lane of the disk at `position`.
+    pub(crate) fn for_disk(&self, position: usize) -> Self {
         Self {
-            lane: (chunk.counter % self.lanes.len() as u64) as usize,
+            lane: position % self.lanes.len(),
             ..self.clone()
         }
     }

@@ -51,7 +51,7 @@ impl RepairContext {
     /// Returns a clone for the work on `chunk`.
     pub(super) fn for_chunk(&self, chunk: ChunkId) -> Self {
         Self {
-            throttle: self.throttle.for_chunk(chunk),
+            throttle: self.throttle.for_disk(self.store.position_of_disk_for(chunk)),
             ..self.clone()
         }
     }

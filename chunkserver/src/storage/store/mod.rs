@@ -432,6 +432,12 @@ impl Store {
         self.serving().max_by_key(rank).cloned().ok_or(DiskError::NoDisk)
     }
 
+    /// Returns the position of the disk that would receive the new chunk `chunk`, or 0 if no disk is in service.
+    pub(crate) fn position_of_disk_for(&self, chunk: ChunkId) -> usize {
+        let position = |chosen: Arc<Disk>| self.0.disks.iter().position(|disk| Arc::ptr_eq(disk, &chosen));
+        self.disk_for(chunk).ok().and_then(position).unwrap_or(0)
+    }
+
     /// Runs `work` on a task of its own, to its end also if the caller stops waiting: a change of disk and index is never left
     /// half done.
     ///
