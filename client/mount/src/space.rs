@@ -11,10 +11,13 @@ use tokio::sync::Mutex;
 
 /// How long the space that is left under a quota counts.
 const QUOTA_LIFETIME: Duration = Duration::from_secs(1);
-/// How long the free space of the disks counts. The answer lists every chunkserver.
+/// How long the free space of the disks counts, for every hundred chunkservers. The answer lists all of them.
 const DISKS_LIFETIME: Duration = Duration::from_secs(5);
 /// How long a write waits for an answer of the masters. During an outage, writes are buffered by what was known before.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A number of bytes that are left, and how long that counts.
+type Left = (u64, Duration);
 
 /// The space that the writes of a mount use.
 #[derive(Debug, Default)]
@@ -24,7 +27,7 @@ pub(crate) struct Space {
     disks: Allowance,
 }
 
-/// How far [`Space::used`] may rise under one limit, and when that was learnt.
+/// How far [`Space::used`] may rise under one limit, and until when that counts.
 #[derive(Debug, Default)]
 pub(crate) struct Allowance(Mutex<Option<(u64, Instant)>>);
 
@@ -49,7 +52,7 @@ impl Space {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let (stored, needed) = (before.saturating_sub(buffered), before.saturating_add(bytes));
         if let Some(directory) = demand.directory.filter(|_| demand.growth > 0) {
-            let ask = async || left_under_quotas(client, directory).await;
+            let ask = async || Ok((left_under_quotas(client, directory).await?, QUOTA_LIFETIME));
             if !demand.quota.covers(stored, needed, QUOTA_LIFETIME, ask).await {
                 return false;
             }
@@ -60,24 +63,25 @@ impl Space {
 }
 
 impl Allowance {
-    /// Returns whether the count may rise to `needed`. If that is not known, `ask` says how much is left beyond `stored`.
+    /// Returns whether the count may rise to `needed`. If that is not known, `ask` says how much is left beyond `stored`. If it
+    /// fails, the previous limit counts for `retry_after`.
     async fn covers(
         &self,
         stored: u64,
         needed: u64,
-        lifetime: Duration,
-        ask: impl AsyncFnOnce() -> Result<u64, Error>,
+        retry_after: Duration,
+        ask: impl AsyncFnOnce() -> Result<Left, Error>,
     ) -> bool {
         let mut known = self.0.lock().await;
-        if known.is_some_and(|(limit, learnt)| needed <= limit && learnt.elapsed() < lifetime) {
+        if known.is_some_and(|(limit, until)| needed <= limit && Instant::now() < until) {
             return true;
         }
-        let limit = match tokio::time::timeout(TIMEOUT, Box::pin(ask())).await {
-            Ok(Ok(left)) => stored.saturating_add(left),
+        let (limit, lifetime) = match tokio::time::timeout(TIMEOUT, Box::pin(ask())).await {
+            Ok(Ok((left, lifetime))) => (stored.saturating_add(left), lifetime),
             // The flush reports the cause.
-            Ok(Err(_)) | Err(_) => known.map_or(u64::MAX, |(limit, _)| limit),
+            Ok(Err(_)) | Err(_) => (known.map_or(u64::MAX, |(limit, _)| limit), retry_after),
         };
-        *known = Some((limit, Instant::now()));
+        *known = Some((limit, Instant::now() + lifetime));
         needed <= limit
     }
 }
@@ -92,12 +96,13 @@ async fn left_under_quotas(client: &Client, directory: Ino) -> Result<u64, Error
     Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
 }
 
-async fn left_on_disks(client: &Client, replicas: u8) -> Result<u64, Error> {
+async fn left_on_disks(client: &Client, replicas: u8) -> Result<Left, Error> {
     // Unlike the list of chunkservers, the status is open to confined keys.
     let servers = client.operator().status().await?.servers;
     let serving = servers.iter().filter(|server| server.health != Health::Lost);
     let free: Vec<_> = serving.map(|server| server.load.bytes_free).collect();
-    Ok(storable(&free, replicas))
+    let hundreds = servers.len().div_ceil(100).max(1) as u32;
+    Ok((storable(&free, replicas), DISKS_LIFETIME * hundreds))
 }
 
 /// Returns how many bytes fit with `replicas` replicas on chunkservers that have these numbers of `free` bytes.

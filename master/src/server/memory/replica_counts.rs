@@ -119,6 +119,11 @@ impl ReplicaCounter {
         self.pacer.lock().is_outdated()
     }
 
+    /// Returns how long the last scan took, or zero if none has ended.
+    pub(crate) fn last_duration(&self) -> Duration {
+        self.pacer.lock().last_duration()
+    }
+
     /// Scans `view`, and publishes the result.
     fn walk(&self, view: &View, fleet: &fleet::FleetView) {
         let began = monotonic();

@@ -55,6 +55,11 @@ impl ScanPacer {
         self.is_outdated
     }
 
+    /// Returns how long the last scan took, or zero if none has ended.
+    pub(crate) fn last_duration(&self) -> Duration {
+        self.ended.map_or(Duration::ZERO, |(_, took)| took)
+    }
+
     /// Notes that the scan is over that ran from `began` to `ended`.
     pub(crate) fn end(&mut self, began: Duration, ended: Duration) {
         self.running = false;
@@ -73,6 +78,7 @@ mod tests {
         assert_eq!(pacer.begin(at(10)), ScanState::Due);
         assert_eq!(pacer.begin(at(10)), ScanState::Running);
         pacer.end(at(18), at(20));
+        assert_eq!(pacer.last_duration(), at(2));
         assert_eq!(pacer.begin(at(59)), ScanState::Fresh, "a scan of 2 s is good for 40 s");
         assert_eq!(pacer.begin(at(60)), ScanState::Due);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{Ino, MasterId, ServerId};
-use gabion_protocol::keys::{Identity, unhex};
+use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
 use gabion_protocol::messages::encode_onto;
 use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryOptions, Response, Status};
@@ -24,6 +24,8 @@ use crate::store::state_db::View;
 
 /// How long a request waits for a new count of replicas before it takes the previous one.
 const COUNT_WAIT: Duration = Duration::from_secs(2);
+/// Only operators wait for a count that takes longer than this. A mount asks for the status before it buffers a write.
+const QUICK_COUNT: Duration = Duration::from_millis(250);
 
 /// Most bytes of entries in one page: a thousand long names would not fit one message.
 pub(super) const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 4 * 3;
@@ -168,15 +170,15 @@ impl Master {
             }
             Query::Status => {
                 let fleet = self.fleet_now();
-                let counts = self.replica_counts(view, &fleet).await;
+                let counts = self.replica_counts(asker, view, &fleet).await;
                 return Ok(Response::Status(Box::new(self.status_with(counts, fleet).await?)));
             }
             Query::Reclaimable => {
-                let bytes = self.replica_counts(view, &self.fleet_now()).await.reclaimable;
+                let bytes = self.replica_counts(asker, view, &self.fleet_now()).await.reclaimable;
                 return Ok(Response::Reclaimable { bytes });
             }
             Query::ErasureSavings => {
-                let savings = self.replica_counts(view, &self.fleet_now()).await.savings;
+                let savings = self.replica_counts(asker, view, &self.fleet_now()).await.savings;
                 return Ok(Response::ErasureSavings(savings));
             }
             Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
@@ -259,9 +261,11 @@ impl Master {
     }
 
     /// Returns the numbers of chunks by their replicas, which may be a little older than `view`.
-    async fn replica_counts(&self, view: View, fleet: &FleetAtTime) -> Arc<ReplicaCounts> {
+    async fn replica_counts(&self, asker: &Identity, view: View, fleet: &FleetAtTime) -> Arc<ReplicaCounts> {
         let counter = &self.memory.replica_counts;
-        counter.count(view, &fleet.fleet, fleet.now, COUNT_WAIT).await
+        let waits = asker.role == Role::Operator || counter.last_duration() <= QUICK_COUNT;
+        let wait = if waits { COUNT_WAIT } else { Duration::ZERO };
+        counter.count(view, &fleet.fleet, fleet.now, wait).await
     }
 
     /// Returns the status of the cluster with these counts of its chunks and these heartbeats.
