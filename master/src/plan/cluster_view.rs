@@ -176,7 +176,7 @@ impl ClusterView {
     }
 
     /// Returns whether a recent heartbeat proves that `server` can be read.
-    pub(super) fn answers(&self, server: ServerId) -> bool {
+    pub(crate) fn answers(&self, server: ServerId) -> bool {
         let server = self.servers.get(&server);
         server.is_some_and(|server| !server.candidate.retired && server.candidate.health == Health::Alive)
     }

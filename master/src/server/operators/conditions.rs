@@ -88,12 +88,16 @@ impl Master {
         // The sessions are read first. If one ends meanwhile, the next request does not share a scan that relies on it.
         let (term, heartbeats) = (self.raft.established_term(), self.fleet_now());
         let (fleet, servers) = (self.repair_fleet().await?, self.server_rows().await?);
-        let others = fleet.standings().filter(|(other, _)| *other != server);
+        // A scan does not rely on a server that is gone or flapping, so that server's restarts must not interrupt it.
+        let others = fleet
+            .standings()
+            .filter(|(other, _)| *other != server && !fleet.is_unreliable(*other));
         let others = others.map(|(other, standing)| {
             let seen = servers
                 .get(other)
                 .and_then(|row| heartbeats.fleet.seen(other, row.incarnation));
-            (other, standing, seen.map(|seen| seen.steady_since))
+            let session = seen.filter(|_| fleet.answers(other));
+            (other, standing, session.map(|seen| seen.steady_since))
         });
         let circumstances = (term, others.collect());
         let sampled = read_with(view, move |view| -> Result<_, RowsError> {
@@ -151,13 +155,17 @@ impl Master {
             ));
         };
         // Only the counts are taken from the scan, which may have ended a while ago.
+        let mut scanned = scanned?;
+        if scanned.last == 0 {
+            (scanned.last, scanned.last_ids) = (plan.last, plan.last_ids);
+        }
         Ok(self.allowing_for_successor(ServerPlan {
             server: plan.server,
             others: plan.others,
             racks: plan.racks,
             bytes_free: plan.bytes_free,
             now: plan.now,
-            ..scanned?
+            ..scanned
         }))
     }
 
