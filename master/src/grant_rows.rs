@@ -4,7 +4,7 @@
 //! that it took for one would have the newest changes written to RocksDB first, and then search it. The chunkservers
 //! ([`ServerRows`]) are copied again only if they have changed.
 //!
-//! Invariant: a copy is returned only while no applied entry has changed one of its rows.
+//! Invariant: a copy includes every change to its rows that was applied before the request for it began.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -101,8 +101,17 @@ pub(crate) struct GrantRowsCache {
 impl GrantRowsCache {
     /// Returns the copy, unless there is none or it is outdated.
     pub(crate) fn current(&self) -> Option<Arc<GrantRows>> {
-        let copy = self.copy.lock().clone()?;
-        (copy.index >= self.outdated_at.load(Ordering::SeqCst)).then_some(copy)
+        self.including(self.last_change())
+    }
+
+    /// Returns the log index of the last entry that has changed a copied row.
+    pub(crate) fn last_change(&self) -> u64 {
+        self.outdated_at.load(Ordering::SeqCst)
+    }
+
+    /// Returns the copy if it includes the log entry `index`.
+    pub(crate) fn including(&self, index: u64) -> Option<Arc<GrantRows>> {
+        self.copy.lock().clone().filter(|copy| copy.index >= index)
     }
 
     /// Returns the chunkservers of the copy, unless there is none or they are outdated.

@@ -11,6 +11,7 @@
 mod stripes;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
@@ -21,8 +22,10 @@ use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, Ser
 use gabion_protocol::token::{Grant, Mode, Token};
 
 use crate::fleet::FleetView;
+use crate::grant_rows::GrantRowsCache;
 use crate::plan::cluster_view::ChunkView;
 use crate::roots::Keyring;
+use crate::server_rows::ServerRows;
 use crate::state::key::Revision;
 use crate::state::key::Server;
 use crate::state::key::{Chunk, Phase, ReplicaState};
@@ -32,11 +35,12 @@ use crate::state::roots;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::unlinked;
 
-/// The cluster's root keys, and the id of the cluster they belong to.
+/// What keys are derived from: the cluster's id, its root keys, and the names of its chunkservers.
 #[derive(Debug, Clone)]
 pub(super) struct Keys {
     pub(super) cluster: ClusterId,
     pub(super) ring: Keyring,
+    pub(super) grant_rows: Arc<GrantRowsCache>,
 }
 
 impl Keys {
@@ -99,6 +103,8 @@ pub(super) struct Signer<'a> {
     pub(super) token_ms: u64,
     /// How long a token to read is valid, in milliseconds.
     read_ms: u64,
+    /// The shared table of chunkservers, unless it is outdated. It is at least as new as `rows`, and cheaper to search.
+    table: Option<Arc<ServerRows>>,
     servers: BTreeMap<ServerId, (Server, Key)>,
 }
 
@@ -128,16 +134,18 @@ impl<'a> Signer<'a> {
             now: read::now(rows)?,
             token_ms,
             read_ms: read_ms.unwrap_or(token_ms),
+            table: keys.grant_rows.current_servers(),
             servers: BTreeMap::new(),
         })
     }
 
     /// Returns the row and the key of the chunkserver `id`, or `None` if it is not registered.
     fn server(&mut self, id: ServerId) -> Result<Option<&(Server, Key)>, RowsError> {
+        let rows = self.table.as_ref().map_or(self.rows, |table| &table.rows);
         if !self.servers.contains_key(&id)
-            && let Some(server) = read::server(self.rows, id)?
+            && let Some(server) = read::server(rows, id)?
         {
-            let key = self.keys.of_server(self.rows, id, &server)?;
+            let key = self.keys.of_server(rows, id, &server)?;
             self.servers.insert(id, (server, key));
         }
         Ok(self.servers.get(&id))

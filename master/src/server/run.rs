@@ -174,12 +174,13 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         .await
         .map_err(StartError::Http)?;
     let incarnation = Incarnation::random();
+    let replica_digests = Arc::<ReplicaDigests>::default();
+    let grant_rows = Arc::<GrantRowsCache>::default();
     let keys = Keys {
         cluster: ring.cluster(),
         ring,
+        grant_rows: Arc::clone(&grant_rows),
     };
-    let replica_digests = Arc::<ReplicaDigests>::default();
-    let grant_rows = Arc::<GrantRowsCache>::default();
     let orders = Arc::<OrderWatch>::default();
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);

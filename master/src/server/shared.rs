@@ -161,9 +161,12 @@ impl Master {
     }
 
     async fn copy_grant_rows(&self) -> Result<Arc<GrantRows>, WireError> {
+        // Later changes do not matter to this request. When many chunkservers register, each copy is outdated before it is
+        // finished, and every waiting request would otherwise make one of its own.
+        let needed = self.grant_rows.last_change();
         let _turn = self.grant_rows.copying.lock().await;
-        if let Some(current) = self.grant_rows.current() {
-            return Ok(current);
+        if let Some(copy) = self.grant_rows.including(needed) {
+            return Ok(copy);
         }
         let view = self.raft.stale_view().await;
         let servers = self.grant_rows.current_servers();

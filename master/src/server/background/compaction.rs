@@ -312,6 +312,11 @@ fn compact_order(
         };
         pieces.push(piece);
     }
+    // The signer has also seen the replicas that were not chosen as sources.
+    let tokens = pieces.iter().flat_map(|piece| &piece.sources);
+    let sources: BTreeSet<ServerId> = tokens.map(|token| token.grant.server).collect();
+    let mut accesses = signer.accesses();
+    accesses.retain(|access| sources.contains(&access.server));
     Ok(Some(CompactOrder {
         chunk: id,
         generation: chunk.generation,
@@ -319,7 +324,7 @@ fn compact_order(
         owner: row.file,
         file_offset: row.offset,
         pieces,
-        accesses: signer.accesses(),
+        accesses,
         hint: Hint::default(),
     }))
 }

@@ -3,6 +3,7 @@
 //!
 //! The leader decides this before it logs a registration, because only it knows which processes run.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
@@ -13,10 +14,9 @@ use gabion_protocol::process::monotonic;
 use tokio::sync::MutexGuard;
 
 use crate::plan::replacements::{Obstacle, Replacements};
-use crate::server::requests::placement::Conditions;
-use crate::server::shared::{Master, read_view};
+use crate::server::shared::Master;
+use crate::server_rows::ServerRows;
 use crate::state::key::Server;
-use crate::state::{conditions, read};
 
 /// Longest time for which a connected process counts as running without a heartbeat, whatever `timing.suspect` is. The
 /// connections of a machine that has crashed stay open.
@@ -45,8 +45,8 @@ impl Master {
         asked: &mut Registration,
     ) -> Result<Option<MutexGuard<'_, ()>>, WireError> {
         let name = peer.identity.name_and_root().0;
-        let (servers, _) = self.current_servers().await?;
-        let named = || servers.iter().filter(|(_, row)| row.name == name);
+        let servers = self.current_servers().await?;
+        let named = || servers.list.iter().filter(|(_, row)| row.name == name);
         if let Some((holder, row)) = named().find(|(_, row)| !row.retired) {
             if asked.server == Some(*holder) || asked.incarnation == row.incarnation {
                 return self.check_copy(peer, asked, *holder, row).map(|()| None);
@@ -69,11 +69,10 @@ impl Master {
     }
 
     /// Returns the chunkservers and their admin states, with every acknowledged change.
-    async fn current_servers(&self) -> Result<(Vec<(ServerId, Server)>, Conditions), WireError> {
-        read_view(self.view().await?, |view| {
-            Ok((read::servers(view)?, conditions::all(view)?))
-        })
-        .await
+    async fn current_servers(&self) -> Result<Arc<ServerRows>, WireError> {
+        // Only a leader that has applied all of them gets a view.
+        self.view().await?;
+        self.server_rows().await
     }
 
     /// Refuses a process while another one runs with the same directories. A restarted server is admitted immediately, because
@@ -158,8 +157,8 @@ impl Master {
 
     /// Refuses directories that were empty under a known name, if a write could end up on such directories alone.
     async fn check_replacement(&self, peer: &PeerInfo, asked: &Registration) -> Result<(), WireError> {
-        let (name, (servers, conditions)) = (peer.identity.name_and_root().0, self.current_servers().await?);
-        let replacements = Replacements::new(&servers, &conditions);
+        let (name, servers) = (peer.identity.name_and_root().0, self.current_servers().await?);
+        let replacements = Replacements::new(&servers.list, &servers.conditions);
         let reason = match replacements.obstacle(name, asked.server) {
             None => return Ok(()),
             Some(Obstacle::OnlyServer) => "it is the only chunkserver".to_owned(),

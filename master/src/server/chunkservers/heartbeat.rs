@@ -18,7 +18,8 @@ use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
 use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
-use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
+use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
 
@@ -36,6 +37,8 @@ use crate::state::{Command, conditions, read, roots};
 
 /// Most replicas that one answer orders a chunkserver to remove.
 const DROPS_MAX: usize = BATCH_ROWS_MAX - ORDERS_MAX;
+/// The space for orders in one answer. The rest is for orders to re-read replicas, and for the masters' addresses.
+const ORDER_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 8 * 7;
 /// From this number of chunkservers on, followers keep replica digests too. That costs them a little on every write, but a new
 /// leader of a large cluster would scan its rows for minutes before it noticed a missing replica.
 pub(in crate::server) const FOLLOWERS_PREPARE_FROM: usize = 32;
@@ -279,7 +282,7 @@ impl Master {
                 orders.extend(compact_orders(view, &access, &built)?);
             }
             orders.extend(stripe_orders(view, &access, &stripes, &encodings.reports)?);
-            Ok((orders, last, read::level(view)?))
+            Ok((fitting(orders), last, read::level(view)?))
         });
         let (orders, last, level) = orders.await?;
         // The level may have risen since the heartbeat arrived, and these orders may need it.
@@ -291,6 +294,18 @@ impl Master {
         };
         Ok(orders)
     }
+}
+
+/// Returns the `orders` that fit one answer, and prefers the earlier ones. The others are sent with a later answer. In a large
+/// cluster, a single compaction can name hundreds of chunkservers.
+pub(in crate::server) fn fitting(mut orders: Vec<Order>) -> Vec<Order> {
+    let mut left = ORDER_BYTES_MAX;
+    orders.retain(|order| {
+        let rest = left.checked_sub(encode(order).len());
+        left = rest.unwrap_or(left);
+        rest.is_some()
+    });
+    orders
 }
 
 /// Checks that the program of a chunkserver supports `level`, the cluster's feature level.

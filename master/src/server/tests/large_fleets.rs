@@ -1,12 +1,18 @@
 //! What a master must do differently, or not at all, when it has many chunkservers.
 
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
 use gabion_protocol::ErrorCode;
+use gabion_protocol::ids::*;
 use gabion_protocol::inventory::Bucket;
+use gabion_protocol::keys::{Identity, Role, Ticket};
 use gabion_protocol::messages::master::*;
 use gabion_protocol::process::monotonic;
 
 use super::fake::*;
-use crate::server::chunkservers::heartbeat::FOLLOWERS_PREPARE_FROM;
+use crate::server::chunkservers::heartbeat::{FOLLOWERS_PREPARE_FROM, fitting};
+use crate::state::Command;
 
 #[test]
 fn a_server_that_waits_for_a_slow_master_is_alive() {
@@ -42,6 +48,75 @@ fn a_server_that_waits_for_a_slow_master_is_alive() {
         assert!(master.memory.orders.pending(id).is_empty());
         stop(masters).await;
     });
+}
+
+#[test]
+fn requests_that_wait_for_the_server_table_share_one_copy_while_servers_register() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let masters = cluster.start().await;
+        let master = &masters[0].master;
+        cluster.client().await;
+        let register = async |number: u8| {
+            let registration = Registration {
+                server: None,
+                incarnation: Incarnation([number; 16]),
+                boot: 1,
+                address: format!("127.0.0.1:{number}"),
+                rack: String::new(),
+            };
+            let name = format!("c{number}");
+            let command = Command::RegisterServer { name, registration };
+            master.propose(&command).await.unwrap();
+        };
+        let turn = master.grant_rows.copying.lock().await;
+        register(1).await;
+        let (mut first, mut second) = (Box::pin(master.server_rows()), Box::pin(master.server_rows()));
+        assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
+        drop(turn);
+        let first = first.await.unwrap();
+        register(2).await;
+        assert!(Arc::ptr_eq(&first, &second.await.unwrap()));
+        assert_eq!(first.list.len(), 1);
+        assert_eq!(master.server_rows().await.unwrap().list.len(), 2);
+        stop(masters).await;
+    });
+}
+
+#[test]
+fn an_order_that_does_not_fit_the_answer_waits_and_holds_no_other_up() {
+    let chunk = ChunkId {
+        volume: VolumeId(0),
+        timeline: Timeline(1),
+        counter: 1,
+    };
+    let (name, server, replica) = ("n".repeat(60), ServerId(1), ReplicaNumber(1));
+    let (role, id) = (Role::Chunkserver, name.clone());
+    let access = ServerAccess {
+        server,
+        address: name.clone(),
+        name,
+        ticket: Ticket {
+            bearer: Identity { role, id },
+            server,
+            expires: StateTime(1),
+            nonce: [0; 16],
+        },
+        wrapped_key: [0; 32],
+    };
+    let compaction = Order::Compact(CompactOrder {
+        chunk,
+        generation: Generation(1),
+        replica,
+        owner: Ino(2),
+        file_offset: 0,
+        pieces: Vec::new(),
+        accesses: vec![access; 512],
+        hint: Default::default(),
+    });
+    let drop = Order::Drop { chunk, replica };
+    let orders = vec![drop.clone(), compaction.clone(), compaction.clone(), drop.clone()];
+    assert_eq!(fitting(orders), [drop.clone(), compaction, drop]);
 }
 
 /// Registers the chunkservers with these numbers, one after the other.
