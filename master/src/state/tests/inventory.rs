@@ -19,7 +19,7 @@ fn chunk(counter: u64) -> ChunkId {
     }
 }
 
-/// A machine with a file of two chunks, and `forget_dropped` chunks that were removed for good.
+/// A machine with a file of two chunks, and `forget_dropped` chunks that were permanently deleted.
 fn stored(gone: usize) -> (Machine, Client) {
     let mut machine = Machine::new();
     let mut client = Client::new(&machine, 1);

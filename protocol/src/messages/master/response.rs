@@ -53,7 +53,7 @@ pub enum Response {
         /// How to reach the chunkservers of these chunks.
         servers: Vec<ServerAccess>,
     },
-    /// Files or directories were removed for good.
+    /// Files or directories were permanently deleted.
     Removed {
         /// Number of files removed.
         files: u64,

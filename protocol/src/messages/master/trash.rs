@@ -44,14 +44,14 @@ pub struct TrashEntry {
     pub entry: Entry,
     /// Time of the removal, milliseconds since 1970 on the leader's wall clock; for people only.
     pub removed_ms: i64,
-    /// State time at which it is removed for good.
+    /// State time at which it is permanently deleted.
     pub goes: StateTime,
 }
 
 /// The last entry of a page of the trash, after which the next page begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrashAfter {
-    /// State time at which that entry is removed for good.
+    /// State time at which that entry is permanently deleted.
     pub goes: StateTime,
     /// The inode of that entry.
     pub ino: Ino,
