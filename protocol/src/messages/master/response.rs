@@ -279,7 +279,8 @@ pub enum Response {
         /// Approximate bytes of replicas that are being removed, or will be when no client reads them any more.
         bytes: u64,
     },
-    /// The answers to [`Request::Commands`](super::Request::Commands) or [`Request::CommandsFor`], in the same order.
+    /// The answers to [`Request::Commands`](super::Request::Commands) or
+    /// [`Request::CommandsFor`](super::Request::CommandsFor), in the same order.
     Answers(Vec<Result<Self, WireError>>),
     /// A file, directory or symlink: the one asked for, or as an [`Edit`](super::Edit) left it.
     Metadata(Box<Metadata>),
