@@ -159,8 +159,13 @@ pub(crate) async fn plan(context: &Context, arguments: args::BalancePlan) -> Res
     Ok(())
 }
 
+/// Returns `percent` with its sign and one decimal. A value that rounds to zero has a plus sign.
+fn signed_percent(percent: f64) -> String {
+    format!("{percent:+.1} %").replace("-0.0", "+0.0")
+}
+
 fn fills(record: &PlanRecord, exact: bool) -> Table {
-    let deviation = |server: &FillRecord| server.deviation_percent.map(|off| format!("{off:+.1} %"));
+    let deviation = |server: &FillRecord| server.deviation_percent.map(signed_percent);
     Columns::of(&record.servers)
         .numbers("id", |server| server.id)
         .names("server", |server| &server.name)

@@ -17,6 +17,8 @@ const LOOK: Duration = Duration::from_millis(200);
 /// Time after which the order is given again. Chunkservers report their disks every five seconds, and get orders with
 /// the reply.
 const ASK_AGAIN: Duration = Duration::from_secs(6);
+/// The age from which a report is pointed out as old.
+const OLD_REPORT: Duration = Duration::from_secs(15);
 /// Longest wait for a chunkserver to carry out the order.
 const OBEYED: Duration = Duration::from_secs(20);
 
@@ -105,10 +107,23 @@ pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), F
     for advice in found.disks.iter().filter_map(DiskRecord::advice) {
         context.say(&advice);
     }
+    for note in servers.iter().filter_map(note_on_old_report) {
+        context.say(&note);
+    }
     for name in &found.unheard {
         context.say(&format!("{name} has not reported its disks to the current leader yet"));
     }
     Ok(())
+}
+
+/// Returns a note if `server` has stopped reporting. The table still shows the last state of its disks.
+fn note_on_old_report(server: &ServerDisks) -> Option<String> {
+    let age = Some(Duration::from_millis(server.age_ms?)).filter(|age| *age >= OLD_REPORT)?;
+    Some(format!(
+        "{} has not reported its disks for {}, so their states may be out of date; check it with `gabion admin server list`",
+        text::printable(&server.name),
+        text::span(age)
+    ))
 }
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
@@ -270,5 +285,16 @@ c2      /disk      out of service  10 GiB  4.0 GiB       -    5 ms ago  -
         let json = serde_json::to_value(&found).unwrap();
         assert_eq!(json["disks"][1]["state"], "out_of_service");
         assert!(json["disks"][1]["copies"].is_null());
+    }
+
+    #[test]
+    fn only_an_old_report_is_pointed_out() {
+        let note = |age_ms| note_on_old_report(&server(1, age_ms, DiskState::Serving));
+        assert_eq!((note(None), note(Some(6_000))), (None, None));
+        assert!(
+            note(Some(60_000))
+                .unwrap()
+                .starts_with("c1 has not reported its disks for 1 min")
+        );
     }
 }

@@ -16,6 +16,11 @@ use crate::context::Context;
 use crate::print::{Named, print_record};
 use crate::records::health_name;
 
+/// The advice for a drain that leaves too few chunkservers, if none can be added.
+const NEED_FEWER_SERVERS: &str = "Alternatively, lower the replica count with `gabion setrep`, or turn encoded files back \
+    into replicas with `gabion ec decode`. `gabion admin chunk list --state under` lists the under-replicated chunks, and \
+    `gabion admin chunk show ID` names a chunk's file; files deleted in the last few minutes still count";
+
 #[derive(Serialize)]
 pub(super) struct ServerRecord {
     id: u32,
@@ -284,13 +289,7 @@ impl Change {
         if let Err(mut error) = plan.allows(self.change, self.force) {
             if matches!(self.change, AdminStateChange::Drain) && error.code == gabion_protocol::ErrorCode::TooFewServers
             {
-                error.help = error.help.take().map(|help| {
-                    format!(
-                        "{help}. Alternatively, lower the replica count with `gabion setrep`. `gabion admin chunk \
-                         list --state under` lists the under-replicated chunks, and `gabion admin chunk show ID` names \
-                         a chunk's file; files deleted in the last few minutes still count"
-                    )
-                });
+                error.help = error.help.take().map(|help| format!("{help}. {NEED_FEWER_SERVERS}"));
             }
             return Err(error.into());
         }

@@ -10,6 +10,7 @@ use gabion_protocol::health::Finding;
 use gabion_protocol::health::checks::{REPAIR_STUCK, RESTORE_OPEN};
 use gabion_protocol::messages::master::{AdminState, Health, ServerPlan};
 
+use super::NEED_FEWER_SERVERS;
 use crate::context::Context;
 
 /// The shortest and the longest time between two requests.
@@ -34,11 +35,14 @@ enum Drain {
 struct Obstacle {
     code: ErrorCode,
     reason: String,
-    help: &'static str,
+    help: String,
 }
 
 fn judge(plan: &ServerPlan) -> Drain {
-    let blocked = |code, reason, help| Drain::Blocked(Obstacle { code, reason, help });
+    let blocked = |code, reason, help: &str| {
+        let help = help.to_owned();
+        Drain::Blocked(Obstacle { code, reason, help })
+    };
     match plan.server.condition {
         AdminState::Draining => {}
         // The masters accept a removal only when no replica is needed.
@@ -64,10 +68,8 @@ fn judge(plan: &ServerPlan) -> Drain {
     if others < wanted {
         let (wanted, others) = (text::count(wanted, "replica"), text::count(others, "other chunkserver"));
         let reason = format!("some of its chunks need {wanted}, but only {others} can store a replica");
-        let help = "start or add a chunkserver, or lower the replica count with `gabion setrep`. `gabion admin chunk \
-                    list --state under` lists the under-replicated chunks, and `gabion admin chunk show ID` names \
-                    a chunk's file; files deleted in the last few minutes still count";
-        return blocked(ErrorCode::TooFewServers, reason, help);
+        let help = format!("start or add a chunkserver. {NEED_FEWER_SERVERS}");
+        return blocked(ErrorCode::TooFewServers, reason, &help);
     }
     if plan.bytes_free < plan.chunk_bytes_max {
         let reason = format!("the other chunkservers have only {} free", text::size(plan.bytes_free));
@@ -110,7 +112,8 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
         let obstacle = match judge(&plan) {
             Drain::Done => {
                 context.say(&format!(
-                    "{name} is drained; to remove it, run `gabion admin server remove {server} --apply`"
+                    "{name} is drained; its number is {server}, so to remove it, run `gabion admin server remove {server} \
+                     --apply`"
                 ));
                 return Ok(());
             }
@@ -168,13 +171,13 @@ fn obstacle_in_findings(plan: &ServerPlan, findings: &[Finding]) -> Option<Obsta
         return find(RESTORE_OPEN.code).map(|_| Obstacle {
             code: ErrorCode::Conflict,
             reason: "the masters will not delete any replicas until the restore is finished".to_owned(),
-            help: "check `gabion admin restore status`, then run `gabion admin restore finish --apply`",
+            help: "check `gabion admin restore status`, then run `gabion admin restore finish --apply`".to_owned(),
         });
     }
     find(REPAIR_STUCK.code).map(|finding| Obstacle {
         code: ErrorCode::Busy,
         reason: text::printable(&finding.summary).into_owned(),
-        help: "fix the problems that `gabion admin health --detail` reports",
+        help: "fix the problems that `gabion admin health --detail` reports".to_owned(),
     })
 }
 
