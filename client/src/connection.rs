@@ -15,6 +15,16 @@ const DIAL: Duration = Duration::from_secs(3);
 
 type Dialed = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
 
+/// What has become of the last attempt to connect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkState {
+    /// There was no attempt, it is still in progress, or its connection is retired.
+    Unknown,
+    Open,
+    Closed,
+    Failed,
+}
+
 /// A connection that is made when it is first needed, and again when it has ended or is retired.
 #[derive(Debug, Default)]
 pub(crate) struct CachedConnection {
@@ -30,15 +40,32 @@ impl CachedConnection {
         address: &str,
         dialer: impl FnOnce() -> Dialer,
     ) -> Result<Connection, WireError> {
-        let dialed = {
-            let mut link = self.dialed.lock();
-            self.idle_checks.store(0, Ordering::Relaxed);
-            match link.as_ref().filter(|dialed| is_useful(dialed)) {
-                Some(dialed) => dialed.clone(),
-                None => link.insert(start(address.to_owned(), dialer())).clone(),
-            }
-        };
-        dialed.await
+        self.attempt(address, dialer).await
+    }
+
+    /// Dials `address` in the background if there is no connection.
+    pub(crate) fn connect_ahead(&self, address: &str, dialer: impl FnOnce() -> Dialer) {
+        // The result is only recorded if a task waits for it.
+        tokio::spawn(self.attempt(address, dialer));
+    }
+
+    /// Returns the last attempt to connect if it is still useful, and a new one otherwise.
+    fn attempt(&self, address: &str, dialer: impl FnOnce() -> Dialer) -> Dialed {
+        let mut link = self.dialed.lock();
+        self.idle_checks.store(0, Ordering::Relaxed);
+        match link.as_ref().filter(|dialed| is_useful(dialed)) {
+            Some(dialed) => dialed.clone(),
+            None => link.insert(start(address.to_owned(), dialer())).clone(),
+        }
+    }
+
+    pub(crate) fn state(&self) -> LinkState {
+        match self.dialed.lock().as_ref().and_then(Shared::peek) {
+            Some(Ok(connection)) if !connection.is_retired() => LinkState::Open,
+            Some(Ok(connection)) if connection.is_closed() => LinkState::Closed,
+            Some(Err(_)) => LinkState::Failed,
+            Some(Ok(_)) | None => LinkState::Unknown,
+        }
     }
 
     /// Gives the connection up if it has not been used during the last `checks` intervals between calls of this function.

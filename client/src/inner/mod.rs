@@ -89,7 +89,8 @@ impl Inner {
         }
     }
 
-    /// Renews leases in the background as long as the client lives, and gives back chunks and connections that are not used.
+    /// Renews leases in the background as long as the client lives. It also gives back chunks and connections that are not used,
+    /// and keeps connections to all masters.
     pub(crate) fn keep_leases(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         tokio::spawn(renew_leases(weak));
@@ -105,6 +106,7 @@ async fn renew_leases(weak: Weak<Inner>) {
         };
         inner.chunk_pools.release_idle();
         inner.servers.close_idle();
+        inner.masters.connect_spares();
         inner.leases.renew(&inner.masters).await;
     }
 }

@@ -111,18 +111,17 @@ struct Attempt {
 
 impl<'a> PendingRequest<'a> {
     fn new(masters: &'a Masters, request: Request, wait: Duration, doubts: InDoubt) -> Self {
-        let (count, leader) = {
+        let (count, route) = {
             let fleet = masters.fleet.lock();
-            (fleet.endpoints.len(), fleet.leader)
+            (fleet.endpoints.len(), fleet.route())
         };
-        let start = fastrand::usize(..1024);
         Self {
             masters,
             request: Arc::new(request),
             started: Instant::now(),
             wait,
             doubts,
-            route: Route::new(count, leader, start),
+            route,
             tried: vec![MasterAttempts::default(); count],
             asks_now: true,
             not_before: None,
@@ -263,7 +262,10 @@ impl<'a> PendingRequest<'a> {
                 false
             }
             (code, _) if can_retry_elsewhere(code) => {
-                self.route.failed(position);
+                match code {
+                    ErrorCode::Unreachable => self.route.unreachable(position),
+                    _ => self.route.failed(position),
+                }
                 self.asks_now = true;
                 false
             }

@@ -13,7 +13,10 @@ use parking_lot::Mutex;
 
 use super::in_doubt::InDoubt;
 use super::request::is_too_new;
-use crate::connection::CachedConnection;
+use crate::connection::{CachedConnection, LinkState};
+
+/// After a failed attempt, this many requests for a spare connection are ignored.
+const SPARE_PAUSE: u32 = 3;
 
 /// The client address of a master, and the connection to it.
 #[derive(Debug, Default)]
@@ -25,6 +28,8 @@ pub(super) struct Endpoint {
     connected: AtomicBool,
     /// The highest feature level that it supports; 0 if it was never reached.
     level: AtomicU32,
+    /// The number of requests for a spare connection that were ignored since the last attempt.
+    spares_ignored: AtomicU32,
 }
 
 impl Endpoint {
@@ -61,6 +66,25 @@ impl Endpoint {
     /// Returns the highest feature level that the master supports, as it said last; 0 if it was never reached.
     pub(super) fn level(&self) -> u32 {
         self.level.load(Ordering::Relaxed)
+    }
+
+    /// Whether there is a connection that can take requests.
+    pub(super) fn is_open(&self) -> bool {
+        self.link.state() == LinkState::Open
+    }
+
+    /// Whether the last connection has ended, and no other has been tried since.
+    pub(super) fn was_closed(&self) -> bool {
+        self.link.state() == LinkState::Closed
+    }
+
+    /// Begins to connect in the background. This is done less often while it fails.
+    pub(super) fn connect_spare(&self, dialer: &Dialer) {
+        if self.link.state() != LinkState::Failed || self.spares_ignored.fetch_add(1, Ordering::Relaxed) >= SPARE_PAUSE
+        {
+            self.spares_ignored.store(0, Ordering::Relaxed);
+            self.link.connect_ahead(&self.address, || dialer.clone());
+        }
     }
 
     pub(super) fn close(&self) {

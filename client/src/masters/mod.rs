@@ -13,6 +13,7 @@ mod in_doubt;
 mod on_behalf;
 mod request;
 mod session;
+mod spares;
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -29,6 +30,7 @@ use gabion_protocol::net::Dialer;
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
+use crate::policy::route::Route;
 use cluster_level::ClusterLevel;
 use command_batcher::CommandBatches;
 use endpoint::Endpoint;
@@ -67,9 +69,23 @@ pub(crate) struct Masters {
 struct MasterList {
     endpoints: Vec<Arc<Endpoint>>,
     leader: Option<usize>,
+    /// The positions of the addresses that the masters have last advertised.
+    members: Vec<usize>,
 }
 
 impl MasterList {
+    /// Returns the route for a new request. If the leader has closed its connection, it has probably stopped, so a master that is
+    /// still connected is asked first.
+    fn route(&self) -> Route {
+        let (count, start) = (self.endpoints.len(), fastrand::usize(..1024));
+        let gone = self.leader.filter(|leader| self.endpoints[*leader].was_closed());
+        let mut positions = (start..start + count).map(|step| step % count);
+        match gone.and_then(|_| positions.find(|position| self.endpoints[*position].is_open())) {
+            Some(connected) => Route::after_failure(count, connected),
+            None => Route::new(count, self.leader, start),
+        }
+    }
+
     fn position(&mut self, address: &str) -> Option<usize> {
         let known = self.endpoints.iter().position(|endpoint| endpoint.address() == address);
         known.or_else(|| {
@@ -169,12 +185,14 @@ impl Masters {
         known
     }
 
-    /// Records the ids and client addresses of masters.
+    /// Records the ids and client addresses of all masters.
     pub(crate) fn learn(&self, masters: &[(MasterId, String)]) {
         let mut fleet = self.fleet.lock();
+        fleet.members.clear();
         for (id, address) in masters {
             if let Some(position) = fleet.position(address) {
                 fleet.endpoints[position].learn_id(*id);
+                fleet.members.push(position);
             }
         }
     }

@@ -4,11 +4,16 @@
 //! may be slow and not dead, and the same request never runs twice. After a longer time the first one is asked again
 //! too, because its answer may be lost. After a refusal or a closed connection the next master is asked at once. When a
 //! whole round has brought nothing there is a short pause: an election is running.
+//!
+//! Once the leader has stopped, the request is more patient with the others. They hold it until the election ends, and all clients
+//! then reach the new leader together. Asking around would only add to the load.
 
 use std::time::Duration;
 
 /// How long the supposed leader may take to answer before another master is asked too.
 const HEDGE: Duration = Duration::from_millis(200);
+/// The same after the leader has stopped.
+const HEDGE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// Number of rounds with short pauses, enough for an election. After them the cluster is down for longer.
 const EAGER_ROUNDS: u32 = 60;
 
@@ -31,6 +36,8 @@ pub(crate) struct Route {
     cursor: usize,
     masters: Vec<Master>,
     rounds: u32,
+    /// Whether the leader has closed or refused its connection.
+    has_leader_stopped: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -57,6 +64,15 @@ impl Route {
             cursor: if count == 0 { 0 } else { start % count },
             masters: vec![Master::default(); count],
             rounds: 0,
+            has_leader_stopped: false,
+        }
+    }
+
+    /// Creates a route that begins at `start`, because the leader has closed its connection.
+    pub(crate) fn after_failure(count: usize, start: usize) -> Self {
+        Self {
+            has_leader_stopped: true,
+            ..Self::new(count, None, start)
         }
     }
 
@@ -92,6 +108,12 @@ impl Route {
         }
     }
 
+    /// Records that the master `who` has closed or refused its connection.
+    pub(crate) fn unreachable(&mut self, who: usize) {
+        self.has_leader_stopped |= self.leader == Some(who);
+        self.failed(who);
+    }
+
     /// Records that the master `who` refused this client for good.
     pub(crate) fn turned_away(&mut self, who: usize) {
         self.failed(who);
@@ -119,6 +141,7 @@ impl Route {
         let waiting = self.masters.iter().any(|master| master.in_flight);
         let round_over = !self.has_turn();
         let (low, high) = match (waiting, round_over) {
+            (true, _) if self.rounds == 0 && self.has_leader_stopped => return HEDGE_AFTER_FAILURE,
             (true, false) if self.rounds == 0 => return HEDGE,
             _ if self.rounds > EAGER_ROUNDS => (100, 250),
             (true, _) if self.rounds > EAGER_ROUNDS / 4 => (100, 250),
@@ -161,6 +184,19 @@ mod tests {
         assert_eq!(route.pick(), None);
         route.next_round();
         assert_eq!(route.pick(), Some(1), "the silent one is still being waited for");
+    }
+
+    #[test]
+    fn the_successor_of_a_stopped_leader_gets_more_time() {
+        let mut route = Route::new(3, Some(0), 1);
+        assert_eq!(route.pick(), Some(0));
+        route.unreachable(0);
+        assert_eq!(route.pick(), Some(1));
+        route.redirected(1, 2);
+        assert_eq!(route.pick(), Some(2));
+        assert_eq!(route.pause(0), HEDGE_AFTER_FAILURE);
+        route.failed(2);
+        assert!(route.pause(0) < HEDGE, "nobody is waited for, so polling is short");
     }
 
     #[test]

@@ -101,7 +101,8 @@ pub(super) struct State {
     /// Renamed when the next upload begins, just before.
     pub(super) renamed_first: Option<(FsPath, FsPath)>,
     counter: u64,
-    connections: Vec<(usize, Connection)>,
+    /// Every connection that a master has accepted, with its position.
+    pub(super) connections: Vec<(usize, Connection)>,
 }
 
 pub(super) struct Cluster {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use gabion_protocol::messages::master::Op;
-use gabion_protocol::{ErrorCode, FsPath};
+use gabion_protocol::{ErrorCode, FsPath, MasterId};
 
 use super::fakes::{Cluster, Mood};
 use super::waiting::{SHORT_WAIT, unless_hung, until};
@@ -100,6 +100,30 @@ async fn a_command_waits_for_the_successor_of_a_killed_leader() {
     let (created, ()) = tokio::join!(client.create_dir(&directory), election);
     created.unwrap();
     assert_eq!(cluster.state.lock().ran.len(), 2);
+}
+
+#[tokio::test]
+async fn a_client_with_spare_connections_needs_no_handshake_for_a_new_leader() {
+    let cluster = Cluster::start(3, 0).await;
+    let config = crate::Config {
+        masters: vec![cluster.addresses[0].replace("127.0.0.1", "localhost")],
+        ..cluster.config()
+    };
+    let client = Client::connect(config).await.unwrap();
+    let members = Vec::from_iter((1..).map(MasterId).zip(cluster.addresses.clone()));
+    client.inner.masters.learn(&members);
+    let accepted = || {
+        let mut masters = Vec::from_iter(cluster.state.lock().connections.iter().map(|(master, _)| *master));
+        masters.sort_unstable();
+        masters
+    };
+    client.inner.masters.connect_spares();
+    until("the client has connected to the followers", || accepted().len() >= 3).await;
+    client.inner.masters.connect_spares();
+    cluster.kill_master(0);
+    cluster.state.lock().leader = 2;
+    client.create_dir(&path("/a")).await.unwrap();
+    assert_eq!(accepted(), [0, 1, 2], "one connection each, even under two addresses");
 }
 
 #[tokio::test]

@@ -1,0 +1,20 @@
+//! Keeps connections to the masters that do not lead, so that a client needs no handshake when one of them takes over. Otherwise
+//! all clients of a large cluster would authenticate to the new leader at the same moment.
+//!
+//! Only clients that have run for a while do this, so a short command still opens a single connection.
+
+use super::Masters;
+
+impl Masters {
+    /// Begins to connect to each master that this client has no connection to. Call this periodically.
+    pub(crate) fn connect_spares(&self) {
+        let fleet = self.fleet.lock();
+        for member in fleet.members.iter().map(|position| &fleet.endpoints[*position]) {
+            // The configuration may name a master by another address than the one that it advertises.
+            let mut aliases = fleet.endpoints.iter().filter(|other| other.id() == member.id());
+            if !aliases.any(|alias| alias.is_open()) {
+                member.connect_spare(&self.dialer);
+            }
+        }
+    }
+}
