@@ -24,6 +24,8 @@ use crate::timer::every;
 
 /// Interval at which the health is checked.
 const PERIOD: Duration = Duration::from_secs(1);
+/// A leader checks it at most once in this time for each chunkserver, because a check looks at all of them.
+const PERIOD_PER_SERVER: Duration = Duration::from_millis(4);
 /// Time that a new leader needs for the chunkservers' reports, after the time in which silent ones become lost.
 const REPORTS: Duration = Duration::from_secs(5);
 /// Time without a working leader after which a master logs a warning. Elections and normal starts take less.
@@ -68,7 +70,7 @@ impl OutageLog {
 pub(in crate::server) async fn watch(master: Arc<Master>) {
     let mut timer = every(PERIOD);
     let mut planner = None;
-    let mut outage = OutageLog::default();
+    let (mut outage, mut next_check) = (OutageLog::default(), Duration::ZERO);
     loop {
         timer.tick().await;
         outage.update(&master);
@@ -80,7 +82,12 @@ pub(in crate::server) async fn watch(master: Arc<Master>) {
             durations: counters.commands.counts(),
         });
         let checked = match (master.epoch(), master.working_leader()) {
-            (Some(epoch), _) => master.log_findings(epoch.term, &mut planner).await,
+            (Some(_), _) if monotonic() < next_check => continue,
+            (Some(epoch), _) => {
+                let servers = master.server_rows().await.map_or(0, |rows| rows.list.len());
+                next_check = monotonic() + PERIOD_PER_SERVER * servers as u32;
+                master.log_findings(epoch.term, &mut planner).await
+            }
             (None, None) => master.make_overview(false).await.map(drop),
             (None, Some(_)) => {
                 master.memory.health.forget();

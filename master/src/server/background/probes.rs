@@ -37,7 +37,9 @@ use crate::timer::every;
 const ROUND: Duration = Duration::from_millis(500);
 /// Time between two probes of an address that works.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Most chunkservers that are probed in one round. This limits the cost in a large cluster, where probes are rarer instead.
+/// The period is at least this long for each chunkserver, which limits the cost in a large cluster.
+const PERIOD_PER_SERVER: Duration = Duration::from_millis(60);
+/// Most chunkservers that are probed in one round.
 const SERVERS_PER_ROUND: usize = 64;
 /// Time between two checks of the masters that are listed but are not members.
 const OUTSIDERS_PERIOD: Duration = Duration::from_secs(2);
@@ -125,12 +127,12 @@ impl Master {
     fn servers_due<'a>(&self, servers: &'a [(ServerId, Server)]) -> Vec<&'a (ServerId, Server)> {
         let (at, mut probes) = (self.fleet_now(), self.memory.probes.lock());
         let mut before = std::mem::take(&mut probes.servers);
-        let mut due = Vec::new();
+        let (mut due, period) = (Vec::new(), PERIOD.max(PERIOD_PER_SERVER * servers.len() as u32));
         for server @ (id, row) in servers {
             let mut history = before.remove(id).unwrap_or_default();
             history.follow(&row.address);
             let heard = at.fleet.seen(*id, row.incarnation).map(|seen| seen.last);
-            if heard > history.probed_at && history.is_due(PERIOD, at.now) {
+            if heard > history.probed_at && history.is_due(period, at.now) {
                 due.push((history.probed_at, server));
             }
             probes.servers.insert(*id, history);

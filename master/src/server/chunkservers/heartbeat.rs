@@ -180,8 +180,13 @@ impl Master {
             }
             return self.heartbeat_reply(None, Vec::new()).await;
         }
-        self.log_order_results(server, heartbeat.done).await?;
-        self.log_damage(server, &heartbeat.damaged).await?;
+        // The rare steps are boxed, which keeps the future of an ordinary heartbeat small.
+        if !heartbeat.done.is_empty() {
+            Box::pin(self.log_order_results(server, heartbeat.done)).await?;
+        }
+        if !heartbeat.damaged.is_empty() {
+            Box::pin(self.log_damage(server, &heartbeat.damaged)).await?;
+        }
         let mut orders = self.verify_orders(server).await?;
         orders.extend(self.orders(server, peer).await?);
         self.heartbeat_reply(epoch, orders).await
@@ -256,7 +261,7 @@ impl Master {
         if kinds.is_empty() && stripes.is_empty() {
             return Ok(Vec::new());
         }
-        let view = self.proven_view().await?;
+        let view = Box::pin(self.proven_view()).await?;
         let access = OrderAccess {
             target: server,
             keys: self.keys.clone(),

@@ -19,9 +19,6 @@ impl Master {
     /// # Errors
     /// If a result is not logged: the server reports all of them again.
     pub(super) async fn log_order_results(&self, server: ServerId, done: Vec<OrderResult>) -> Result<(), WireError> {
-        if done.is_empty() {
-            return Ok(());
-        }
         let done = self.take_stripe_results(server, done).await?;
         let built = Vec::from_iter(done.iter().filter_map(|result| match result {
             OrderResult::Replicated { chunk, .. } | OrderResult::ReplicationFailed { chunk, .. } => Some(*chunk),

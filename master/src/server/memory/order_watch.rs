@@ -3,7 +3,7 @@
 //!
 //! Invariant: a server counts as idle only if no entry has given it an order since the rows were last read for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use gabion_protocol::ids::{ChunkId, ServerId};
 use parking_lot::Mutex;
@@ -27,14 +27,27 @@ pub(crate) struct OrderWatch(Mutex<Indexes>);
 /// Log indexes.
 #[derive(Debug, Default)]
 struct Indexes {
-    ordered: BTreeMap<(ServerId, OrderKind), u64>,
-    idle: BTreeMap<(ServerId, OrderKind), u64>,
+    /// The marks of each server, in the order of [`OrderKind`].
+    servers: HashMap<ServerId, [Marks; 3]>,
     /// The last entry that may have given orders to any server; `u64::MAX` while that is not known.
     any_ordered: u64,
     /// The servers of each uncommitted stripe, and the same by server. Stripes from before this process started or installed a
     /// snapshot are left out. They need no orders, because a new leader abandons the stripes that it finds.
     stripes: BTreeMap<ChunkId, Vec<ServerId>>,
     shards: BTreeSet<(ServerId, ChunkId)>,
+}
+
+/// When a server last got an order of one kind, and when it was last found to have none.
+#[derive(Debug, Default, Clone, Copy)]
+struct Marks {
+    ordered: u64,
+    idle: Option<u64>,
+}
+
+impl Indexes {
+    fn marks(&mut self, server: ServerId, kind: OrderKind) -> &mut Marks {
+        &mut self.servers.entry(server).or_default()[kind as usize]
+    }
 }
 
 impl OrderWatch {
@@ -47,17 +60,12 @@ impl OrderWatch {
         let drops = written(Kind::Dropping).filter_map(|key| Some(DroppingKey::decode(key)?.server));
         let copies = written(Kind::Replication).filter_map(|key| Some(ReplicationKey::decode(key)?.server));
         let mut indexes = self.0.lock();
-        let (drops, copies) = (
-            drops.map(|server| (server, OrderKind::Drop)),
-            copies.map(|server| (server, OrderKind::Copy)),
-        );
-        indexes.ordered.extend(drops.chain(copies).map(|order| (order, index)));
+        drops.for_each(|server| indexes.marks(server, OrderKind::Drop).ordered = index);
+        copies.for_each(|server| indexes.marks(server, OrderKind::Copy).ordered = index);
         // The rows of compactions and encodings do not name their servers, but the same entry opens their replicas.
         let targets = || written(Kind::Replica).filter_map(|key| Some(ReplicaKey::decode(key)?.server));
         if written(Kind::Compaction).next().is_some() {
-            indexes
-                .ordered
-                .extend(targets().map(|server| ((server, OrderKind::Compact), index)));
+            targets().for_each(|server| indexes.marks(server, OrderKind::Compact).ordered = index);
         }
         for (key, value) in changes_of_kind(changes, Kind::Encoding as u8) {
             let Some(EncodingKey(chunk)) = EncodingKey::decode(key) else {
@@ -97,12 +105,10 @@ impl OrderWatch {
     /// Returns the kinds of which `server` may have orders.
     pub(crate) fn pending(&self, server: ServerId) -> Vec<OrderKind> {
         let indexes = self.0.lock();
+        let marks = indexes.servers.get(&server).copied().unwrap_or_default();
         let is_pending = |kind: &OrderKind| {
-            let ordered = indexes.ordered.get(&(server, *kind)).copied().unwrap_or(0);
-            indexes
-                .idle
-                .get(&(server, *kind))
-                .is_none_or(|idle| *idle < ordered.max(indexes.any_ordered))
+            let Marks { ordered, idle } = marks[*kind as usize];
+            idle.is_none_or(|idle| idle < ordered.max(indexes.any_ordered))
         };
         [OrderKind::Drop, OrderKind::Copy, OrderKind::Compact]
             .into_iter()
@@ -112,7 +118,7 @@ impl OrderWatch {
 
     /// Records that `server` had no orders of this `kind` when the log was applied up to `index`.
     pub(crate) fn found_idle(&self, server: ServerId, kind: OrderKind, index: u64) {
-        self.0.lock().idle.insert((server, kind), index);
+        self.0.lock().marks(server, kind).idle = Some(index);
     }
 }
 

@@ -44,8 +44,11 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     let revoked = master.wait_until_revoked(identity);
     let mut revoked = std::pin::pin!(revoked);
     let mut retired = std::pin::pin!(master.keys.ring.wait_until_retired(identity.name_and_root().1));
+    let mut stopping = std::pin::pin!(master.stopping.cancelled());
     loop {
         let frame = tokio::select! {
+            // Each request checks its key itself, and the runtime makes a busy receiver yield to the other branches.
+            biased;
             frame = incoming.recv() => frame,
             () = &mut revoked => {
                 tracing::info!(peer = %connection.peer(), "closing a connection, because its key has been revoked");
@@ -57,7 +60,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
                 connection.close();
                 None
             }
-            () = master.stopping.cancelled() => None,
+            () = &mut stopping => None,
         };
         let Some(frame) = frame else { break };
         if frame.kind != Kind::MasterRequest {

@@ -10,7 +10,7 @@
 //! replicas the server holds. Without it, no replica of a chunk that is not much older than the leader could be dropped
 //! because of the others, and a drain would wait for the load to end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::ReplicaNumber;
@@ -54,7 +54,7 @@ pub(crate) struct Tracker {
     theirs: ReportedDigests,
     differing: BTreeMap<Bucket, Differing>,
     /// The buckets that were equal, or were compared replica by replica, at some time in the present session.
-    checked: BTreeSet<Bucket>,
+    checked: BucketSet,
     /// Number of replicas that were never given out, by the bucket in which they were found.
     forgotten: BTreeMap<Bucket, u64>,
     asked: Option<Asked>,
@@ -62,6 +62,20 @@ pub(crate) struct Tracker {
     number: u64,
     /// A bucket of which every expected replica was listed or is proven to be missing, and when its list was requested.
     pub(crate) listed: Option<(Bucket, Duration)>,
+}
+
+/// A set of buckets, with one bit for each.
+#[derive(Debug, Clone, Default)]
+struct BucketSet([u64; BUCKETS as usize / 64]);
+
+impl BucketSet {
+    fn insert(&mut self, bucket: Bucket) {
+        self.0[usize::from(bucket.number() / 64)] |= 1 << (bucket.number() % 64);
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.iter().all(|bits| *bits == u64::MAX)
+    }
 }
 
 /// A bucket whose digests differ.
@@ -137,7 +151,7 @@ impl Tracker {
         if self.since != since {
             self.since = since;
             self.theirs = ReportedDigests::default();
-            self.checked.clear();
+            self.checked = BucketSet::default();
             self.differing.clear();
             self.asked = None;
         }
@@ -176,9 +190,7 @@ impl Tracker {
         };
         let pair = (theirs, ours.digest);
         if pair.0 == pair.1 {
-            if self.checked.len() < usize::from(BUCKETS) {
-                self.checked.insert(bucket);
-            }
+            self.checked.insert(bucket);
             self.differing.remove(&bucket);
             self.forgotten.remove(&bucket);
             return;
@@ -348,18 +360,18 @@ impl Tracker {
     /// Forgets the results of all comparisons, and repeats them without a wait.
     pub(crate) fn compare_again(&mut self) {
         self.forgotten.clear();
-        self.checked.clear();
+        self.checked = BucketSet::default();
         self.reset_backoff();
     }
 
     /// Returns whether every bucket has been checked once in the present session, and the results are logged.
     pub(crate) fn is_compared(&self) -> bool {
-        !self.is_logging && self.checked.len() == usize::from(BUCKETS)
+        !self.is_logging && self.checked.is_full()
     }
 
     /// Returns the number of buckets whose digests the server has reported.
     pub(crate) fn reported_buckets(&self) -> usize {
-        self.theirs.iter().count()
+        self.theirs.len()
     }
 
     /// Returns the number of buckets that differ.
