@@ -227,6 +227,9 @@ pub fn command() -> clap::Command {
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
+    if let Some(ended) = fleet::crowd::run_if_child() {
+        return ended.map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS);
+    }
     let mut arguments = Arguments::parse();
     arguments.script = nodes::find_script(arguments.script, &std::env::current_exe().unwrap_or_default());
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -1,5 +1,4 @@
-//! A minimal client of the masters, with one connection. The client library would try to move bytes, and ten thousand of its
-//! clients would need more sockets than one process may have.
+//! A minimal client of the masters, with one connection. The client library would try to move bytes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -85,13 +84,8 @@ impl Caller {
         }
     }
 
-    /// Returns the position of the master that it takes for the leader.
-    pub(super) fn position(&self) -> usize {
-        self.at
-    }
-
     /// Sends `request` to the master that it takes for the leader, and to no other.
-    pub(super) async fn attempt(&mut self, request: &Request) -> Result<Response, WireError> {
+    async fn attempt(&mut self, request: &Request) -> Result<Response, WireError> {
         let connection = match self.connection.take().filter(|open| !open.is_retired()) {
             Some(open) => open,
             None => dial(&self.masters[self.at], &self.dialer, DIAL).await?,

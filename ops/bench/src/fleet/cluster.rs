@@ -14,7 +14,7 @@ use gabion_protocol::messages::master::Health;
 use tokio::task::JoinSet;
 
 use super::caller::{Caller, dialer};
-use super::masters::{Host, MASTERS, Masters, ROOT_KEY};
+use super::masters::{Host, MASTERS, Masters, Purpose, ROOT_KEY};
 use super::options::Fleet;
 use super::simulator::{Description, Simulator};
 use super::writer::Writer;
@@ -27,6 +27,8 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(600);
 pub(super) enum Origin<'a> {
     /// Nothing but this many empty chunkservers.
     Empty(usize),
+    /// The same, with a single master that is set up for loading.
+    Loading(usize),
     /// A saved cluster, with the address that it had.
     Saved(&'a Path, Ipv4Addr, &'a [Description]),
 }
@@ -47,13 +49,19 @@ impl Cluster {
     pub(super) async fn start(options: &Fleet, dir: &Path, origin: Origin<'_>) -> Result<Self> {
         std::fs::create_dir(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let (host, servers) = match origin {
-            Origin::Empty(count) => (Host::claim(None)?, (0..count).map(|_| Description::empty()).collect()),
+            Origin::Empty(count) | Origin::Loading(count) => {
+                (Host::claim(None)?, (0..count).map(|_| Description::empty()).collect())
+            }
             Origin::Saved(saved, ip, servers) => {
                 copy_masters(saved, dir)?;
                 (Host::claim(Some(ip))?, servers.to_vec())
             }
         };
-        let mut masters = Masters::start(options, dir, host)?;
+        let purpose = match origin {
+            Origin::Loading(_) => Purpose::Loading,
+            Origin::Empty(_) | Origin::Saved(..) => Purpose::Measuring,
+        };
+        let mut masters = Masters::start(options, dir, host, purpose)?;
         let simulator = Arc::new(Simulator::new(options, &masters));
         for description in servers {
             simulator.add(description);

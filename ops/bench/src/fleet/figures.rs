@@ -58,7 +58,6 @@ impl Figure {
 pub(super) struct Figures {
     scenario: Scenario,
     list: Vec<Figure>,
-    is_inconclusive: bool,
 }
 
 impl Figures {
@@ -66,7 +65,6 @@ impl Figures {
         Self {
             scenario,
             list: Vec::new(),
-            is_inconclusive: false,
         }
     }
 
@@ -88,13 +86,17 @@ impl Figures {
     pub(super) fn judge_timers(&mut self, late_ms: &[f64]) {
         let late = report::percentile(late_ms, 0.99);
         self.add("simulator's timers late, p99 ms", late);
-        self.is_inconclusive = late > LATENESS_MS_MAX;
+        for figure in &mut self.list {
+            figure.is_inconclusive = late > LATENESS_MS_MAX;
+        }
     }
 
-    pub(super) fn into_list(mut self) -> Vec<Figure> {
-        for figure in &mut self.list {
-            figure.is_inconclusive = self.is_inconclusive;
-        }
+    /// Returns the results so far as a table.
+    pub(super) fn draft(&self) -> String {
+        show(Format::Table, &self.list)
+    }
+
+    pub(super) fn into_list(self) -> Vec<Figure> {
         self.list
     }
 }

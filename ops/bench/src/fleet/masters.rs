@@ -1,19 +1,21 @@
-//! The processes of three masters with default settings, on a loopback address of their own.
+//! The processes of three masters, on a loopback address of their own.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use gabion_protocol::Incarnation;
+use gabion_client::Operator;
 use gabion_protocol::keys::RootKey;
 use gabion_protocol::setup::{MasterAddresses, MasterFile};
 use gabion_protocol::tls::TlsMode;
+use gabion_protocol::{ErrorCode, Incarnation, MasterId};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use super::cluster::DEADLINE;
 use super::options::Fleet;
 use crate::machine::{self, Usage};
 
@@ -23,6 +25,28 @@ pub(super) const MASTERS: usize = 3;
 pub(super) const ROOT_KEY: &str = "root.key";
 /// The port that the benchmark holds to claim an address. The masters' ports follow it.
 const BASE_PORT: u16 = 7000;
+
+/// The settings of the master that loads a cluster. It suspects no server, however busy the machine is, and a master that joins
+/// gets a snapshot instead of the whole log.
+const LOADING_SETTINGS: &str = r#"
+[timing]
+suspect = "10m"
+lost = "10m"
+[raft]
+keep_log = 1000
+[memory]
+write_buffer = "64MiB"
+write_buffers = "512MiB"
+"#;
+
+/// What the masters are started for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// All masters run, with default settings.
+    Measuring,
+    /// The first master runs alone, so each command is applied only once. The others join it at the end.
+    Loading,
+}
 
 /// A loopback address that no other run of the benchmark uses.
 #[derive(Debug)]
@@ -95,11 +119,12 @@ pub(super) struct Masters {
     pub(super) dir: PathBuf,
     program: PathBuf,
     tls: TlsMode,
+    purpose: Purpose,
 }
 
 impl Masters {
     /// Starts the masters in `dir`, which is empty or holds a copy of a saved cluster.
-    pub(super) fn start(options: &Fleet, dir: &Path, host: Host) -> Result<Self> {
+    pub(super) fn start(options: &Fleet, dir: &Path, host: Host, purpose: Purpose) -> Result<Self> {
         let key_file = dir.join(ROOT_KEY);
         if !key_file.exists() {
             RootKey::random().create(&key_file)?;
@@ -115,13 +140,22 @@ impl Masters {
             } else {
                 TlsMode::Off
             },
+            purpose,
         };
-        (0..MASTERS).try_for_each(|master| masters.start_one(master))?;
+        (0..masters.founders()).try_for_each(|master| masters.start_one(master))?;
         Ok(masters)
     }
 
+    /// Returns the number of masters that the cluster begins with.
+    fn founders(&self) -> usize {
+        match self.purpose {
+            Purpose::Measuring => MASTERS,
+            Purpose::Loading => 1,
+        }
+    }
+
     pub(super) fn start_one(&mut self, master: usize) -> Result<()> {
-        let members = Vec::from_iter((0..MASTERS).map(|member| MasterAddresses {
+        let members = Vec::from_iter((0..self.founders().max(master + 1)).map(|member| MasterAddresses {
             raft: self.host.address(100, member),
             client: self.host.address(0, member),
         }));
@@ -135,8 +169,32 @@ impl Masters {
             replicas: 3,
             tls: Some(self.tls),
         };
-        let config = format!("http = \"{}\"\n{file}", self.host.address(50, master));
+        let (http, joins) = (self.host.address(50, master), master >= self.founders());
+        let mut config = format!("http = \"{http}\"\njoin = {joins}\n{file}");
+        if self.purpose == Purpose::Loading {
+            config += LOADING_SETTINGS;
+        }
         self.processes[master] = Some(Process::start(&self.program, &dir, &config)?);
+        Ok(())
+    }
+
+    /// Starts the masters that the cluster has not begun with, and adds them to it.
+    pub(super) async fn add_others(&mut self, operator: &Operator) -> Result<()> {
+        operator.build_snapshot().await?;
+        for master in self.founders()..MASTERS {
+            self.start_one(master)?;
+            let (id, began) = (MasterId(master as u64 + 1), Instant::now());
+            let (raft, client) = (self.host.address(100, master), self.host.address(0, master));
+            while let Err(error) = operator.add_master(id, &raft, &client, None).await {
+                self.check_running()?;
+                match error.code() {
+                    // An earlier attempt has succeeded after all.
+                    ErrorCode::Exists => break,
+                    ErrorCode::Timeout if began.elapsed() < DEADLINE => {}
+                    _ => return Err(error.into()),
+                }
+            }
+        }
         Ok(())
     }
 
@@ -146,7 +204,9 @@ impl Masters {
 
     /// Returns the addresses for clients and chunkservers.
     pub(super) fn addresses(&self) -> Vec<String> {
-        (0..MASTERS).map(|master| self.host.address(0, master)).collect()
+        (0..self.founders())
+            .map(|master| self.host.address(0, master))
+            .collect()
     }
 
     pub(super) fn kill(&mut self, master: usize) {
@@ -183,6 +243,14 @@ impl Masters {
     pub(super) fn usage(&self, master: usize) -> Result<Usage> {
         let process = self.processes[master].as_ref();
         machine::usage(process.context("the master is not running")?.0.id())
+    }
+
+    /// Returns the number of clients that are connected to a master.
+    pub(super) async fn client_connections(&self, master: usize) -> Result<usize> {
+        let metrics = self.page(master, "/metrics").await?;
+        let mut lines = metrics.lines();
+        let count = lines.find_map(|line| line.strip_prefix("gabion_connections{role=\"client\"} "));
+        Ok(count.context("the metrics do not count the clients")?.parse()?)
     }
 
     /// Returns the page at `path` of a master's HTTP port.

@@ -7,6 +7,7 @@
 //! | `masters` | the processes of the masters |
 //! | `simulator` | the simulated chunkservers |
 //! | `caller`, `writer` | a minimal client, and files that are written without bytes |
+//! | `crowd` | thousands of real clients, in child processes |
 //! | `saved` | loads a cluster once, and saves it for all scenarios |
 //! | `cluster` | the masters and the simulator of one scenario |
 //! | `scenarios` | the measurements |
@@ -17,6 +18,7 @@ mod audit;
 mod calibration;
 mod caller;
 mod cluster;
+pub(crate) mod crowd;
 mod figures;
 mod masters;
 mod options;
@@ -61,6 +63,11 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
             let lateness = figures::watch_timers();
             scenarios::run(scenario, &mut cluster, &mut figures).await?;
             figures.judge_timers(&lateness.lock());
+            // The check can take longer than the scenario.
+            note(format_args!(
+                "{}comparing the replicas with the masters' rows",
+                figures.draft()
+            ));
             audit::run(&cluster, &mut figures).await?;
             cluster.stop().await
         };

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::caller::random;
 use super::cluster::{Cluster, DEADLINE, Origin, copy_masters};
-use super::masters::MASTERS;
 use super::options::{Fleet, Shape};
 use super::simulator::{Description, LARGE, SHARDS};
 use super::writer::{Writer, path, share};
@@ -82,7 +81,7 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
         "loading {} chunks onto {} chunkservers",
         shape.chunks, shape.servers
     ));
-    let mut cluster = Cluster::start(options, &work.join("loading"), Origin::Empty(shape.servers)).await?;
+    let mut cluster = Cluster::start(options, &work.join("loading"), Origin::Loading(shape.servers)).await?;
     // The encoded chunks come first, so that their shards are among the first to be repaired.
     let encoded = shape.chunks.checked_div(shape.encode_one_in).unwrap_or(0);
     if encoded > 0 {
@@ -92,13 +91,18 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
     // Masters that have heard no inventory since their start keep no digests, which makes each write cheaper.
     cluster.stop_servers().await;
     cluster.masters.stop().await?;
-    (0..MASTERS).try_for_each(|master| cluster.masters.start_one(master))?;
+    cluster.masters.start_one(0)?;
     cluster.simulator.is_quiet.store(true, Ordering::Relaxed);
     cluster.start_servers(0).await?;
     write_chunks(&cluster, "loaded", shape.chunks - encoded).await?;
-    // If a server was suspect meanwhile, some chunks have only two replicas.
     super::audit::wait_until_settled(&cluster).await?;
     cluster.stop_servers().await;
+    let adding = Instant::now();
+    cluster.masters.add_others(&cluster.operator).await?;
+    note(format_args!(
+        "added the other masters in {:.0} s",
+        adding.elapsed().as_secs_f64()
+    ));
     cluster.masters.stop().await?;
     copy_masters(&cluster.masters.dir, dir)?;
     cluster.simulator.write_replicas(dir)?;

@@ -1,75 +1,67 @@
 //! The leader is killed while many clients are connected, and again during a repair.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
-use gabion_protocol::FsPath;
-use gabion_protocol::messages::master::{Query, Request};
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
+use anyhow::{Context as _, Result, ensure};
 
 use crate::fleet::audit::wait_until_settled;
 use crate::fleet::cluster::{Cluster, DEADLINE, seconds_until};
+use crate::fleet::crowd::Crowd;
 use crate::fleet::figures::Figures;
 use crate::fleet::masters::MASTERS;
 use crate::fleet::simulator::LARGE;
 
 pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<()> {
-    // Real clients run on other machines, so the heartbeats of chunkservers never wait in a queue behind them.
-    let clients = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("clients")
-        .enable_all()
-        .build()?;
-    let measured = kill_with_clients(cluster, clients.handle(), figures).await;
-    clients.shutdown_background();
-    measured?;
+    kill_with_clients(cluster, figures).await?;
     wait_until_settled(cluster).await?;
     kill_during_repair(cluster, figures).await
 }
 
-/// Kills the leader while clients on the runtime `clients` are connected to it, and starts it again.
-async fn kill_with_clients(cluster: &mut Cluster, clients: &Handle, figures: &mut Figures) -> Result<()> {
-    let mut callers = Vec::new();
-    for _ in 0..cluster.options.clients {
-        let mut caller = cluster.caller();
-        // A client that the leader refuses is not counted.
-        let connect = async move { caller.attempt(&Request::OpenSession).await.ok().map(|_| caller) };
-        callers.extend(clients.spawn(connect).await?);
-    }
+/// Kills the leader while clients are connected to it, and starts it again.
+async fn kill_with_clients(cluster: &mut Cluster, figures: &mut Figures) -> Result<()> {
+    let mut crowd = Crowd::connect(&cluster.masters, cluster.options.clients).await?;
     let wanted = cluster.options.clients as f64;
-    figures.add("clients connected", callers.len() as f64).at_least(wanted);
+    figures
+        .add("clients connected", crowd.connected as f64)
+        .at_least(wanted);
+    wait_for_spare_connections(cluster, crowd.connected).await?;
 
     let first = cluster.leader();
     cluster.simulator.misreport();
     let (cpu_before, killed) = (cpu_seconds_without(cluster, first)?, Instant::now());
     cluster.masters.kill(first);
-    let mut asking = JoinSet::new();
-    for mut caller in callers {
-        let ask = async move {
-            let answer = caller.query(Query::Stat { path: FsPath::root() }).await;
-            // The caller stays connected until all are served.
-            (answer.is_ok(), caller)
-        };
-        asking.spawn_on(ask, clients);
-    }
     let served = async {
-        let answers = asking.join_all().await;
-        let served = answers.iter().filter(|(is_served, _)| *is_served).count();
-        let seconds = (served == answers.len()).then(|| killed.elapsed().as_secs_f64());
-        (served, seconds, cpu_seconds_without(cluster, first))
+        let served = crowd.ask().await?;
+        let seconds = (served == crowd.connected).then(|| killed.elapsed().as_secs_f64());
+        anyhow::Ok((served, seconds, cpu_seconds_without(cluster, first)?))
     };
     let verified = seconds_until(killed, DEADLINE, || !cluster.simulator.is_any_misreporting());
-    let ((served, all_served, cpu_after), verified) = tokio::join!(served, verified);
+    let (served, verified) = tokio::join!(served, verified);
+    let (served, all_served, cpu_after) = served?;
     figures
         .add("clients served by the new leader", served as f64)
         .at_least(wanted);
     figures.add("seconds until all are served", all_served).at_most(3.0);
-    figures.add("masters' CPU seconds until then", cpu_after? - cpu_before);
+    figures.add("masters' CPU seconds until then", cpu_after - cpu_before);
     figures
         .add("seconds until all inventories are compared", verified)
         .at_most(60.0);
     cluster.masters.start_one(first)
+}
+
+/// Waits until every master has so many `clients`. A client connects to the followers once it has run for a while.
+async fn wait_for_spare_connections(cluster: &Cluster, clients: usize) -> Result<()> {
+    let began = Instant::now();
+    for master in 0..MASTERS {
+        while cluster.masters.client_connections(master).await? < clients {
+            ensure!(
+                began.elapsed() < DEADLINE,
+                "the clients have not connected to all masters"
+            );
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the CPU time that all masters but the one at the position `excluded` have used.

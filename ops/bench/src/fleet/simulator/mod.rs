@@ -64,6 +64,7 @@ impl Simulator {
             chunk_bytes: options.shape.chunk_size.0,
             profile: options.profile,
             is_quiet: false.into(),
+            refusals: Mutex::default(),
             registered: Default::default(),
             ledger: Mutex::default(),
             progress: Mutex::default(),

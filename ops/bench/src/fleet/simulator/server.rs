@@ -88,8 +88,6 @@ pub(super) struct State {
     busy_until: Instant,
     /// Bytes of the replicas that it has stored since its start.
     pub(super) written_bytes: u64,
-    /// When a leader last answered it.
-    pub(super) last_led: Instant,
     /// Whether a leader has had all its digests.
     pub(super) has_reported: bool,
     /// It reports one wrong digest until the leader of a later term than this one asks for that bucket.
@@ -106,7 +104,6 @@ impl State {
             done: Vec::new(),
             busy_until: Instant::now(),
             written_bytes: 0,
-            last_led: Instant::now(),
             has_reported: false,
             misreports_after: None,
         }

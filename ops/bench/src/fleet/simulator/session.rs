@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use gabion_protocol::hello::Hello;
 use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::keys::connection_key;
@@ -23,6 +24,8 @@ use crate::fleet::caller::{Caller, ask_once, random, unexpected};
 
 /// Time between two heartbeats to the leader. A follower gets every second one.
 const HEARTBEAT: Duration = Duration::from_millis(500);
+/// Time between two heartbeats of a quiet server.
+const QUIET_HEARTBEAT: Duration = Duration::from_secs(5);
 /// Shortest time before a heartbeat that is sent early, because all orders are done.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(50);
 /// Times between two reports of the scrub, the addresses and the disks.
@@ -47,7 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, server: Arc<Server>, listener: TcpL
     let talk = async {
         // Real servers do not start in step.
         sleep(Duration::from_millis(random() % HEARTBEAT.as_millis() as u64)).await;
-        let (id, incarnation, leader) = register(&shared, &server).await;
+        let (id, incarnation) = register(&shared, &server).await;
         let session = |master: usize| Session {
             shared: &shared,
             server: &server,
@@ -55,8 +58,7 @@ pub(super) async fn run(shared: Arc<Shared>, server: Arc<Server>, listener: TcpL
             incarnation,
             master: &shared.masters[master],
         };
-        let run = |master| session(master).run(master == leader);
-        tokio::join!(run(0), run(1), run(2));
+        join_all((0..shared.masters.len()).map(|master| session(master).run())).await;
     };
     let mut is_dead = server.is_dead.subscribe();
     tokio::select! {
@@ -89,8 +91,8 @@ async fn answer_probes(server: &Server, listener: TcpListener) {
     }
 }
 
-/// Returns the number and the incarnation of `server`, and the position of the master that has registered it.
-async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnation, usize) {
+/// Returns the number and the incarnation of `server`.
+async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnation) {
     let description = server.state.lock().description;
     let request = Request::Register(Registration {
         server: description.id,
@@ -102,10 +104,9 @@ async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnati
     let mut caller = Caller::new(server.dialer.clone(), Arc::clone(&shared.masters), 0);
     loop {
         if let Ok(Response::Registered { server: id }) = caller.ask(&request).await {
-            let mut state = server.state.lock();
-            (state.description.id, state.last_led) = (Some(id), Instant::now());
+            server.state.lock().description.id = Some(id);
             shared.registered.write().insert(id, Arc::clone(server));
-            return (id, description.incarnation, caller.position());
+            return (id, description.incarnation);
         }
         sleep(RETRY_DELAY).await;
     }
@@ -131,13 +132,10 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    async fn run(self, is_leader: bool) {
+    async fn run(self) {
         let is_quiet = self.shared.is_quiet();
-        while is_quiet && !is_leader && self.server.state.lock().last_led.elapsed() < 2 * TIMEOUT {
-            sleep(TIMEOUT).await;
-        }
         loop {
-            if let Ok(connection) = net::dial(self.master, &self.server.dialer, TIMEOUT).await {
+            if let Some(connection) = self.connect().await {
                 if !is_quiet {
                     // If this fails, so will the first heartbeat.
                     let _ = ask_once(&connection, &self.inventory(0, 0, None), TIMEOUT).await;
@@ -153,10 +151,27 @@ impl Session<'_> {
         }
     }
 
+    /// Connects to the master, unless it has just refused another server. A stopped master does not notice the attempts, and real
+    /// servers make them on their own machines, so they must not take CPU time from the other masters here.
+    async fn connect(self) -> Option<Connection> {
+        let refused = self.shared.refusals.lock().get(self.master).copied();
+        if refused.is_some_and(|at| at.elapsed() < RETRY_DELAY / 2) {
+            return None;
+        }
+        let dialed = net::dial(self.master, &self.server.dialer, TIMEOUT).await;
+        if dialed.as_ref().is_err_and(|error| error.code == ErrorCode::Unreachable) {
+            let mut refusals = self.shared.refusals.lock();
+            refusals.insert(self.master.to_owned(), Instant::now());
+        }
+        dialed.ok()
+    }
+
     /// Sends heartbeats until one fails. Signals `led` after each that a leader has answered.
     async fn send_heartbeats(self, connection: &Connection, led: &Notify) -> Result<(), WireError> {
-        let (mut leads, mut skipped, mut sent) = (false, false, Instant::now());
-        let mut ticks = interval(HEARTBEAT);
+        // A quiet server has only one master.
+        let is_quiet = self.shared.is_quiet();
+        let (mut leads, mut skipped, mut sent) = (is_quiet, false, Instant::now());
+        let mut ticks = interval(if is_quiet { QUIET_HEARTBEAT } else { HEARTBEAT });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let all_done = self
@@ -214,7 +229,7 @@ impl Session<'_> {
             if epoch < state.epoch {
                 return Ok(true);
             }
-            (state.epoch, state.last_led) = (epoch, Instant::now());
+            state.epoch = epoch;
             let mut progress = self.shared.progress.lock();
             progress.epoch = progress.epoch.max(epoch);
         }

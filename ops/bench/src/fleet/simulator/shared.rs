@@ -40,8 +40,10 @@ pub(in crate::fleet) struct Shared {
     pub(super) masters: Arc<[String]>,
     pub(super) chunk_bytes: u64,
     pub(super) profile: Profile,
-    /// Whether the servers send only heartbeats, and only to the leader. A large cluster is then loaded sooner.
+    /// Whether the servers send nothing but rare heartbeats. A large cluster is then loaded sooner.
     pub(in crate::fleet) is_quiet: AtomicBool,
+    /// When each master last refused a connection.
+    pub(super) refusals: Mutex<BTreeMap<String, Instant>>,
     pub(super) registered: RwLock<BTreeMap<ServerId, Arc<Server>>>,
     pub(in crate::fleet) ledger: Mutex<Ledger>,
     pub(in crate::fleet) progress: Mutex<Progress>,
