@@ -28,8 +28,10 @@ use crate::state::{balance, read, repair};
 
 /// Most chunks that wait in memory. An id takes 16 bytes, and the trees that hold the ids are about half full.
 pub const BACKLOG_MAX: usize = 1 << 23;
-/// Most waiting chunks that one round looks at.
+/// Most waiting chunks that one round looks at in a small cluster.
 const TURN_MAX: usize = 1024;
+/// The same for each server of a large one. A server then gets several copies at once, which share its heartbeats and log entries.
+const TURN_PER_SERVER: usize = 3;
 /// Most replicas in progress that one round reads: twice as many as repair begins.
 pub const REPLICATIONS_MAX: usize = 1 << 14;
 /// Rows of each index that one round reads.
@@ -148,7 +150,8 @@ impl Search {
             self.misplaced = Arc::clone(&hints.misplaced);
             self.backlog.add_last(&self.misplaced, BACKLOG_MAX);
         }
-        ids.extend(self.backlog.next_turn(TURN_MAX));
+        let turn = TURN_MAX.max(TURN_PER_SERVER * self.answering.len());
+        ids.extend(self.backlog.next_turn(turn));
         let (watched, waiting) = (std::mem::take(&mut self.watched), self.backlog.len());
         ids.extend(&watched);
         let mut chunks = Vec::with_capacity(ids.len());
@@ -173,7 +176,7 @@ impl Search {
         self.is_draining || self.walks.values().any(|walk| walk.ended.is_none())
     }
 
-    /// Returns whether more chunks wait than one round looks at.
+    /// Returns whether more chunks wait than a round in a small cluster looks at.
     #[must_use]
     pub fn is_backlogged(&self) -> bool {
         self.backlog.len() > TURN_MAX

@@ -30,7 +30,7 @@ use crate::server::memory::repairs::RepairState;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, batches, read_with};
 use crate::state::erasure::ErasureStep;
-use crate::state::key::ReplicationKey;
+use crate::state::key::{self, ReplicationKey};
 use crate::state::repair::{REPAIR_BATCH_MAX, replications_on};
 use crate::state::reply::Outcome;
 use crate::state::rows::{Rows, RowsError};
@@ -128,7 +128,7 @@ impl Master {
         let servers = self.fleet.read(|fleet| {
             let both = servers.iter().zip(candidates);
             let server = |((id, row), candidate): (&(ServerId, _), _)| {
-                let row: &crate::state::key::Server = row;
+                let row: &key::Server = row;
                 let seen = fleet.seen(*id, row.incarnation);
                 Server {
                     candidate,
@@ -256,7 +256,8 @@ fn urgent_first(rows: &dyn Rows, keys: Vec<ReplicationKey>) -> Result<Vec<Replic
 }
 
 /// Returns the orders to make replicas on a chunkserver, each with the chunkservers to read from and the tokens for that. Each
-/// replica is read from the server `assigned` to it first.
+/// replica is read from the server `assigned` to it first. If the server's copies are `known`, they are looked up instead of
+/// scanned for.
 ///
 /// # Errors
 /// [`RowsError`] if the rows cannot be read.
@@ -264,8 +265,14 @@ pub(in crate::server) fn replicate_orders(
     rows: &dyn Rows,
     access: &OrderAccess,
     assigned: &Assigned,
+    known: Option<&[ReplicationKey]>,
 ) -> Result<Vec<Order>, RowsError> {
-    let keys = urgent_first(rows, replications_on(rows, access.target, REPLICATIONS_MAX)?)?;
+    let if_stored = |key: &ReplicationKey| key::get(rows, key).map(|row| row.map(|_| key.clone())).transpose();
+    let keys = match known {
+        Some(known) => known.iter().filter_map(if_stored).collect::<Result<_, _>>()?,
+        None => replications_on(rows, access.target, REPLICATIONS_MAX)?,
+    };
+    let keys = urgent_first(rows, keys)?;
     if keys.is_empty() {
         return Ok(Vec::new());
     }

@@ -24,6 +24,7 @@ use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, 
 use gabion_protocol::process::monotonic;
 
 use super::admission::subject;
+use crate::plan::search::REPLICATIONS_MAX;
 use crate::server::access::OrderAccess;
 use crate::server::background::compaction::compact_orders;
 use crate::server::background::repair::replicate_orders;
@@ -240,9 +241,13 @@ impl Master {
     }
 
     /// Returns the kinds of which `server` has orders. This needs no read barrier.
-    async fn order_kinds(&self, server: ServerId) -> Result<Vec<OrderKind>, WireError> {
+    async fn order_kinds(&self, server: ServerId, are_copies_known: bool) -> Result<Vec<OrderKind>, WireError> {
         let mut kinds = Vec::new();
         for kind in self.memory.orders.pending(server) {
+            if kind == OrderKind::Copy && are_copies_known {
+                kinds.push(kind);
+                continue;
+            }
             let idle_at = self.read_stale(move |view| match has_orders(view, server, kind)? {
                 true => Ok(None),
                 false => view.applied_index().map(Some),
@@ -257,7 +262,9 @@ impl Master {
 
     /// Returns the replicas that a chunkserver is to remove and to create. Mostly there are none.
     async fn orders(&self, server: ServerId, peer: &PeerInfo) -> Result<Vec<Order>, WireError> {
-        let (kinds, stripes) = (self.order_kinds(server).await?, self.memory.orders.stripes_on(server));
+        let copies = self.memory.orders.copies_on(server, REPLICATIONS_MAX);
+        let kinds = self.order_kinds(server, copies.is_some()).await?;
+        let stripes = self.memory.orders.stripes_on(server);
         if kinds.is_empty() && stripes.is_empty() {
             return Ok(Vec::new());
         }
@@ -281,7 +288,7 @@ impl Master {
             let drop = |(chunk, replica)| Order::Drop { chunk, replica };
             let mut orders: Vec<Order> = drops.into_iter().map(drop).collect();
             if kinds.contains(&OrderKind::Copy) {
-                orders.extend(replicate_orders(view, &access, &assigned)?);
+                orders.extend(replicate_orders(view, &access, &assigned, copies.as_deref())?);
             }
             if kinds.contains(&OrderKind::Compact) {
                 orders.extend(compact_orders(view, &access, &built)?);

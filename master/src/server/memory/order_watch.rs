@@ -1,11 +1,15 @@
 //! Remembers which chunkservers have no orders, so that their heartbeats are answered without reading a row. Each view of the
 //! rows waits for the thread that applies the log, and makes it write its changes early.
 //!
-//! Invariant: a server counts as idle only if no entry has given it an order since the rows were last read for it.
+//! It also remembers the replicas that each server is to copy. A large repair leaves so many deleted rows behind that a scan for
+//! them would cost more than the copy's other work.
+//!
+//! Invariant: a server counts as idle only if no entry has given it an order since the rows were last read for it, or if all its
+//! copies are known and have ended.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use gabion_protocol::ids::{ChunkId, ServerId};
+use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
 
 use crate::state::key::{DroppingKey, EncodingKey, Key as _, Kind, ReplicaKey, ReplicaState, ReplicationKey};
@@ -29,6 +33,8 @@ pub(crate) struct OrderWatch(Mutex<Indexes>);
 struct Indexes {
     /// The marks of each server, in the order of [`OrderKind`].
     servers: HashMap<ServerId, [Marks; 3]>,
+    /// The copies that have begun since this process started or installed a snapshot, and have not ended.
+    copies: BTreeSet<(ServerId, ChunkId, ReplicaNumber)>,
     /// The last entry that may have given orders to any server; `u64::MAX` while that is not known.
     any_ordered: u64,
     /// The servers of each uncommitted stripe, and the same by server. Stripes from before this process started or installed a
@@ -48,6 +54,14 @@ impl Indexes {
     fn marks(&mut self, server: ServerId, kind: OrderKind) -> &mut Marks {
         &mut self.servers.entry(server).or_default()[kind as usize]
     }
+
+    /// Returns the copies that `server` is to make; `None` if it may have older ones, because it has not been found without any.
+    fn copies_on(&self, server: ServerId) -> Option<impl Iterator<Item = ReplicationKey>> {
+        let idle = self.servers.get(&server)?[OrderKind::Copy as usize].idle?;
+        let first = (server, ChunkId::from_bytes([0; ChunkId::BYTES]), ReplicaNumber(0));
+        let own = self.copies.range(first..).take_while(move |(of, ..)| *of == server);
+        (idle >= self.any_ordered).then(|| own.map(|&(server, chunk, number)| ReplicationKey { server, chunk, number }))
+    }
 }
 
 impl OrderWatch {
@@ -58,10 +72,16 @@ impl OrderWatch {
             changed.filter(|(_, value)| value.is_some()).map(|(key, _)| key)
         };
         let drops = written(Kind::Dropping).filter_map(|key| Some(DroppingKey::decode(key)?.server));
-        let copies = written(Kind::Replication).filter_map(|key| Some(ReplicationKey::decode(key)?.server));
         let mut indexes = self.0.lock();
         drops.for_each(|server| indexes.marks(server, OrderKind::Drop).ordered = index);
-        copies.for_each(|server| indexes.marks(server, OrderKind::Copy).ordered = index);
+        for (key, value) in changes_of_kind(changes, Kind::Replication as u8) {
+            if let Some(ReplicationKey { server, chunk, number }) = ReplicationKey::decode(key) {
+                match value {
+                    Some(_) => indexes.copies.insert((server, chunk, number)),
+                    None => indexes.copies.remove(&(server, chunk, number)),
+                };
+            }
+        }
         // The rows of compactions and encodings do not name their servers, but the same entry opens their replicas.
         let targets = || written(Kind::Replica).filter_map(|key| Some(ReplicaKey::decode(key)?.server));
         if written(Kind::Compaction).next().is_some() {
@@ -102,11 +122,20 @@ impl OrderWatch {
         own.map(|(_, chunk)| *chunk).collect()
     }
 
+    /// Returns at most `limit` copies that `server` is to make, or `None` if only the rows can tell. A view that is taken later may
+    /// no longer contain all of them.
+    pub(crate) fn copies_on(&self, server: ServerId, limit: usize) -> Option<Vec<ReplicationKey>> {
+        Some(self.0.lock().copies_on(server)?.take(limit).collect())
+    }
+
     /// Returns the kinds of which `server` may have orders.
     pub(crate) fn pending(&self, server: ServerId) -> Vec<OrderKind> {
         let indexes = self.0.lock();
         let marks = indexes.servers.get(&server).copied().unwrap_or_default();
         let is_pending = |kind: &OrderKind| {
+            if *kind == OrderKind::Copy {
+                return indexes.copies_on(server).is_none_or(|mut own| own.next().is_some());
+            }
             let Marks { ordered, idle } = marks[*kind as usize];
             idle.is_none_or(|idle| idle < ordered.max(indexes.any_ordered))
         };
@@ -144,8 +173,6 @@ pub(crate) fn has_orders(rows: &dyn Rows, server: ServerId, kind: OrderKind) -> 
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::ids::ReplicaNumber;
-
     use super::*;
     use crate::state::key::CompactionKey;
 
@@ -180,6 +207,9 @@ mod tests {
         all_idle(1);
         assert_eq!(awake(), [7, 8], "rows that were read before the order prove nothing");
         all_idle(2);
+        assert_eq!(awake(), [8], "its copy has not ended");
+        assert_eq!(watch.copies_on(ServerId(8), 9).map(|own| own.len()), Some(1));
+        watch.observe(&[(copy(ServerId(8)), None)].into(), 2);
         assert_eq!(awake().len(), 0);
         let server = ServerId(5);
         let opened = || (ReplicaKey { server, chunk }.row_key(), row());
@@ -195,6 +225,7 @@ mod tests {
         all_idle(4);
         watch.observe(&Changes::new(), 50);
         assert_eq!(awake().len(), 100, "a snapshot may have brought orders");
+        assert!(watch.copies_on(ServerId(8), 9).is_none());
         all_idle(50);
         assert_eq!(awake().len(), 0);
     }
