@@ -22,6 +22,9 @@ use super::writer::Writer;
 /// Longest wait for anything that must happen. It only ends a run that hangs.
 pub(super) const DEADLINE: Duration = Duration::from_secs(600);
 
+/// With fewer chunks, the masters have computed their replica digests by the time that all servers have connected.
+const SLOW_START_CHUNKS: u64 = 500_000;
+
 /// What a cluster begins with.
 #[derive(Debug)]
 pub(super) enum Origin<'a> {
@@ -61,7 +64,7 @@ impl Cluster {
             Origin::Loading(_) => Purpose::Loading,
             Origin::Empty(_) | Origin::Saved(..) => Purpose::Measuring,
         };
-        let mut masters = Masters::start(options, dir, host, purpose)?;
+        let mut masters = Masters::new(options, dir, host, purpose)?;
         let simulator = Arc::new(Simulator::new(options, &masters));
         for description in servers {
             simulator.add(description);
@@ -69,6 +72,8 @@ impl Cluster {
         if let Origin::Saved(saved, ..) = origin {
             simulator.read_replicas(saved)?;
         }
+        // Only now, because reading the replicas can take so long that the masters would count all servers as lost.
+        masters.start()?;
         let (role, id) = (Role::Operator, "bench".to_owned());
         let config = Config::new(masters.addresses(), masters.root.issue(&Identity { role, id }));
         let client = Client::connect(config).await;
@@ -97,6 +102,17 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Ok(())
+    }
+
+    /// Waits until the masters have done the work that follows their start.
+    pub(super) async fn warm_up(&self) -> Result<()> {
+        if self.options.shape.chunks >= SLOW_START_CHUNKS {
+            self.simulator.misreport(0);
+            let compared = seconds_until(Instant::now(), DEADLINE, || !self.simulator.is_any_misreporting());
+            compared.await.context("the leader has not compared all inventories")?;
+        }
+        // Servers that were slow to connect have caused some repair.
+        super::audit::wait_until_settled(self).await
     }
 
     /// Stops the simulated chunkservers.
@@ -189,7 +205,9 @@ pub(super) fn copy_masters(from: &Path, to: &Path) -> Result<()> {
         let (source, target) = (entry.path(), to.join(entry.path().strip_prefix(from)?));
         // RocksDB never changes its tables, so the copies can share them.
         let is_table = source.extension().is_some_and(|extension| extension == "sst");
-        if entry.file_type().is_dir() {
+        if entry.file_name() == "reserve" {
+            // A master allocates this file again. Writing a copy of it would slow down the log's syncs.
+        } else if entry.file_type().is_dir() {
             std::fs::create_dir(&target)?;
         } else if !is_table || std::fs::hard_link(source, &target).is_err() {
             std::fs::copy(source, &target).with_context(|| format!("cannot copy {}", source.display()))?;

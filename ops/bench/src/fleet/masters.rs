@@ -123,13 +123,13 @@ pub(super) struct Masters {
 }
 
 impl Masters {
-    /// Starts the masters in `dir`, which is empty or holds a copy of a saved cluster.
-    pub(super) fn start(options: &Fleet, dir: &Path, host: Host, purpose: Purpose) -> Result<Self> {
+    /// Prepares masters in `dir`, which is empty or holds a copy of a saved cluster.
+    pub(super) fn new(options: &Fleet, dir: &Path, host: Host, purpose: Purpose) -> Result<Self> {
         let key_file = dir.join(ROOT_KEY);
         if !key_file.exists() {
             RootKey::random().create(&key_file)?;
         }
-        let mut masters = Self {
+        Ok(Self {
             processes: Default::default(),
             host,
             root: RootKey::load(&key_file)?,
@@ -141,9 +141,12 @@ impl Masters {
                 TlsMode::Off
             },
             purpose,
-        };
-        (0..masters.founders()).try_for_each(|master| masters.start_one(master))?;
-        Ok(masters)
+        })
+    }
+
+    /// Starts the masters that the cluster begins with.
+    pub(super) fn start(&mut self) -> Result<()> {
+        (0..self.founders()).try_for_each(|master| self.start_one(master))
     }
 
     /// Returns the number of masters that the cluster begins with.
@@ -176,6 +179,18 @@ impl Masters {
         }
         self.processes[master] = Some(Process::start(&self.program, &dir, &config)?);
         Ok(())
+    }
+
+    /// Waits until the first master has nearly nothing to do. RocksDB has then finished its compactions.
+    pub(super) async fn wait_until_idle(&self) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            let before = self.usage(0)?.cpu_seconds;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if self.usage(0)?.cpu_seconds - before < 0.2 || began.elapsed() > DEADLINE {
+                return Ok(());
+            }
+        }
     }
 
     /// Starts the masters that the cluster has not begun with, and adds them to it.

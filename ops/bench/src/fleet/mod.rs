@@ -56,12 +56,17 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
                 return calibration::run(options, work, &mut figures).await;
             }
             let saved = Saved::open_or_load(options, &saved_dir, work).await?;
+            if scenario == Scenario::Allocate {
+                // Loading it later would disturb the running cluster.
+                saved.on_other_servers(&options.with_few_servers(), work).await?;
+            }
             note(format_args!("running the scenario {scenario}"));
             let mut cluster = Cluster::start(options, &work.join("cluster"), saved.origin()).await?;
-            // Servers that were slow to connect have caused some repair.
-            audit::wait_until_settled(&cluster).await?;
+            let started = std::time::Instant::now();
+            cluster.warm_up().await?;
+            figures.add("seconds of warming up", started.elapsed().as_secs_f64());
             let lateness = figures::watch_timers();
-            scenarios::run(scenario, &mut cluster, &mut figures).await?;
+            scenarios::run(scenario, &mut cluster, &saved, &mut figures).await?;
             figures.judge_timers(&lateness.lock());
             // The check can take longer than the scenario.
             note(format_args!(

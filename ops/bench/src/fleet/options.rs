@@ -9,6 +9,9 @@ use gabion_protocol::config::Size;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN};
 use serde::{Deserialize, Serialize};
 
+/// The smallest number of servers.
+const FEW_SERVERS: usize = 10;
+
 /// What is measured, and on how large a cluster.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Fleet {
@@ -103,8 +106,8 @@ impl Fleet {
         let Shape { servers, racks, .. } = self.shape;
         // The large server is filled by avoiding nearly all others, and a request may avoid only so many.
         ensure!(
-            (10..=BATCH_ROWS_MAX).contains(&servers),
-            "--servers must be between 10 and {BATCH_ROWS_MAX}"
+            (FEW_SERVERS..=BATCH_ROWS_MAX).contains(&servers),
+            "--servers must be between {FEW_SERVERS} and {BATCH_ROWS_MAX}"
         );
         ensure!(
             (3..=servers).contains(&racks),
@@ -129,6 +132,13 @@ impl Fleet {
             "--seconds and --repair-seconds must be at least 1"
         );
         self.program("gabion-master").map(drop)
+    }
+
+    /// Returns the options of the cluster that `allocate` compares with. It differs only in the number of servers.
+    pub(super) fn with_few_servers(&self) -> Self {
+        let mut few = self.clone();
+        (few.shape.servers, few.shape.racks) = (FEW_SERVERS, self.shape.racks.min(FEW_SERVERS));
+        few
     }
 
     pub(super) fn scenarios(&self) -> impl Iterator<Item = Scenario> {

@@ -69,6 +69,12 @@ impl Saved {
         Ok(Self { dir, ..saved })
     }
 
+    /// Returns a cluster with the same chunks on the servers of `options`. It is saved inside this one, and loaded if necessary.
+    pub(super) async fn on_other_servers(&self, options: &Fleet, work: &Path) -> Result<Self> {
+        let dir = self.dir.join(format!("servers-{}", options.shape.servers));
+        Self::open_or_load(options, &dir, work).await
+    }
+
     pub(super) fn origin(&self) -> Origin<'_> {
         Origin::Saved(&self.dir, self.ip, &self.servers)
     }
@@ -91,12 +97,15 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
     // Masters that have heard no inventory since their start keep no digests, which makes each write cheaper.
     cluster.stop_servers().await;
     cluster.masters.stop().await?;
-    cluster.masters.start_one(0)?;
+    cluster.masters.start()?;
     cluster.simulator.is_quiet.store(true, Ordering::Relaxed);
     cluster.start_servers(0).await?;
     write_chunks(&cluster, "loaded", shape.chunks - encoded).await?;
     super::audit::wait_until_settled(&cluster).await?;
     cluster.stop_servers().await;
+    // The other masters copy its files, and every scenario would repeat the compactions.
+    cluster.operator.build_snapshot().await?;
+    cluster.masters.wait_until_idle().await?;
     let adding = Instant::now();
     cluster.masters.add_others(&cluster.operator).await?;
     note(format_args!(

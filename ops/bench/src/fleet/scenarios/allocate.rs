@@ -1,17 +1,17 @@
-//! What it costs the leader to allocate a chunk and to locate a file, compared with a cluster of ten servers.
+//! What it costs the leader to allocate a chunk and to locate a file, compared with a cluster that has as many chunks on ten
+//! servers.
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::fleet::cluster::{Cluster, Origin};
+use crate::fleet::cluster::Cluster;
 use crate::fleet::figures::Figures;
+use crate::fleet::saved::Saved;
 use crate::fleet::writer::{Writer, path, share};
 
 /// Number of clients.
 const WORKERS: u64 = 256;
-/// Number of servers in the cluster to compare with.
-const FEW_SERVERS: usize = 10;
 /// How long the leader's CPU time is measured without clients.
 const BASELINE: Duration = Duration::from_secs(3);
 
@@ -22,10 +22,13 @@ struct Cost {
     cpu_micros: f64,
 }
 
-pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
+pub(super) async fn run(cluster: &Cluster, saved: &Saved, figures: &mut Figures) -> Result<()> {
     let [write, locate] = measure(cluster).await?;
     let dir = cluster.masters.dir.with_file_name("small");
-    let small = Cluster::start(&cluster.options, &dir, Origin::Empty(FEW_SERVERS)).await?;
+    let options = cluster.options.with_few_servers();
+    let saved = saved.on_other_servers(&options, &dir).await?;
+    let small = Cluster::start(&options, &dir, saved.origin()).await?;
+    small.warm_up().await?;
     let [small_write, small_locate] = measure(&small).await?;
     small.stop().await?;
     figures.add("files of one chunk written a second", write.per_second);

@@ -27,7 +27,7 @@ async fn kill_with_clients(cluster: &mut Cluster, figures: &mut Figures) -> Resu
     wait_for_spare_connections(cluster, crowd.connected).await?;
 
     let first = cluster.leader();
-    cluster.simulator.misreport();
+    cluster.simulator.misreport(cluster.simulator.epoch().term);
     let (cpu_before, killed) = (cpu_seconds_without(cluster, first)?, Instant::now());
     cluster.masters.kill(first);
     let served = async {

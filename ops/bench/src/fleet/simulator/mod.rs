@@ -137,10 +137,9 @@ impl Simulator {
         self.is_quiet() || self.all().iter().all(|server| server.state.lock().has_reported)
     }
 
-    /// Makes every server report one wrong digest until the next leader asks for that bucket. A leader can do so only once it has
-    /// its own digests of that server, so this shows when it is able to notice a missing replica.
-    pub(super) fn misreport(&self) {
-        let term = self.epoch().term;
+    /// Makes every server report one wrong digest until the leader of a later term than `term` asks for that bucket. A leader can do
+    /// so only once it has its own digests of that server, so this shows when it is able to notice a missing replica.
+    pub(super) fn misreport(&self, term: u64) {
         for server in self.all() {
             server.state.lock().misreports_after = Some(term);
         }
