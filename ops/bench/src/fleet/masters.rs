@@ -265,7 +265,8 @@ impl Masters {
         let metrics = self.page(master, "/metrics").await?;
         let mut lines = metrics.lines();
         let count = lines.find_map(|line| line.strip_prefix("gabion_connections{role=\"client\"} "));
-        Ok(count.context("the metrics do not count the clients")?.parse()?)
+        let count: f64 = count.context("the metrics do not count the clients")?.parse()?;
+        Ok(count as usize)
     }
 
     /// Returns the page at `path` of a master's HTTP port.
