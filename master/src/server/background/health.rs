@@ -81,7 +81,11 @@ pub(in crate::server) async fn watch(master: Arc<Master>) {
             commands: counters.command_count.load(Ordering::Relaxed),
             durations: counters.commands.counts(),
         });
-        let checked = match (master.epoch(), master.working_leader()) {
+        let epoch = master.epoch();
+        if epoch.is_none() {
+            master.memory.replica_counts.set_untroubled(false);
+        }
+        let checked = match (epoch, master.working_leader()) {
             (Some(_), _) if monotonic() < next_check => continue,
             (Some(epoch), _) => {
                 let servers = master.server_rows().await.map_or(0, |rows| rows.list.len());
@@ -116,6 +120,7 @@ impl Master {
     /// Makes an overview, and logs the events that it calls for. `planner` is that of the last term that this master led.
     async fn log_findings(&self, term: u64, planner: &mut Option<(u64, EventPlanner)>) -> Result<(), WireError> {
         let recount = self.may_have_unhealthy_chunks().await?;
+        self.memory.replica_counts.set_untroubled(!recount);
         let (overview, log) = self.make_overview(recount).await?;
         let is_counting = recount && overview.chunks.counted_at_ms.is_none();
         if overview.level < events::LEVEL || !overview.is_from_leader() || is_counting {

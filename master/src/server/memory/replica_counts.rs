@@ -83,7 +83,7 @@ pub(crate) struct ReplicaCounter {
 
 impl ReplicaCounter {
     /// Returns the counts of the last scan if they are fresh, else those of a new one over `view`. If that takes longer than
-    /// `wait`, it returns the older counts.
+    /// `wait`, it returns the older counts. It does not wait at all if the last scan took much longer.
     pub(crate) async fn count(
         self: &Arc<Self>,
         view: View,
@@ -97,7 +97,7 @@ impl ReplicaCounter {
             let (counter, fleet) = (Arc::clone(self), fleet.clone());
             tokio::task::spawn_blocking(move || counter.walk(&view, &fleet));
         }
-        if scan != ScanState::Fresh {
+        if scan != ScanState::Fresh && self.last_duration() <= 2 * wait {
             // The scan takes too long: the older counts are returned, which are empty before the first scan has ended.
             let _ = tokio::time::timeout(wait, count.changed()).await;
         }
@@ -112,6 +112,11 @@ impl ReplicaCounter {
     /// Notes that the chunkservers have changed or a replica was lost, so that the chunks are counted again soon.
     pub(crate) fn outdate(&self) {
         self.pacer.lock().outdate();
+    }
+
+    /// Notes whether the leader knows that all chunks are healthy. A slow count is then repeated less often.
+    pub(crate) fn set_untroubled(&self, is_untroubled: bool) {
+        self.pacer.lock().set_untroubled(is_untroubled);
     }
 
     /// Returns whether no scan has begun since the last call of [`Self::outdate`].

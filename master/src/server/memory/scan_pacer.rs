@@ -1,5 +1,6 @@
 //! Paces scans of all rows of a kind: one runs at a time, and its result is used for twenty times as long as it took, so that
-//! asking in a loop costs at most a twentieth of one core. Only a result that is known to be wrong is replaced sooner.
+//! asking in a loop costs at most a twentieth of one core. A result that is known to be wrong is replaced sooner, and a slow scan
+//! that is not expected to find anything is repeated later.
 
 use std::time::Duration;
 
@@ -9,6 +10,9 @@ const FRESH: Duration = Duration::from_millis(500);
 const REUSE: u32 = 20;
 /// The same for a result that is known to be wrong.
 const REUSE_OUTDATED: u32 = 1;
+/// The same for a scan that took at least [`SLOW`], while there is no sign of trouble.
+const REUSE_UNTROUBLED: u32 = 100;
+const SLOW: Duration = Duration::from_secs(2);
 
 /// When the last scan ended, and whether one is running.
 #[derive(Debug, Default)]
@@ -16,6 +20,7 @@ pub(crate) struct ScanPacer {
     running: bool,
     /// Whether something has changed the result since the last scan began.
     is_outdated: bool,
+    is_untroubled: bool,
     /// Monotonic time at which the last scan ended, and how long it took.
     ended: Option<(Duration, Duration)>,
 }
@@ -37,7 +42,13 @@ impl ScanPacer {
         if self.running {
             return ScanState::Running;
         }
-        let reuse = if self.is_outdated { REUSE_OUTDATED } else { REUSE };
+        let reuse = if self.is_outdated {
+            REUSE_OUTDATED
+        } else if self.is_untroubled && self.last_duration() >= SLOW {
+            REUSE_UNTROUBLED
+        } else {
+            REUSE
+        };
         let fresh = |(ended, took): (Duration, Duration)| now.saturating_sub(ended) < FRESH.max(took * reuse);
         if self.ended.is_some_and(fresh) {
             return ScanState::Fresh;
@@ -49,6 +60,11 @@ impl ScanPacer {
     /// Notes that the result of the last scan, or of the one that is running, is wrong.
     pub(crate) fn outdate(&mut self) {
         self.is_outdated = true;
+    }
+
+    /// Notes whether cheaper checks show that a scan would find no trouble.
+    pub(crate) fn set_untroubled(&mut self, is_untroubled: bool) {
+        self.is_untroubled = is_untroubled;
     }
 
     pub(crate) fn is_outdated(&self) -> bool {
@@ -81,6 +97,19 @@ mod tests {
         assert_eq!(pacer.last_duration(), at(2));
         assert_eq!(pacer.begin(at(59)), ScanState::Fresh, "a scan of 2 s is good for 40 s");
         assert_eq!(pacer.begin(at(60)), ScanState::Due);
+    }
+
+    #[test]
+    fn a_slow_scan_is_rare_only_while_there_is_no_trouble() {
+        let (mut pacer, at) = (ScanPacer::default(), Duration::from_secs);
+        pacer.end(at(0), at(10));
+        pacer.set_untroubled(true);
+        assert_eq!(pacer.begin(at(1009)), ScanState::Fresh);
+        pacer.set_untroubled(false);
+        assert_eq!(pacer.begin(at(1009)), ScanState::Due);
+        pacer.end(at(1009), at(1010));
+        pacer.set_untroubled(true);
+        assert_eq!(pacer.begin(at(1030)), ScanState::Due, "a quick scan costs little");
     }
 
     #[test]

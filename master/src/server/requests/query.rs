@@ -23,7 +23,7 @@ use crate::state::repair;
 use crate::store::state_db::View;
 
 /// How long a request waits for a new count of replicas before it takes the previous one.
-const COUNT_WAIT: Duration = Duration::from_secs(2);
+const COUNT_WAIT: Duration = Duration::from_millis(1500);
 /// Only operators wait for a count that takes longer than this. A mount asks for the status before it buffers a write.
 const QUICK_COUNT: Duration = Duration::from_millis(250);
 
