@@ -232,8 +232,11 @@ pub fn main() -> ExitCode {
     }
     let mut arguments = Arguments::parse();
     arguments.script = nodes::find_script(arguments.script, &std::env::current_exe().unwrap_or_default());
+    let threads = gabion_protocol::process::byte_threads();
+    // With one thread, the simulated chunkservers would get too little CPU time beside busy masters.
+    let least = 1 + usize::from(matches!(arguments.what, Benchmark::Fleet(_)));
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(gabion_protocol::process::byte_threads())
+        .worker_threads(threads.max(least))
         .enable_all()
         .build();
     let ended = match runtime {

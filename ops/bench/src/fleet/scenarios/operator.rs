@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::AdminStateChange;
 use gabion_protocol::output::note;
 
@@ -39,7 +40,17 @@ pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<
     figures
         .add("seconds for the status page", seconds)
         .at_most(ANSWER_SECONDS);
-    let (plan, seconds) = timed(operator.server_plan(large)).await;
+    let exact_plan = async {
+        let began = Instant::now();
+        loop {
+            match operator.server_plan(large).await {
+                // The scan takes longer than the client waits, and continues.
+                Err(error) if error.code() == ErrorCode::Timeout && began.elapsed() < DEADLINE => {}
+                ended => return ended,
+            }
+        }
+    };
+    let (plan, seconds) = timed(exact_plan).await;
     figures.add(
         "replicas on the large server",
         (cluster.simulator.replicas_from(LARGE) - cluster.simulator.replicas_from(LARGE + 1)) as f64,
