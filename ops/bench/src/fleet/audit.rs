@@ -8,8 +8,9 @@ use gabion_protocol::messages::master::{Query, ReplicaState, Response};
 use gabion_protocol::{ChunkId, ErrorCode};
 
 use super::caller::{Caller, unexpected};
-use super::cluster::{Cluster, DEADLINE, seconds_until};
+use super::cluster::{Cluster, seconds_until};
 use super::figures::Figures;
+use super::options::DEADLINE;
 use super::simulator::Simulator;
 use super::writer::share;
 
@@ -17,6 +18,8 @@ use super::writer::share;
 const UNCHANGED_MAX: usize = 100_000;
 /// Number of clients that read the rows.
 const READERS: usize = 96;
+/// With fewer chunks, the masters have computed their replica digests by the time that all servers have connected.
+const SLOW_START_CHUNKS: u64 = 500_000;
 /// How long a chunk may differ, because orders and their results are on their way.
 const SETTLE: Duration = Duration::from_secs(30);
 
@@ -69,6 +72,17 @@ async fn difference(caller: &mut Caller, simulator: &Simulator, chunk: ChunkId) 
     }
     let stored = simulator.ledger.lock().stored(chunk);
     Ok((named != stored).then(|| format!("{stored} replicas exist, but the row names {rows:?}")))
+}
+
+/// Waits until the masters have done the work that follows their start.
+pub(super) async fn warm_up(cluster: &Cluster) -> Result<()> {
+    if cluster.options.shape.chunks >= SLOW_START_CHUNKS {
+        cluster.simulator.misreport(0);
+        let compared = seconds_until(Instant::now(), DEADLINE, || !cluster.simulator.is_any_misreporting());
+        compared.await.context("the leader has not compared all inventories")?;
+    }
+    // Servers that were slow to connect have caused some repair.
+    wait_until_settled(cluster).await
 }
 
 /// Waits until every chunk has exactly three replicas, and the masters are making no more. A server must not be killed earlier:

@@ -8,10 +8,10 @@ use anyhow::{Context as _, Result, ensure};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::setup::ChunkserverFile;
 
-use super::cluster::{Cluster, DEADLINE, Origin};
+use super::cluster::{Cluster, Origin};
 use super::figures::Figures;
 use super::masters::{MASTERS, Process};
-use super::options::Fleet;
+use super::options::{DEADLINE, Fleet};
 
 /// Number of chunkservers in each of the two clusters.
 const SERVERS: usize = 4;

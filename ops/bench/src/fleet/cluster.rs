@@ -15,15 +15,9 @@ use tokio::task::JoinSet;
 
 use super::caller::{Caller, dialer};
 use super::masters::{Host, MASTERS, Masters, Purpose, ROOT_KEY};
-use super::options::Fleet;
+use super::options::{DEADLINE, Fleet};
 use super::simulator::{Description, Simulator};
 use super::writer::Writer;
-
-/// Longest wait for anything that must happen. It only ends a run that hangs.
-pub(super) const DEADLINE: Duration = Duration::from_secs(600);
-
-/// With fewer chunks, the masters have computed their replica digests by the time that all servers have connected.
-const SLOW_START_CHUNKS: u64 = 500_000;
 
 /// What a cluster begins with.
 #[derive(Debug)]
@@ -102,17 +96,6 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Ok(())
-    }
-
-    /// Waits until the masters have done the work that follows their start.
-    pub(super) async fn warm_up(&self) -> Result<()> {
-        if self.options.shape.chunks >= SLOW_START_CHUNKS {
-            self.simulator.misreport(0);
-            let compared = seconds_until(Instant::now(), DEADLINE, || !self.simulator.is_any_misreporting());
-            compared.await.context("the leader has not compared all inventories")?;
-        }
-        // Servers that were slow to connect have caused some repair.
-        super::audit::wait_until_settled(self).await
     }
 
     /// Stops the simulated chunkservers.

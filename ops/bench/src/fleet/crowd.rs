@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::cluster::DEADLINE;
 use super::masters::{Masters, ROOT_KEY};
+use super::options::DEADLINE;
 
 /// The environment variable that makes the benchmark run as a child.
 const CHILD_VARIABLE: &str = "GABION_BENCH_CROWD";

@@ -15,8 +15,7 @@ use gabion_protocol::{ErrorCode, Incarnation, MasterId};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::cluster::DEADLINE;
-use super::options::Fleet;
+use super::options::{DEADLINE, Fleet};
 use crate::machine::{self, Usage};
 
 /// Number of masters.

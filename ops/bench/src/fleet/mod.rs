@@ -63,7 +63,7 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
             note(format_args!("running the scenario {scenario}"));
             let mut cluster = Cluster::start(options, &work.join("cluster"), saved.origin()).await?;
             let started = std::time::Instant::now();
-            cluster.warm_up().await?;
+            audit::warm_up(&cluster).await?;
             figures.add("seconds of warming up", started.elapsed().as_secs_f64());
             let lateness = figures::watch_timers();
             scenarios::run(scenario, &mut cluster, &saved, &mut figures).await?;

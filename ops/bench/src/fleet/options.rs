@@ -9,6 +9,8 @@ use gabion_protocol::config::Size;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN};
 use serde::{Deserialize, Serialize};
 
+/// Longest wait for anything that must happen. It only ends a run that hangs.
+pub(super) const DEADLINE: Duration = Duration::from_secs(600);
 /// The smallest number of servers.
 const FEW_SERVERS: usize = 10;
 

@@ -14,8 +14,8 @@ use gabion_protocol::{FsPath, ServerId};
 use serde::{Deserialize, Serialize};
 
 use super::caller::random;
-use super::cluster::{Cluster, DEADLINE, Origin, copy_masters};
-use super::options::{Fleet, Shape};
+use super::cluster::{Cluster, Origin, copy_masters};
+use super::options::{DEADLINE, Fleet, Shape};
 use super::simulator::{Description, LARGE, SHARDS};
 use super::writer::{Writer, path, share};
 

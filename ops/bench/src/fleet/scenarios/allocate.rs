@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::fleet::audit::warm_up;
 use crate::fleet::cluster::Cluster;
 use crate::fleet::figures::Figures;
 use crate::fleet::saved::Saved;
@@ -28,7 +29,7 @@ pub(super) async fn run(cluster: &Cluster, saved: &Saved, figures: &mut Figures)
     let options = cluster.options.with_few_servers();
     let saved = saved.on_other_servers(&options, &dir).await?;
     let small = Cluster::start(&options, &dir, saved.origin()).await?;
-    small.warm_up().await?;
+    warm_up(&small).await?;
     let [small_write, small_locate] = measure(&small).await?;
     small.stop().await?;
     figures.add("files of one chunk written a second", write.per_second);

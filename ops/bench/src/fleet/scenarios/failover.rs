@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::fleet::audit::wait_until_settled;
-use crate::fleet::cluster::{Cluster, DEADLINE, seconds_until};
+use crate::fleet::cluster::{Cluster, seconds_until};
 use crate::fleet::crowd::Crowd;
 use crate::fleet::figures::Figures;
 use crate::fleet::masters::MASTERS;
+use crate::fleet::options::DEADLINE;
 use crate::fleet::simulator::LARGE;
 
 pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<()> {

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::fleet::cluster::{Cluster, DEADLINE};
+use crate::fleet::cluster::Cluster;
 use crate::fleet::figures::Figures;
 use crate::fleet::masters::MASTERS;
+use crate::fleet::options::DEADLINE;
 use crate::fleet::writer::path;
 use crate::report::mib;
 

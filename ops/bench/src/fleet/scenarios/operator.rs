@@ -7,8 +7,9 @@ use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::AdminStateChange;
 use gabion_protocol::output::note;
 
-use crate::fleet::cluster::{Cluster, DEADLINE, seconds_until};
+use crate::fleet::cluster::{Cluster, seconds_until};
 use crate::fleet::figures::Figures;
+use crate::fleet::options::DEADLINE;
 use crate::fleet::simulator::{Description, LARGE};
 
 /// Seconds within which a command should be answered.

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-use crate::fleet::cluster::{Cluster, DEADLINE, seconds_until};
+use crate::fleet::cluster::{Cluster, seconds_until};
 use crate::fleet::figures::Figures;
+use crate::fleet::options::DEADLINE;
 use crate::fleet::simulator::LARGE;
 use crate::fleet::writer::path;
 use crate::report::mib;
