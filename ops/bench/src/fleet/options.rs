@@ -136,10 +136,12 @@ impl Fleet {
         self.program("gabion-master").map(drop)
     }
 
-    /// Returns the options of the cluster that `allocate` compares with. It differs only in the number of servers.
+    /// Returns the options of the cluster that `allocate` compares with. It has as many chunks on few servers. None of them
+    /// are encoded, because that would take so few disks an hour.
     pub(super) fn with_few_servers(&self) -> Self {
         let mut few = self.clone();
         (few.shape.servers, few.shape.racks) = (FEW_SERVERS, self.shape.racks.min(FEW_SERVERS));
+        few.shape.encode_one_in = 0;
         few
     }
 
