@@ -28,8 +28,8 @@ pub(crate) struct ServerRows {
     pub(crate) conditions: BTreeMap<ServerId, Condition>,
     /// See [`Replacements::unconfirmed`].
     pub(crate) unconfirmed: BTreeSet<ServerId>,
-    /// Whether the servers in service are in more than one rack.
-    pub(crate) has_racks: bool,
+    /// In how many racks the servers in service are.
+    pub(crate) racks: usize,
     /// The cluster's feature level, which decides whether a chunkserver may serve.
     pub(crate) level: u32,
 }
@@ -47,7 +47,7 @@ impl ServerRows {
             .filter(|(id, row)| !row.retired && !conditions.contains_key(id));
         let racks: BTreeSet<&str> = in_service.map(|(_, row)| row.rack.as_str()).collect();
         Ok(Self {
-            has_racks: racks.len() > 1,
+            racks: racks.len(),
             unconfirmed: Replacements::new(&list, &conditions).unconfirmed(),
             level: read::level(original)?,
             rows,

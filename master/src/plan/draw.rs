@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::ServerId;
 
-use super::placement::{Candidate, Placement, Random};
+use super::placement::{Candidate, Placement, Random, count_racks, wants_new_rack};
 
 /// Ranking this many servers costs about as much as drawing from them.
 pub const RANKED_MAX: usize = 16;
@@ -19,11 +19,11 @@ pub const RANKED_MAX: usize = 16;
 const DRAWS_MAX: usize = 64;
 
 /// Returns a complete chain for each chunk of `request`, or `None` if all servers must be ranked. `candidate` returns each of
-/// the `servers` by its index, and `has_racks` says whether they are in more than one rack.
+/// the `servers` by its index, and they are in so many `racks`.
 pub fn draw(
     request: &Placement,
     servers: usize,
-    has_racks: bool,
+    racks: usize,
     candidate: impl Fn(usize) -> Candidate,
 ) -> Option<Vec<Vec<ServerId>>> {
     if servers <= RANKED_MAX {
@@ -44,13 +44,14 @@ pub fn draw(
                 drawn.streams = drawn.streams.saturating_add(replicas);
                 drawn
             });
+            let leaves_racks = wants_new_rack(count_racks(&chain), racks);
             let mut suitable = drawn.filter(|drawn| {
-                let is_in_first_rack = matches!(&chain[..], [first] if has_racks && first.rack == drawn.rack);
+                let is_too_close = leaves_racks && chain.iter().any(|taken| taken.rack == drawn.rack);
                 let is_avoided = drawn.is_unreachable || avoid.contains(&drawn.server);
                 let is_taken = chain.iter().any(|taken| taken.server == drawn.server);
                 drawn.has_room(request.chunk_bytes)
                     && drawn.may_hold(request.wanted)
-                    && !(is_in_first_rack || is_avoided || is_taken)
+                    && !(is_too_close || is_avoided || is_taken)
             });
             let (first, second) = (suitable.next()?, suitable.next()?);
             let merit = |of: &Candidate| (Reverse(of.streams), of.bytes_free);
@@ -88,7 +89,7 @@ mod tests {
                 examined.set(examined.get() + 1);
                 in_rack(index)
             };
-            assert_eq!(draw(&request(3, 16), servers, true, counted).unwrap().len(), 16);
+            assert_eq!(draw(&request(3, 16), servers, 25, counted).unwrap().len(), 16);
             assert!(examined.get() < 16 * 7, "{} of {servers}", examined.get());
         }
     }
@@ -96,7 +97,7 @@ mod tests {
     #[test]
     fn load_spreads() {
         let mut counts = [0; 100];
-        for server in draw(&request(3, 1000), 100, true, in_rack).unwrap().concat() {
+        for server in draw(&request(3, 1000), 100, 25, in_rack).unwrap().concat() {
             counts[server.0 as usize] += 1;
         }
         assert!(counts.iter().all(|count| (22..=34).contains(count)), "{counts:?}");
@@ -118,10 +119,10 @@ mod tests {
                 obstacle(&mut server);
                 server
             };
-            assert_eq!(draw(&request(3, 1), 100, true, hindered), None);
+            assert_eq!(draw(&request(3, 1), 100, 25, hindered), None);
         }
-        assert!(draw(&request(3, 1), 100, false, |index| candidate(index as u32)).is_some());
-        assert_eq!(draw(&request(3, 1), RANKED_MAX, true, in_rack), None);
+        assert!(draw(&request(3, 1), 100, 1, |index| candidate(index as u32)).is_some());
+        assert_eq!(draw(&request(3, 1), RANKED_MAX, 25, in_rack), None);
     }
 
     proptest! {
@@ -136,7 +137,7 @@ mod tests {
             }
             let avoid: Vec<_> = avoid.into_iter().map(ServerId).collect();
             let request = Placement { wanted, count, chunk_bytes: CHUNK, avoid, seed };
-            for chain in draw(&request, servers.len(), true, |index| servers[index].clone()).into_iter().flatten() {
+            for chain in draw(&request, servers.len(), 3, |index| servers[index].clone()).into_iter().flatten() {
                 let members: Vec<_> = chain.iter().map(|id| &servers[id.0 as usize]).collect();
                 prop_assert_eq!(BTreeSet::from_iter(&chain).len(), usize::from(wanted));
                 prop_assert!(wanted == 1 || members[0].rack != members[1].rack);

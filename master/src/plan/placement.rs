@@ -2,8 +2,8 @@
 //!
 //! Rules, strongest first: never two replicas on one server; no server that is suspect, lost, retired, drained, in
 //! maintenance or full; a chunk's only replica never on an unconfirmed server; at least min(2, wanted) replicas, else
-//! nothing is placed; servers that the writer found slow or that the leader cannot reach come last; replicas in more than
-//! one rack where there is more than one. Among equals, two are drawn at random, and the one with fewer streams, or else
+//! nothing is placed; servers that the writer found slow or that the leader cannot reach come last; replicas in
+//! several racks ([`wants_new_rack`]). Among equals, two are drawn at random, and the one with fewer streams, or else
 //! more free space, is taken: load spreads, and no server is every client's first choice at once.
 //!
 //! The time is linear in the number of servers. [`super::draw`] is a shortcut for large clusters.
@@ -19,6 +19,21 @@ use gabion_protocol::messages::master::{AdminState, Health};
 /// Why an unconfirmed server gets no chunk with a single replica.
 const UNCONFIRMED: &str = "started with empty directories, so it cannot store single-replica files until you \
     remove its old entry with `gabion admin server remove`";
+
+/// From this number of racks on, each replica of a chunk goes to a rack of its own, so that the loss of a rack costs no chunk
+/// more than one replica. With fewer racks, that rule would give each of them about as much data, however small it is.
+const MANY_RACKS: usize = 6;
+
+/// Returns whether the next replica of a chunk should go to a rack that has none of its replicas. These are in `used` of the
+/// cluster's `racks`.
+pub(super) fn wants_new_rack(used: usize, racks: usize) -> bool {
+    used < racks && (used == 1 || racks >= MANY_RACKS)
+}
+
+/// Returns in how many racks `candidates` are.
+pub(super) fn count_racks<'a>(candidates: impl IntoIterator<Item = &'a Candidate>) -> usize {
+    BTreeSet::from_iter(candidates.into_iter().map(|candidate| &candidate.rack)).len()
+}
 
 /// A chunkserver as the planner sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,20 +159,28 @@ pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<Se
         });
     }
     let mut random = Random(request.seed);
+    let racks = count_racks(usable.iter().map(|choice| choice.candidate));
     // What a chunk takes is subtracted from its servers, so that the next one goes elsewhere.
-    let chains = (0..request.count).map(|_| grow(request, BTreeSet::new(), &mut usable, &mut random));
+    let chains = (0..request.count).map(|_| grow(request, racks, BTreeSet::new(), &mut usable, &mut random));
     Ok(chains.collect())
 }
 
-/// Returns up to `request.wanted` servers for more replicas of one chunk: none of `taken`, and in more than one rack
-/// together with `good`, the servers whose replicas stay. There are fewer, or none, if no more can take one.
+/// Returns up to `request.wanted` servers for more replicas of one chunk: none of `taken`, and in several racks
+/// together with `good`, the servers whose replicas stay. There are fewer, or none, if no more can take one. The
+/// `candidates` may be a sample of a cluster that has so many `racks`.
 #[must_use]
-pub fn extend(request: &Placement, good: &[ServerId], taken: &[ServerId], candidates: &[Candidate]) -> Vec<ServerId> {
+pub fn extend(
+    request: &Placement,
+    good: &[ServerId],
+    taken: &[ServerId],
+    candidates: &[Candidate],
+    racks: usize,
+) -> Vec<ServerId> {
     let mut usable = usable(request, candidates);
     usable.retain(|choice| !taken.contains(&choice.candidate.server));
     let holders = candidates.iter().filter(|candidate| good.contains(&candidate.server));
-    let racks: BTreeSet<&str> = holders.map(|candidate| candidate.rack.as_str()).collect();
-    grow(request, racks, &mut usable, &mut Random(request.seed))
+    let used = holders.map(|candidate| candidate.rack.as_str()).collect();
+    grow(request, racks, used, &mut usable, &mut Random(request.seed))
 }
 
 /// A usable server, less what earlier chunks of the request have taken.
@@ -222,19 +245,21 @@ pub(crate) fn condition(condition: AdminState) -> &'static str {
     }
 }
 
-/// Returns servers for a chunk that has replicas in `racks` already.
+/// Returns servers for a chunk that already has replicas in the `used` ones of so many `racks`.
 fn grow<'a>(
     request: &Placement,
-    mut racks: BTreeSet<&'a str>,
+    racks: usize,
+    mut used: BTreeSet<&'a str>,
     usable: &mut [Choice<'a>],
     random: &mut Random,
 ) -> Vec<ServerId> {
     let mut chain: Vec<usize> = Vec::new();
     while chain.len() < usize::from(request.wanted) {
-        let Some(next) = pick(request, usable, &chain, &racks, random) else {
+        let to_leave = wants_new_rack(used.len(), racks).then_some(&used);
+        let Some(next) = pick(request, usable, &chain, to_leave, random) else {
             break;
         };
-        racks.insert(usable[next].candidate.rack.as_str());
+        used.insert(usable[next].candidate.rack.as_str());
         usable[next].bytes_free = usable[next].bytes_free.saturating_sub(request.chunk_bytes);
         usable[next].streams = usable[next].streams.saturating_add(1);
         chain.push(next);
@@ -247,16 +272,14 @@ fn pick(
     request: &Placement,
     usable: &[Choice<'_>],
     chain: &[usize],
-    racks: &BTreeSet<&str>,
+    racks_to_leave: Option<&BTreeSet<&str>>,
     random: &mut Random,
 ) -> Option<usize> {
     let free: Vec<usize> = (0..usable.len()).filter(|at| !chain.contains(at)).collect();
-    // The second replica leaves the first one's rack; after that two racks hold replicas, and any server will do.
-    let leave_rack = racks.len() == 1;
-    let best = free.iter().map(|at| rank(&usable[*at], racks, leave_rack)).min()?;
+    let best = free.iter().map(|at| rank(&usable[*at], racks_to_leave)).min()?;
     let equals: Vec<usize> = free
         .into_iter()
-        .filter(|at| rank(&usable[*at], racks, leave_rack) == best)
+        .filter(|at| rank(&usable[*at], racks_to_leave) == best)
         .collect();
     let first = equals[random.below(equals.len())];
     let second = equals[random.below(equals.len())];
@@ -266,8 +289,8 @@ fn pick(
 
 /// Returns the rank of a server; the lowest is taken first. A slow server in another rack comes after a good one in the
 /// same rack: repair can spread the racks later, a slow chain costs time at once.
-fn rank(choice: &Choice<'_>, racks: &BTreeSet<&str>, leave_rack: bool) -> (bool, bool) {
-    let same_rack = leave_rack && racks.contains(choice.candidate.rack.as_str());
+fn rank(choice: &Choice<'_>, racks_to_leave: Option<&BTreeSet<&str>>) -> (bool, bool) {
+    let same_rack = racks_to_leave.is_some_and(|racks| racks.contains(choice.candidate.rack.as_str()));
     (choice.avoided, same_rack)
 }
 
@@ -318,6 +341,35 @@ pub(super) mod tests {
             chunk_bytes: CHUNK,
             avoid: Vec::new(),
             seed: 7,
+        }
+    }
+
+    #[test]
+    fn many_racks_each_get_one_replica_and_few_share_the_third() {
+        for (racks, fewest) in [(2, 2), (MANY_RACKS as u32 - 1, 2), (MANY_RACKS as u32, 3)] {
+            let in_rack = |id: u32| Candidate {
+                rack: format!("r{}", id % racks),
+                ..candidate(id)
+            };
+            let servers = Vec::from_iter((0..60).map(in_rack));
+            let spread = |chain: &[ServerId]| count_racks(chain.iter().map(|id| &servers[id.0 as usize]));
+            let (request, good) = (request(3, 200), [ServerId(0)]);
+            let drawn = crate::plan::draw::draw(&request, 60, racks as usize, |at| servers[at].clone());
+            let repaired = (0..200).map(|seed| {
+                let request = Placement {
+                    wanted: 2,
+                    seed,
+                    ..request.clone()
+                };
+                [&good[..], &extend(&request, &good, &good, &servers, racks as usize)].concat()
+            });
+            for chains in [place(&request, &servers).unwrap(), drawn.unwrap(), repaired.collect()] {
+                assert_eq!(
+                    chains.iter().map(|chain| spread(chain)).min(),
+                    Some(fewest),
+                    "{racks} racks"
+                );
+            }
         }
     }
 

@@ -11,6 +11,8 @@
 //! * the other chunks wait for a while for servers that have failed together (`hold_back`);
 //! * chunks for which an operator asks come first, then those with the fewest present replicas, then the oldest; a
 //!   replica that does not fit into a budget does not hold up the ones behind it;
+//! * a busy server that has the only replica of a chunk makes one more at a time, so that its other chunks get their second
+//!   replica first;
 //! * a replica in progress is abandoned when its target is lost, it is overdue, or the chunk has enough replicas
 //!   without it;
 //! * a replica is dropped only if as many as are wanted are present without it, on servers that have been steady for a
@@ -222,9 +224,10 @@ impl Planner<'_> {
         let ChunkView { id, chunk, .. } = view;
         let taken: Vec<_> = chunk.replicas.iter().map(|replica| replica.server).collect();
         // Most chunks of a large repair wait for a budget, which is much cheaper to check than targets are to choose.
-        let can_begin = !self.targets.are_all_busy() && self.affordable_sources(view).is_some();
+        let most = self.most_to_begin(view, seen);
+        let can_begin = most > 0 && !self.targets.are_all_busy() && self.affordable_sources(view).is_some();
         let mut targets = if can_begin {
-            self.choose(view, seen, &taken)
+            self.choose(view, seen, &taken, most)
         } else {
             Vec::new()
         };
@@ -242,8 +245,23 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns servers for the missing replicas of a chunk, of which none is `taken`.
-    fn choose(&self, view: &ChunkView, seen: &Assessment, taken: &[ServerId]) -> Vec<ServerId> {
+    /// Returns how many of the missing replicas of a chunk may begin now.
+    fn most_to_begin(&self, view: &ChunkView, seen: &Assessment) -> usize {
+        let own_bytes = weight(view.chunk.length) * seen.copying.len() as u64;
+        let has_other_work = |server| {
+            self.progress
+                .sources
+                .get(server)
+                .is_some_and(|bytes| *bytes > own_bytes)
+        };
+        match &seen.present[..] {
+            [only] if seen.leaving.is_empty() && has_other_work(only) => usize::from(seen.copying.is_empty()),
+            _ => seen.missing,
+        }
+    }
+
+    /// Returns servers for at `most` so many replicas of a chunk, of which none is `taken`.
+    fn choose(&self, view: &ChunkView, seen: &Assessment, taken: &[ServerId], most: usize) -> Vec<ServerId> {
         let ChunkView { id, chunk, .. } = view;
         let room = REPLICAS_MAX.saturating_sub(chunk.replicas.len());
         let avoided = self
@@ -254,7 +272,7 @@ impl Planner<'_> {
         good.extend(seen.copying.iter().map(|replica| replica.server));
         // Its stripe protects such a chunk, so it can wait for a server in another rack.
         let must_spread = self.fleet.needs_second_rack(view, &good);
-        let wanted = if must_spread { 1 } else { seen.missing };
+        let wanted = if must_spread { 1 } else { most };
         let request = Placement {
             wanted: u8::try_from(wanted.min(room)).unwrap_or(u8::MAX),
             count: 1,
@@ -267,6 +285,7 @@ impl Planner<'_> {
             !taken.contains(&server) && fits(&self.progress.targets, server, chunk.length, budget)
         };
         let planned = self.planned_for_stripe(view);
+        let holders = Vec::from_iter(good.iter().filter_map(|server| self.targets.get(*server)));
         let able = match self.fleet.shard_ranking(view, seen, &planned, &request.avoid) {
             Some(rank) => {
                 let is_ideal = |of: &Candidate| is_free(of) && rank(of) == Some(ShardRank::default());
@@ -275,14 +294,13 @@ impl Planner<'_> {
                     self.targets.all(|of| best.contains(&of.server) && is_free(of))
                 })
             }
-            None => self.targets.choice(&request, |of| {
+            None => self.targets.choice(&request, &holders, |of| {
                 let is_elsewhere = |holder: &ServerId| self.fleet.rack(*holder) != Some(&of.rack);
                 of.may_hold(chunk.wanted) && is_free(of) && (!must_spread || good.iter().all(is_elsewhere))
             }),
         };
-        let holders = good.iter().filter_map(|server| self.targets.get(*server));
         let known: Vec<_> = able.into_iter().chain(holders).cloned().collect();
-        extend(&request, &good, taken, &known)
+        extend(&request, &good, taken, &known, self.targets.racks)
     }
 
     /// Returns the servers to which this plan already gives shards of the stripe of `view`.

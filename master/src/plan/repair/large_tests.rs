@@ -47,3 +47,55 @@ fn repair_grows_with_the_servers_and_their_disks_unless_an_operator_limits_it() 
     let per_server = [1, 2, 4, 12].map(|disks| begun(u64::MAX, (101, disks), 2000, 64 << 20).div_ceil(100));
     assert_eq!(per_server, [2, 2, 4, 8]);
 }
+
+/// Returns a thousand servers in so many `racks`, of which the first two are lost.
+fn two_lost(racks: u32) -> ClusterView {
+    let mut all = Vec::from_iter((1..=1000).map(|number| silent(number, if number <= 2 { 60 } else { 0 })));
+    for server in &mut all {
+        server.candidate.rack = format!("r{}", server.candidate.server.0 % racks);
+    }
+    let budget = Budget {
+        source: 8 * weight(0),
+        cluster: u64::MAX,
+        ..POLICY.budget
+    };
+    ClusterView::new(all, Policy { budget, ..POLICY })
+}
+
+/// Returns a chunk whose only replica left is on the server `holder`.
+fn left_on(holder: u32, counter: u64) -> ChunkView {
+    let mut view = view(3, &[1, 2, holder].map(|server| (server, ReplicaState::Live)));
+    view.id.counter = counter;
+    view
+}
+
+#[test]
+fn repaired_replicas_go_to_racks_of_their_own() {
+    let (fleet, chunks) = (two_lost(6), Vec::from_iter((3..400).map(|at| left_on(at, at.into()))));
+    let plan = plan(&fleet, &chunks, &Progress::default(), 5);
+    assert_eq!(plan.adds.len(), chunks.len());
+    for add in plan.adds {
+        let holder = ServerId(add.chunk.counter as u32);
+        assert_eq!(fleet.count_racks(add.targets.into_iter().chain([holder])), 3);
+    }
+}
+
+#[test]
+fn a_busy_server_gives_all_its_chunks_a_second_replica_first() {
+    let (fleet, chunks) = (two_lost(25), Vec::from_iter((0..20).map(|counter| left_on(3, counter))));
+    let adds = plan(&fleet, &chunks, &Progress::default(), 5).adds;
+    let counts = Vec::from_iter(adds.iter().map(|add| add.targets.len()));
+    assert_eq!(counts, [2, 1, 1, 1, 1, 1, 1], "it is idle only for the first chunk");
+
+    let (live, copying) = (ReplicaState::Live, ReplicaState::Copying);
+    let begun = [0, 1].map(|counter| {
+        let mut view = view(3, &[(1, live), (2, live), (3, live), (4 + counter, copying)]);
+        view.id.counter = counter.into();
+        view
+    });
+    for (chunks, third_replicas) in [(&begun[..1], 1), (&begun[..], 0)] {
+        let mut progress = Progress::default();
+        progress.take_stock(&fleet, chunks, &mut Assigned::new());
+        assert_eq!(plan(&fleet, chunks, &progress, 5).adds.len(), third_replicas);
+    }
+}

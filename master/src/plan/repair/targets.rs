@@ -3,7 +3,7 @@
 use gabion_protocol::ids::ServerId;
 
 use crate::plan::draw::RANKED_MAX;
-use crate::plan::placement::{Candidate, Placement, Random};
+use crate::plan::placement::{Candidate, Placement, Random, count_racks, wants_new_rack};
 
 /// Number of servers that are drawn besides those that are needed, so that placement has a choice.
 const SPARE: usize = 4;
@@ -16,7 +16,8 @@ pub(super) struct Targets {
     candidates: Vec<Candidate>,
     /// The indexes of the candidates that may have budget left.
     open: Vec<usize>,
-    has_racks: bool,
+    /// In how many racks the candidates are.
+    pub(super) racks: usize,
 }
 
 impl Targets {
@@ -25,7 +26,7 @@ impl Targets {
         let open = (0..candidates.len()).filter(|at| is_open(&candidates[*at]));
         Self {
             open: open.collect(),
-            has_racks: has_racks(candidates.iter()),
+            racks: count_racks(&candidates),
             candidates,
         }
     }
@@ -44,8 +45,20 @@ impl Targets {
     }
 
     /// Returns open servers that are `suitable` for `request`: a random sample if it needs no compromise, and otherwise all.
-    pub(super) fn choice(&self, request: &Placement, suitable: impl Fn(&Candidate) -> bool) -> Vec<&Candidate> {
-        self.sample(request, &suitable).unwrap_or_else(|| self.all(suitable))
+    /// The `holders` have the chunk's other replicas.
+    pub(super) fn choice(
+        &self,
+        request: &Placement,
+        holders: &[&Candidate],
+        suitable: impl Fn(&Candidate) -> bool,
+    ) -> Vec<&Candidate> {
+        let is_spread = |sample: &Vec<&Candidate>| {
+            let racks = count_racks(sample.iter().chain(holders).copied());
+            racks >= count_racks(holders.iter().copied()) + usize::from(request.wanted)
+                || !wants_new_rack(racks, self.racks)
+        };
+        let sample = self.sample(request, &suitable).filter(is_spread);
+        sample.unwrap_or_else(|| self.all(suitable))
     }
 
     /// Returns a few open servers that are `suitable` for `request`; `None` if the cluster is small, or such servers are rare.
@@ -60,7 +73,7 @@ impl Targets {
                     sample.push(drawn);
                 }
                 let is_enough = sample.len() >= usize::from(request.wanted) + SPARE;
-                if is_enough && has_racks(sample.iter().copied()) == self.has_racks {
+                if is_enough && count_racks(sample.iter().copied()) >= self.racks.min(2) {
                     return Some(sample);
                 }
             }
@@ -86,12 +99,6 @@ impl Targets {
     }
 }
 
-/// Returns whether `candidates` are in more than one rack.
-fn has_racks<'a>(mut candidates: impl Iterator<Item = &'a Candidate>) -> bool {
-    let first = candidates.next();
-    first.is_some_and(|first| candidates.any(|other| other.rack != first.rack))
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
@@ -114,11 +121,11 @@ mod tests {
         let targets = Targets::new((1..=1000).map(|number| server(number).candidate).collect(), |_| true);
         let looks = Cell::new(0);
         for seed in 0..100 {
-            let choice = targets.choice(&request(seed), |_| {
+            let choice = targets.choice(&request(seed), &[], |_| {
                 looks.set(looks.get() + 1);
                 true
             });
-            assert!(has_racks(choice.into_iter()));
+            assert_eq!(count_racks(choice), 2);
         }
         assert!(looks.get() < 100 * 10, "{looks:?}");
     }
@@ -135,7 +142,7 @@ mod tests {
             candidates[1..].iter_mut().for_each(spoil);
             let mut targets = Targets::new(candidates, |_| true);
             let offers_it = |targets: &Targets, seed| {
-                let choice = targets.choice(&request(seed), |_| true);
+                let choice = targets.choice(&request(seed), &[], |_| true);
                 choice.iter().any(|of| of.server == ServerId(1))
             };
             assert!((0..20).all(|seed| offers_it(&targets, seed)));

@@ -91,6 +91,16 @@ fn lost_replicas_are_scanned_once_and_last_replicas_come_first() {
 }
 
 #[test]
+fn a_round_looks_at_more_chunks_in_a_large_cluster() {
+    let mut store = Store::default();
+    (0..4000).for_each(|counter| store.put(counter, &[1, 2, 3], None));
+    let servers = (1..=1001).map(|number| silent(number, if number == 1 { 60 } else { 0 }));
+    let fleet = ClusterView::new(servers.collect(), POLICY);
+    let turn = Search::default().round(&store, &fleet, &Hints::default(), Duration::ZERO);
+    assert_eq!(turn.unwrap().len(), 3000);
+}
+
+#[test]
 fn a_chunk_whose_copy_fails_is_found_again_without_a_scan() {
     let (mut store, mut search) = (Store::default(), Search::default());
     store.put(7, &[1, 2, 3], Some(4));

@@ -33,7 +33,7 @@ impl Master {
         let (rows, now) = (self.server_rows().await?, monotonic());
         let drawn = self.fleet.read(|fleet| {
             let at = |index: usize| candidate(fleet, &rows.list[index], &rows.conditions, &rows.unconfirmed, now);
-            draw(wanted, rows.list.len(), rows.has_racks, at)
+            draw(wanted, rows.list.len(), rows.racks, at)
         });
         if let Some(chains) = drawn.or_else(|| self.place_beside_avoided(wanted, &rows, now)) {
             return Ok(Ok(PlacedChains {

@@ -186,12 +186,12 @@ async fn encode(cluster: &Cluster, chunks: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the servers to avoid, so that a chunk goes to the large one and to two random ones in other racks.
+/// Returns the servers to avoid, so that a chunk goes to the large one and to two random ones, each in a rack of its own.
 fn all_but_the_large_and_two(ids: &[ServerId], racks: usize) -> Vec<ServerId> {
     let mut chosen = vec![LARGE];
     while chosen.len() < 3 {
         let drawn = (random() % ids.len() as u64) as usize;
-        if drawn % racks != LARGE % racks && !chosen.contains(&drawn) {
+        if chosen.iter().all(|taken| taken % racks != drawn % racks) {
             chosen.push(drawn);
         }
     }
