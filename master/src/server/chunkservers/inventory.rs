@@ -112,31 +112,37 @@ impl Master {
         since.map(|since| ServerSession { term, since })
     }
 
-    /// Starts a scan that computes the replica digests of `server` from its rows, unless they are ready or another scan is
-    /// running.
+    /// Has the replica digests of `server` computed from its rows, unless they are ready. One task scans the waiting servers in
+    /// turn.
     pub(super) fn prepare_digests(&self, server: ServerId) {
         let any_bucket = Bucket::of(ChunkId::from_bytes([0; ChunkId::BYTES]));
         if self.replica_digests.known(server, any_bucket).is_some() {
             return;
         }
-        let Ok(turn) = Arc::clone(&self.memory.inventories.walks).try_acquire_owned() else {
-            return;
-        };
-        let Some(walk) = self.replica_digests.begin(server) else {
+        let inventories = &self.memory.inventories;
+        inventories.unscanned.lock().insert(server);
+        let Ok(turn) = Arc::clone(&inventories.walks).try_acquire_owned() else {
             return;
         };
         let (digests, raft) = (Arc::clone(&self.replica_digests), self.raft.clone());
+        let unscanned = Arc::clone(&inventories.unscanned);
+        let next = move || unscanned.lock().pop_first();
         // A registered scan must end even if the request is cancelled, or the server would never get digests.
         tokio::spawn(async move {
-            let (view, began) = (raft.stale_view().await, monotonic());
-            match blocking(move || digests.walk(&walk, &view)).await {
-                Ok(Ok(())) => {
-                    tracing::debug!(%server, took = ?monotonic().saturating_sub(began), "computed the checksums of a \
-                         chunkserver's replica list")
+            while let Some(server) = next() {
+                let Some(walk) = digests.begin(server) else { continue };
+                let (view, began, digests) = (raft.stale_view().await, monotonic(), Arc::clone(&digests));
+                match blocking(move || digests.walk(&walk, &view)).await {
+                    Ok(Ok(())) => {
+                        let took = monotonic().saturating_sub(began);
+                        tracing::debug!(%server, ?took, "computed the checksums of a chunkserver's replica list");
+                    }
+                    Ok(Err(error)) => {
+                        tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver")
+                    }
+                    // The process is stopping.
+                    Err(_) => break,
                 }
-                Ok(Err(error)) => tracing::error!(%server, %error, "cannot scan the replica metadata of a chunkserver"),
-                // The process is stopping.
-                Err(_) => {}
             }
             drop(turn);
         });

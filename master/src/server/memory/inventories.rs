@@ -2,7 +2,7 @@
 
 pub(crate) mod tracker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use gabion_protocol::ids::ServerId;
@@ -16,6 +16,8 @@ pub(crate) struct Inventories {
     pub(crate) servers: Mutex<BTreeMap<ServerId, Tracker>>,
     /// Allows one scan of a server's rows at a time: they are not urgent, and a new leader has other work.
     pub(crate) walks: Arc<Semaphore>,
+    /// The servers whose rows wait for their scan.
+    pub(crate) unscanned: Arc<Mutex<BTreeSet<ServerId>>>,
 }
 
 impl Default for Inventories {
@@ -23,6 +25,7 @@ impl Default for Inventories {
         Self {
             servers: Mutex::default(),
             walks: Arc::new(Semaphore::new(1)),
+            unscanned: Arc::default(),
         }
     }
 }
