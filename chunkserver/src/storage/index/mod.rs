@@ -44,7 +44,7 @@ use database::DIR_NAME;
 use index_state::{Opened, Shared, open_to_read, open_to_write};
 use reclaim::{Cleaner, CleanerHandle, waker};
 use record::{KeyKind, Record, chunk_key, chunk_of, setting_key};
-use rows::Rows;
+use rows::{Reach, Rows};
 use writer::{QUEUE_MAX, Writer};
 
 /// The index of one disk.
@@ -341,15 +341,17 @@ impl Index {
         mut see: impl FnMut(ChunkId, Result<Record, String>) -> bool,
     ) -> Result<(), DiskError> {
         let (first, end) = KeyKind::Record.range();
+        let reach = if from.is_none() { Reach::Long } else { Reach::Short };
         let from = from.map_or_else(|| first.to_vec(), |chunk| chunk_key(KeyKind::Record, chunk).to_vec());
         let mut stranger = false;
-        self.rows()?.scan(&from, &end, |key, value| match chunk_of(key) {
-            Some(chunk) => see(chunk, Record::decode(value)),
-            None => {
-                stranger = true;
-                false
-            }
-        })?;
+        self.rows()?
+            .scan(&from, &end, reach, |key, value| match chunk_of(key) {
+                Some(chunk) => see(chunk, Record::decode(value)),
+                None => {
+                    stranger = true;
+                    false
+                }
+            })?;
         if stranger {
             return Err(self.failed("the index contains a key that is not a valid chunk ID"));
         }

@@ -190,7 +190,7 @@ impl Record {
             ));
         };
         record.hint = Hint(hint.to_vec());
-        record.crcs = crcs.chunks_exact(4).map(|mut crc| crc.get_u32()).collect();
+        record.crcs = crcs.as_chunks().0.iter().map(|crc| u32::from_be_bytes(*crc)).collect();
         Ok(record)
     }
 }

@@ -15,6 +15,17 @@ use super::record::{KeyKind, chunk_key, chunk_of, setting_key};
 use crate::storage::error::{DiskError, index_error};
 use crate::storage::log::{BlobLocation, Position};
 
+/// Bytes of a table that a long scan reads at once. The record of a large chunk fills a block, and a system call for each would
+/// make a start much slower.
+const READAHEAD_BYTES: usize = 256 << 10;
+
+/// How far a scan is expected to go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Short,
+    Long,
+}
+
 /// The rows as readers see them.
 pub(in crate::storage) struct Rows {
     db: Database,
@@ -103,25 +114,33 @@ impl Rows {
         &self,
         from: &[u8],
         until: &[u8],
+        reach: Reach,
         mut see: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), DiskError> {
         let mut newer = self
             .newer
             .range::<[u8], _>((Bound::Included(from), Bound::Excluded(until)))
             .peekable();
-        for row in self.db.iterator_opt(IteratorMode::Start, reading(from, until)) {
-            let (key, value) = row.map_err(|e| self.failed(e))?;
-            while let Some((first, row)) = newer.next_if(|(first, _)| first.as_slice() < &key[..]) {
+        let mut options = reading(from, until);
+        if reach == Reach::Long {
+            options.set_readahead_size(READAHEAD_BYTES);
+        }
+        let mut rows = self.db.raw_iterator_opt(options);
+        rows.seek_to_first();
+        while let Some((key, value)) = rows.item() {
+            while let Some((first, row)) = newer.next_if(|(first, _)| first.as_slice() < key) {
                 if row.as_ref().is_some_and(|row| !see(first, row)) {
                     return Ok(());
                 }
             }
-            let replaced = newer.next_if(|(first, _)| first.as_slice() == &key[..]);
-            let row = replaced.map_or(Some(&value[..]), |(_, row)| row.as_deref());
-            if row.is_some_and(|row| !see(&key, row)) {
+            let replaced = newer.next_if(|(first, _)| first.as_slice() == key);
+            let row = replaced.map_or(Some(value), |(_, row)| row.as_deref());
+            if row.is_some_and(|row| !see(key, row)) {
                 return Ok(());
             }
+            rows.next();
         }
+        rows.status().map_err(|e| self.failed(e))?;
         for (key, row) in newer {
             if row.as_ref().is_some_and(|row| !see(key, row)) {
                 break;
@@ -160,7 +179,7 @@ impl Rows {
     pub(in crate::storage) fn spots(&self, mut see: impl FnMut(BlobLocation)) -> Result<(), DiskError> {
         let (first, end) = KeyKind::Spot.range();
         let mut bad = None;
-        self.scan(&first, &end, |key, value| {
+        self.scan(&first, &end, Reach::Long, |key, value| {
             let chunk = chunk_of(key).unwrap_or_else(|| ChunkId::from_bytes([0; ChunkId::BYTES]));
             match BlobLocation::decode(value) {
                 Some(spot) => see(spot),
@@ -249,7 +268,7 @@ mod tests {
                 seen.push(String::from_utf8([key, b"=", value].concat()).unwrap());
                 seen.len() < most
             };
-            rows.scan(from.as_bytes(), until.as_bytes(), see).unwrap();
+            rows.scan(from.as_bytes(), until.as_bytes(), Reach::Short, see).unwrap();
             seen.join(" ")
         };
         assert_eq!(scan("a", "z", 9), "a=new d=new e=new f=old g=new");
