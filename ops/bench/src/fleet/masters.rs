@@ -192,9 +192,8 @@ impl Masters {
         }
     }
 
-    /// Starts the masters that the cluster has not begun with, and adds them to it.
+    /// Starts the masters that the cluster has not begun with, and adds them to it. The leader should have a recent snapshot.
     pub(super) async fn add_others(&mut self, operator: &Operator) -> Result<()> {
-        operator.build_snapshot().await?;
         for master in self.founders()..MASTERS {
             self.start_one(master)?;
             let (id, began) = (MasterId(master as u64 + 1), Instant::now());

@@ -14,12 +14,15 @@ use crate::report::mib;
 
 /// Seconds between two scrapes of each master.
 const SCRAPE_SECONDS: u64 = 15;
+/// The default of `timing.suspect`.
+const SUSPECT_SECONDS: f64 = 2.0;
 
 pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
     let (mut writer, mut suspects, mut resident) = (cluster.writer(), BTreeSet::new(), 0);
     // A leader that has just started reads all replicas for their digests, and counts all chunks.
     cluster.masters.page(cluster.leader(), "/metrics").await?;
     tokio::time::sleep(cluster.options.idle_time() / 3).await;
+    cluster.simulator.progress.lock().longest_silence = Duration::ZERO;
     let (stopwatch, began) = (cluster.stopwatch()?, Instant::now());
     let (mut seconds, mut compacted) = (tokio::time::interval(Duration::from_secs(1)), 0);
     for second in 0.. {
@@ -38,9 +41,12 @@ pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> 
             for master in 0..MASTERS {
                 cluster.masters.page(master, "/metrics").await?;
             }
+            // Listing all servers more often would be a load of its own. The longest silence covers the time in between.
+            suspects.extend(cluster.suspects().await?);
         }
-        suspects.extend(cluster.suspects().await?);
-        compacted = cluster.operator.compaction_status().await?.done;
+        if compacted == 0 {
+            compacted = cluster.operator.compaction_status().await?.done;
+        }
         resident = resident.max(cluster.masters.usage(cluster.leader())?.resident_bytes);
     }
     let (seconds, cpu_seconds) = cluster.elapsed(&stopwatch)?;
@@ -51,6 +57,10 @@ pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> 
     figures
         .add("servers wrongly suspected", suspects.len() as f64)
         .at_most(0.0);
-    figures.add("compactions", compacted as f64);
+    let silence = cluster.simulator.progress.lock().longest_silence;
+    figures
+        .add("longest silence of a server, s", silence.as_secs_f64())
+        .at_most(SUSPECT_SECONDS);
+    figures.add("compactions", cluster.operator.compaction_status().await?.done as f64);
     Ok(())
 }

@@ -192,8 +192,13 @@ impl Session<'_> {
                 }
                 () = early, if leads && all_done.is_some() => {}
             }
-            sent = Instant::now();
-            leads = self.send_heartbeat(connection).await?;
+            let (before, has_led) = (std::mem::replace(&mut sent, Instant::now()), leads);
+            let answer = self.send_heartbeat(connection).await;
+            if has_led {
+                let mut progress = self.shared.progress.lock();
+                progress.longest_silence = progress.longest_silence.max(before.elapsed());
+            }
+            leads = answer?;
             if leads {
                 led.notify_one();
             }
@@ -265,12 +270,8 @@ impl Session<'_> {
         loop {
             led.notified().await;
             let due = self.reports_due(&mut sent, &mut written);
-            let others = async {
-                for report in due {
-                    // If the connection is broken, the heartbeats notice it.
-                    let _ = ask_once(connection, &report, TIMEOUT).await;
-                }
-            };
+            // If the connection is broken, the heartbeats notice it.
+            let others = join_all(due.iter().map(|report| ask_once(connection, report, TIMEOUT)));
             let inventory = async {
                 if !self.is_slow() || finished.is_none_or(|at| at.elapsed() >= SLOW_INVENTORY) {
                     let is_finished = self.report_inventory(connection, &mut next_bucket).await;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use gabion_protocol::checksum::joined;
 use gabion_protocol::erasure::PROXY;
@@ -31,6 +32,8 @@ pub(in crate::fleet) struct Progress {
     pub(in crate::fleet) rebuilds: u64,
     /// Number of copies that the masters gave up before they heard that they were finished.
     pub(in crate::fleet) abandoned: u64,
+    /// The longest time from sending a heartbeat to the leader until it answered the next one. It heard no longer silence.
+    pub(in crate::fleet) longest_silence: Duration,
 }
 
 /// The state of the whole simulation. No lock is taken while that of another server is held, and the ledger's comes last.
