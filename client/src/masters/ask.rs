@@ -253,7 +253,7 @@ impl<'a> PendingRequest<'a> {
                 let leader = error
                     .leader
                     .as_deref()
-                    .and_then(|address| self.masters.fleet.lock().position(address));
+                    .and_then(|address| self.masters.fleet.lock().redirect_target(address, position));
                 match leader {
                     Some(leader) => self.route.redirected(position, leader),
                     None => self.route.failed(position),

@@ -86,6 +86,17 @@ impl MasterList {
         }
     }
 
+    /// Returns the endpoint to ask after the one at `from` has redirected to `address`. If that master is connected under another
+    /// address, its connection is used.
+    fn redirect_target(&mut self, address: &str, from: usize) -> Option<usize> {
+        let named = self.position(address)?;
+        let id = self.endpoints[named].id().filter(|_| !self.endpoints[named].is_open());
+        let is_alias = |other: &usize| {
+            *other != from && id.is_some() && self.endpoints[*other].id() == id && self.endpoints[*other].is_open()
+        };
+        Some((0..self.endpoints.len()).find(is_alias).unwrap_or(named))
+    }
+
     fn position(&mut self, address: &str) -> Option<usize> {
         let known = self.endpoints.iter().position(|endpoint| endpoint.address() == address);
         known.or_else(|| {

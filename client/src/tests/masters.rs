@@ -120,6 +120,10 @@ async fn a_client_with_spare_connections_needs_no_handshake_for_a_new_leader() {
     client.inner.masters.connect_spares();
     until("the client has connected to the followers", || accepted().len() >= 3).await;
     client.inner.masters.connect_spares();
+    for leader in [1, 0] {
+        cluster.state.lock().leader = leader;
+        client.create_dir(&path(&format!("/led-by-{leader}"))).await.unwrap();
+    }
     cluster.kill_master(0);
     cluster.state.lock().leader = 2;
     client.create_dir(&path("/a")).await.unwrap();
