@@ -47,8 +47,6 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     let mut stopping = std::pin::pin!(master.stopping.cancelled());
     loop {
         let frame = tokio::select! {
-            // Each request checks its key itself, and the runtime makes a busy receiver yield to the other branches.
-            biased;
             frame = incoming.recv() => frame,
             () = &mut revoked => {
                 tracing::info!(peer = %connection.peer(), "closing a connection, because its key has been revoked");
