@@ -28,7 +28,7 @@ pub(crate) struct ServerRows {
     pub(crate) conditions: BTreeMap<ServerId, Condition>,
     /// See [`Replacements::unconfirmed`].
     pub(crate) unconfirmed: BTreeSet<ServerId>,
-    /// In how many racks the servers in service are.
+    /// In how many racks the servers are that have not been retired.
     pub(crate) racks: usize,
     /// The cluster's feature level, which decides whether a chunkserver may serve.
     pub(crate) level: u32,
@@ -42,10 +42,8 @@ impl ServerRows {
             rows.0.extend(original.scan(&[kind], &prefix_end(&[kind]), usize::MAX)?);
         }
         let (list, conditions) = (read::servers(&rows)?, conditions::all(&rows)?);
-        let in_service = list
-            .iter()
-            .filter(|(id, row)| !row.retired && !conditions.contains_key(id));
-        let racks: BTreeSet<&str> = in_service.map(|(_, row)| row.rack.as_str()).collect();
+        let current = list.iter().filter(|(_, row)| !row.retired);
+        let racks: BTreeSet<&str> = current.map(|(_, row)| row.rack.as_str()).collect();
         Ok(Self {
             racks: racks.len(),
             unconfirmed: Replacements::new(&list, &conditions).unconfirmed(),

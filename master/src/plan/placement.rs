@@ -35,6 +35,11 @@ pub(super) fn count_racks<'a>(candidates: impl IntoIterator<Item = &'a Candidate
     BTreeSet::from_iter(candidates.into_iter().map(|candidate| &candidate.rack)).len()
 }
 
+/// Returns the number of racks in a cluster with these `servers`. A rack counts even while its servers are down or full.
+pub(super) fn racks_of_cluster<'a>(servers: impl IntoIterator<Item = &'a Candidate>) -> usize {
+    count_racks(servers.into_iter().filter(|server| !server.retired))
+}
+
 /// A chunkserver as the planner sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
@@ -159,7 +164,7 @@ pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<Se
         });
     }
     let mut random = Random(request.seed);
-    let racks = count_racks(usable.iter().map(|choice| choice.candidate));
+    let racks = racks_of_cluster(candidates);
     // What a chunk takes is subtracted from its servers, so that the next one goes elsewhere.
     let chains = (0..request.count).map(|_| grow(request, racks, BTreeSet::new(), &mut usable, &mut random));
     Ok(chains.collect())
@@ -351,7 +356,10 @@ pub(super) mod tests {
                 rack: format!("r{}", id % racks),
                 ..candidate(id)
             };
-            let servers = Vec::from_iter((0..60).map(in_rack));
+            let mut servers = Vec::from_iter((0..60).map(in_rack));
+            // The rule still applies while one of the racks is down.
+            let in_last = servers.iter_mut().filter(|server| server.rack == "r5");
+            in_last.for_each(|server| server.health = Health::Lost);
             let spread = |chain: &[ServerId]| count_racks(chain.iter().map(|id| &servers[id.0 as usize]));
             let (request, good) = (request(3, 200), [ServerId(0)]);
             let drawn = crate::plan::draw::draw(&request, 60, racks as usize, |at| servers[at].clone());

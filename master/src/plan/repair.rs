@@ -13,6 +13,7 @@
 //!   replica that does not fit into a budget does not hold up the ones behind it;
 //! * a busy server that has the only replica of a chunk makes one more at a time, so that its other chunks get their second
 //!   replica first;
+//! * where placement gives each replica a rack of its own, a chunk in two racks waits for a busy server in a third;
 //! * a replica in progress is abandoned when its target is lost, it is overdue, or the chunk has enough replicas
 //!   without it;
 //! * a replica is dropped only if as many as are wanted are present without it, on servers that have been steady for a
@@ -38,7 +39,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use self::targets::Targets;
 use super::cluster_view::{Assessment, ChunkView, ClusterView, ServerAvailability};
 use super::erasure::repair::ShardRank;
-use super::placement::{Candidate, Placement, extend};
+use super::placement::{Candidate, Placement, count_racks, extend, wants_new_rack};
 use super::search::REPLICATIONS_MAX;
 use crate::state::erasure::DecodedChunk;
 use crate::state::key::{Phase, ReplicaState};
@@ -294,10 +295,19 @@ impl Planner<'_> {
                     self.targets.all(|of| best.contains(&of.server) && is_free(of))
                 })
             }
-            None => self.targets.choice(&request, &holders, |of| {
-                let is_elsewhere = |holder: &ServerId| self.fleet.rack(*holder) != Some(&of.rack);
-                of.may_hold(chunk.wanted) && is_free(of) && (!must_spread || good.iter().all(is_elsewhere))
-            }),
+            None => {
+                let is_elsewhere = |of: &Candidate| holders.iter().all(|holder| holder.rack != of.rack);
+                let is_worth_waiting_for = |of: &Candidate| {
+                    let is_avoided = of.is_unreachable || request.avoid.contains(&of.server);
+                    is_elsewhere(of) && of.has_room(chunk.length) && !is_avoided && !taken.contains(&of.server)
+                };
+                let used = count_racks(holders.iter().copied());
+                let can_wait = used > 1 && wants_new_rack(used, self.targets.racks);
+                let must_spread = must_spread || (can_wait && self.fleet.takers().any(is_worth_waiting_for));
+                self.targets.choice(&request, &holders, |of| {
+                    of.may_hold(chunk.wanted) && is_free(of) && (!must_spread || is_elsewhere(of))
+                })
+            }
         };
         let known: Vec<_> = able.into_iter().chain(holders).cloned().collect();
         extend(&request, &good, taken, &known, self.targets.racks)

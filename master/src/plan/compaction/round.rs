@@ -11,7 +11,7 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{COMPACTIONS_MAX, COMPACTIONS_PER_SERVER_MAX};
 
 use crate::plan::cluster_view::ClusterView;
-use crate::plan::placement::{Candidate, Placement, place};
+use crate::plan::placement::{Candidate, Placement, extend, racks_of_cluster, wants_new_rack};
 use crate::plan::search::chunk_view;
 use crate::state::compaction::GatherPlan;
 use crate::state::key::{Compaction, Content, Phase};
@@ -140,8 +140,6 @@ impl<'a> Round<'a> {
         if self.scene.under_way.len() + self.found.plans.len() >= COMPACTIONS_MAX {
             return None;
         }
-        let has_time = |of: &&Candidate| self.building.get(&of.server).copied().unwrap_or(0) < LOAD_MAX;
-        let takers: Vec<Candidate> = self.takers.iter().filter(has_time).cloned().collect();
         let request = Placement {
             wanted: content.replicas,
             count: 1,
@@ -149,8 +147,16 @@ impl<'a> Round<'a> {
             avoid: Vec::new(),
             seed: self.scene.seed ^ lot,
         };
-        let chain = place(&request, &takers).ok()?.pop()?;
-        if chain.len() < usize::from(content.replicas) {
+        let is_able = |of: &&Candidate| of.may_hold(content.replicas) && of.has_room(request.chunk_bytes);
+        let has_time = |of: &Candidate| self.building.get(&of.server).copied().unwrap_or(0) < LOAD_MAX;
+        let (free, busy): (Vec<_>, Vec<_>) = self.takers.iter().filter(is_able).cloned().partition(has_time);
+        let (fleet, racks) = (self.scene.fleet, racks_of_cluster(self.scene.fleet.candidates()));
+        let chain = extend(&request, &[], &[], &free, racks);
+        // A compaction is never urgent, so it waits for a busy server rather than let its replicas share a rack.
+        let used = fleet.count_racks(chain.iter().copied());
+        let is_elsewhere = |of: &Candidate| chain.iter().all(|server| fleet.rack(*server) != Some(&of.rack));
+        let is_crowded = used < chain.len() && wants_new_rack(used, racks) && busy.iter().any(is_elsewhere);
+        if chain.len() < usize::from(content.replicas) || is_crowded {
             return None;
         }
         for server in &chain {

@@ -99,3 +99,14 @@ fn a_busy_server_gives_all_its_chunks_a_second_replica_first() {
         assert_eq!(plan(&fleet, chunks, &progress, 5).adds.len(), third_replicas);
     }
 }
+
+#[test]
+fn a_third_replica_waits_for_a_busy_rack_but_not_for_a_full_one() {
+    let chunk = [view(3, &[1, 6, 7].map(|server| (server, ReplicaState::Live)))];
+    let elsewhere = || (1..=1000).filter(|number| number % 6 > 1).map(ServerId);
+    let (mut fleet, mut progress) = (two_lost(6), Progress::default());
+    progress.targets.extend(elsewhere().map(|server| (server, 1 << 30)));
+    assert!(plan(&fleet, &chunk, &progress, 5).is_empty());
+    elsewhere().for_each(|server| fleet.servers.get_mut(&server).unwrap().candidate.bytes_free = 0);
+    assert_eq!(plan(&fleet, &chunk, &progress, 5).adds.len(), 1);
+}

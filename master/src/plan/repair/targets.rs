@@ -3,7 +3,7 @@
 use gabion_protocol::ids::ServerId;
 
 use crate::plan::draw::RANKED_MAX;
-use crate::plan::placement::{Candidate, Placement, Random, count_racks, wants_new_rack};
+use crate::plan::placement::{Candidate, Placement, Random, count_racks, racks_of_cluster, wants_new_rack};
 
 /// Number of servers that are drawn besides those that are needed, so that placement has a choice.
 const SPARE: usize = 4;
@@ -16,7 +16,7 @@ pub(super) struct Targets {
     candidates: Vec<Candidate>,
     /// The indexes of the candidates that may have budget left.
     open: Vec<usize>,
-    /// In how many racks the candidates are.
+    /// The number of racks in the cluster.
     pub(super) racks: usize,
 }
 
@@ -26,7 +26,7 @@ impl Targets {
         let open = (0..candidates.len()).filter(|at| is_open(&candidates[*at]));
         Self {
             open: open.collect(),
-            racks: count_racks(&candidates),
+            racks: racks_of_cluster(&candidates),
             candidates,
         }
     }

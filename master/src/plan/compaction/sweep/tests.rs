@@ -31,6 +31,8 @@ struct Sim {
     free: u64,
     /// Servers that do not answer.
     silent: BTreeSet<u32>,
+    /// Whether the last server is in a rack of its own.
+    has_racks: bool,
 }
 
 impl Sim {
@@ -44,6 +46,7 @@ impl Sim {
             now: Duration::from_secs(1000),
             free: PLENTY,
             silent: BTreeSet::new(),
+            has_racks: false,
         }
     }
 
@@ -57,7 +60,7 @@ impl Sim {
                 candidate: Candidate {
                     server: ServerId(number),
                     name: format!("c{number}"),
-                    rack: String::new(),
+                    rack: (self.has_racks && number == SERVERS).to_string(),
                     bytes_free: self.free,
                     streams: 0,
                     health,
@@ -249,6 +252,20 @@ fn nothing_begins_without_room_or_without_copies_and_all_does_later() {
         sim.second();
     }
     assert_eq!((sim.extents(file), sim.is_noted()), (1, false));
+}
+
+#[test]
+fn compactions_wait_for_the_only_server_of_a_second_rack() {
+    let mut sim = Sim::new();
+    sim.has_racks = true;
+    for at in 0..2 * LOAD_MAX {
+        let file = sim.client.put(&mut sim.machine, &format!("/f{at}"), 0).ino;
+        sim.append(file, 20, 1000);
+    }
+    sim.machine.tick(QUIET_MS);
+    let plans = sim.round().plans;
+    assert_eq!(plans.len(), LOAD_MAX);
+    assert!(plans.iter().all(|plan| plan.targets.contains(&ServerId(SERVERS))));
 }
 
 #[test]
