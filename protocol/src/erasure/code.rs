@@ -24,21 +24,19 @@ pub static COEFFICIENTS: [[u8; DATA_MAX]; PARITY_MAX] = {
 
 /// Bytes that are computed at a time. They fit into vector registers.
 const TILE: usize = 128;
-const WORDS: usize = TILE / 8;
 
-/// Multiplies each of the eight bytes of `word` by two.
-const fn double(word: u64) -> u64 {
-    let high = word & 0x8080_8080_8080_8080;
-    // This has the low seven bits set in each byte that overflows.
-    let overflows = high - (high >> 7);
-    ((word ^ high) << 1) ^ (overflows & 0x1d1d_1d1d_1d1d_1d1d)
+/// Multiplies `byte` by two.
+const fn double(byte: u8) -> u8 {
+    // All bits are set if the byte overflows. Vector units compute this mask with one comparison.
+    let overflow = (byte.cast_signed() >> 7).cast_unsigned();
+    (byte << 1) ^ (overflow & 0x1d)
 }
 
 pub(super) const fn multiply(mut left: u8, mut right: u8) -> u8 {
     let mut product = 0;
     while right > 0 {
         product ^= left * (right & 1);
-        (left, right) = (double(left as u64) as u8, right >> 1);
+        (left, right) = (double(left), right >> 1);
     }
     product
 }
@@ -108,9 +106,9 @@ fn weighted_sum(factors: &[u8], inputs: &[&[u8]], length: usize) -> Vec<u8> {
     let steps: Vec<Vec<&[u8]>> = (0..u8::BITS).rev().map(with_bit).skip_while(Vec::is_empty).collect();
     let mut output = Vec::with_capacity(length.next_multiple_of(TILE));
     for start in (0..length).step_by(TILE) {
-        let mut sum = [0; WORDS];
+        let mut sum = [0; TILE];
         for step in &steps {
-            sum.iter_mut().for_each(|word| *word = double(*word));
+            sum.iter_mut().for_each(|byte| *byte = double(*byte));
             for input in step {
                 let rest = input.get(start..).unwrap_or_default();
                 let padded;
@@ -121,12 +119,12 @@ fn weighted_sum(factors: &[u8], inputs: &[&[u8]], length: usize) -> Vec<u8> {
                         &padded
                     }
                 };
-                for (word, added) in sum.iter_mut().zip(tile.as_chunks().0) {
-                    *word ^= u64::from_le_bytes(*added);
+                for (byte, added) in sum.iter_mut().zip(tile) {
+                    *byte ^= added;
                 }
             }
         }
-        output.extend_from_slice(sum.map(u64::to_le_bytes).as_flattened());
+        output.extend_from_slice(&sum);
     }
     output.truncate(length);
     output
