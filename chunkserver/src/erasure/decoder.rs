@@ -21,11 +21,11 @@ use crate::storage::{Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
 /// Memory for the shards that are read on behalf of clients.
-const CLIENT_BYTES: u32 = 32 << 20;
+const CLIENT_BYTES: u32 = 28 << 20;
 /// Memory for the shards that are read for encoding, repair and verification.
 const BACKGROUND_BYTES: u32 = 24 << 20;
 /// Memory for decoded bytes that have not been sent yet.
-const ANSWER_BYTES: u32 = 24 << 20;
+const ANSWER_BYTES: u32 = 20 << 20;
 /// Longest time for decoding one packet for a client, including the wait for memory. The client then asks another proxy, and the
 /// memory is free for stripes that can be read.
 const CLIENT_TIME: Duration = Duration::from_secs(5);
