@@ -97,8 +97,9 @@ pub const COMPACTIONS_PER_SERVER_MAX: usize = 2;
 pub const DATA_SHARDS_MAX: u8 = 16;
 /// Parity shards of a stripe **[format]**.
 pub const PARITY_SHARDS_MAX: u8 = 4;
-/// Chunks that are being encoded at one time in the whole cluster: each of the leader's rounds looks at all of them.
-pub const ENCODINGS_MAX: usize = 1024;
+/// Chunks that are being encoded at one time in the whole cluster. The leader repeats the order for each shard with every heartbeat.
+/// With four times as many, a leader with half a core could no longer answer the heartbeats of a thousand servers in time.
+pub const ENCODINGS_MAX: usize = 256;
 /// Directories with an erasure-coding policy **[format]**: the leader scans each of them in turn.
 pub const ERASURE_POLICIES_MAX: usize = 1000;
 /// Stripes that one command of salvage adopts: with twenty shards each, they fit a message.
