@@ -10,7 +10,8 @@ use gabion_protocol::inventory::{Bucket, Digests};
 use gabion_protocol::{ChunkId, ReplicaNumber};
 use parking_lot::Mutex;
 
-use crate::storage::index::record::{Record, State};
+use crate::storage::index::record::State;
+use crate::storage::index::summary::Summary;
 
 /// The digests and the number of sealed replicas of one disk.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl Inner {
 
 impl DiskInventory {
     /// Adds a record that recovery found at a start.
-    pub(crate) fn found(&self, chunk: ChunkId, record: &Record) {
+    pub(crate) fn found(&self, chunk: ChunkId, record: Summary) {
         let mut inner = self.0.lock();
         inner.see(chunk, record.replica);
         if record.state == State::Sealed {

@@ -13,7 +13,8 @@ use gabion_protocol::ChunkId;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
 use crate::storage::index::Index;
-use crate::storage::start::recover::{file_damage, has_sealed_file};
+use crate::storage::index::summary::Summary;
+use crate::storage::start::recover::file_damage;
 use crate::storage::store::Store;
 
 /// Records in one step. Their files take a spinning disk a fraction of a second.
@@ -68,7 +69,10 @@ impl Store {
                 records.len() < STEP_RECORDS
             })?;
             let mut damaged = Vec::new();
-            for (chunk, record) in records.iter().filter(|(_, record)| has_sealed_file(record)) {
+            for (chunk, record) in records
+                .iter()
+                .filter(|(_, record)| Summary::of(record).has_sealed_file())
+            {
                 // A drop deletes the record before the file. So the file should be there if the record still is.
                 if let Some(what) = file_damage(&dir, *chunk, record)
                     && index.record(*chunk)?.as_ref() == Some(record)
@@ -93,21 +97,28 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ReplicaNumber;
+    use gabion_protocol::hint::Hint;
+    use gabion_protocol::inventory::{BUCKETS, Bucket};
 
     use super::*;
     use crate::storage::chunks::data_dirs::chunk_path;
     use crate::storage::index::change::put;
+    use crate::storage::index::database::DIR_NAME;
+    use crate::storage::index::record::{KeyKind, chunk_key};
     use crate::storage::start::recover::FILES_AT_START_MAX;
     use crate::storage::testing::{HANG_TIMEOUT, chunk, new, open, packet, write};
 
     const LENGTH: u64 = 1 << 20;
 
-    /// Opens a store with `files` large chunks again, after the second has lost its file and the last has lost a byte.
-    async fn restarted(dir: &std::path::Path, files: u64) -> Store {
+    /// Opens a store with `files` large chunks again, after the second has lost its file and the last has lost a byte. Records
+    /// with a `hint` make the index keep summaries.
+    async fn restarted(dir: &std::path::Path, files: u64, hint: &[u8]) -> Store {
         let store = open(&[dir]);
         write(&store, new(1, 1), &packet(1, LENGTH as usize)).await;
         let found = store.find(chunk(1), ReplicaNumber(1)).await.unwrap().unwrap();
-        let records = (2..=files).map(|counter| put(chunk(counter), Arc::clone(&found.record)));
+        let mut record = (*found.record).clone();
+        record.hint = Hint(hint.to_vec());
+        let records = (2..=files).map(|counter| put(chunk(counter), Arc::new(record.clone())));
         found.disk.commit(records.collect()).await.unwrap();
         for counter in 3..=files {
             let file = std::fs::File::create(chunk_path(dir, chunk(counter))).unwrap();
@@ -125,14 +136,26 @@ mod tests {
     #[tokio::test]
     async fn a_small_disk_is_checked_before_it_serves() {
         let (dir, files) = (tempfile::tempdir().unwrap(), FILES_AT_START_MAX as u64);
-        let store = restarted(dir.path(), files).await;
+        let store = restarted(dir.path(), files, &[1]).await;
         assert_eq!((damaged(&store), store.may_report_digests()), (vec![2, files], true));
     }
 
     #[tokio::test]
     async fn a_large_disk_serves_first_and_proves_nothing_until_it_is_checked() {
         let (dir, files) = (tempfile::tempdir().unwrap(), FILES_AT_START_MAX as u64 + 1);
-        let store = restarted(dir.path(), files).await;
+        let (store, plain_dir) = (restarted(dir.path(), files, &[1]).await, tempfile::tempdir().unwrap());
+        let plain = restarted(plain_dir.path(), files, &[]).await;
+        let totals = |store: &Store| {
+            let (disk, buckets) = (&store.disks()[0], (0..BUCKETS).filter_map(Bucket::new));
+            let digests = Vec::from_iter(buckets.map(|bucket| store.digest(bucket)));
+            (
+                digests,
+                store.stock().highest,
+                store.stock().highest_number,
+                disk.sealed_bytes(),
+            )
+        };
+        assert_eq!(totals(&store), totals(&plain), "summaries say the same as records");
         assert_eq!(store.load().chunks, files);
         assert_eq!((damaged(&store), store.may_report_digests()), (vec![], false));
         let masters = async {
@@ -147,6 +170,21 @@ mod tests {
         assert_eq!((damaged(&store), store.may_report_digests()), (vec![], true));
     }
 
+    #[tokio::test]
+    async fn a_damaged_summary_costs_no_replica() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), FILES_AT_START_MAX as u64 + 1);
+        let store = restarted(dir.path(), files, &[1]).await;
+        store.close().await;
+        drop(store);
+        let db = rocksdb::DB::open_default(dir.path().join(DIR_NAME)).unwrap();
+        let key = chunk_key(KeyKind::Summary, chunk(500));
+        assert!(db.get(key).unwrap().is_some());
+        db.put(key, "damaged").unwrap();
+        db.flush().unwrap();
+        drop(db);
+        assert_eq!(open(&[dir.path()]).load().chunks, files);
+    }
+
     /// Prints how long a store with a million replicas of 64 MiB on twelve disks takes from its start to its first read. Only
     /// the first replica has a file, which makes no difference because the start looks at none.
     #[tokio::test]
@@ -159,7 +197,7 @@ mod tests {
         let found = store.find(chunk(1), ReplicaNumber(1)).await.unwrap().unwrap();
         // The record of a chunk of 64 MiB has the CRCs of 1,024 blocks.
         let mut record = (*found.record).clone();
-        record.length = 64 * LENGTH;
+        (record.length, record.hint) = (64 * LENGTH, Hint(vec![1; 32]));
         record.crcs = (0..1024_u32).map(|block| block.wrapping_mul(0x9e37_79b9)).collect();
         let record = Arc::new(record);
         for (counters, disk) in Vec::from_iter(2..=replicas)

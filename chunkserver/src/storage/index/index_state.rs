@@ -98,6 +98,7 @@ pub(super) fn open_to_write(
             first
         }
     };
+    rows.resume_summaries(flushed)?;
     let end = log.replay(flushed, |entry, after| {
         pulse.tick();
         rows.write(WriteBatch::from_data(entry), after).map_err(failed)

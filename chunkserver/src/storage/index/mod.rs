@@ -20,6 +20,7 @@ pub(super) mod newest_chunks;
 pub(super) mod reclaim;
 pub(super) mod record;
 pub(super) mod rows;
+pub(super) mod summary;
 pub(super) mod writer;
 
 use std::path::Path;
@@ -45,7 +46,11 @@ use index_state::{Opened, Shared, open_to_read, open_to_write};
 use reclaim::{Cleaner, CleanerHandle, waker};
 use record::{KeyKind, Record, chunk_key, chunk_of, setting_key};
 use rows::{Reach, Rows};
+use summary::Summary;
 use writer::{QUEUE_MAX, Writer};
+
+/// An index with at most this many records reads them all at a start, so that it notices damage at once.
+const FEW_RECORDS: usize = 1000;
 
 /// The index of one disk.
 pub(crate) struct Index {
@@ -307,6 +312,44 @@ impl Index {
             see(chunk, record);
             true
         })
+    }
+
+    /// Calls `see` with the summary of every record, in key order. A large index does not read the records themselves, if it can
+    /// avoid that.
+    ///
+    /// # Errors
+    /// [`DiskError::Index`] if a row does not decode.
+    pub(crate) fn for_each_summary(&self, mut see: impl FnMut(ChunkId, Summary)) -> Result<(), DiskError> {
+        let rows = self.rows()?;
+        // They are read twice, so that a damaged summary costs only time, and not the disk.
+        let mut count = 0;
+        if rows.has_all_summaries() {
+            match self.scan_summaries(&rows, |_, _| count += 1) {
+                Ok(()) if count > FEW_RECORDS => return self.scan_summaries(&rows, see),
+                Ok(()) => {}
+                Err(error) => tracing::warn!(%error, "cannot read the index's summaries; reading its records instead"),
+            }
+        }
+        drop(rows);
+        self.records_from(None, |chunk, record| {
+            see(chunk, Summary::of(&record));
+            true
+        })
+    }
+
+    fn scan_summaries(&self, rows: &Rows, mut see: impl FnMut(ChunkId, Summary)) -> Result<(), DiskError> {
+        let ((first, end), mut is_sound) = (KeyKind::Summary.range(), true);
+        rows.scan(&first, &end, Reach::Long, |key, row| {
+            match chunk_of(key).zip(Summary::decode(row)) {
+                Some((chunk, summary)) => see(chunk, summary),
+                None => is_sound = false,
+            }
+            is_sound
+        })?;
+        if !is_sound {
+            return Err(self.failed("the index contains a damaged summary"));
+        }
+        Ok(())
     }
 
     /// Returns the encoded scrub cursor that [`Change::Scrub`] stored last.

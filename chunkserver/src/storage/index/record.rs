@@ -4,10 +4,11 @@
 //!
 //! | kind | key | value |
 //! |---|---|---|
-//! | 0x00 | a name | a setting of the disk (`epoch`: term u64, leader u64; `scrub`: `crate::scrub::ScrubCursor`; `log`: [`Position`]) |
+//! | 0x00 | a name | a setting of the disk (`epoch`: term u64, leader u64; `scrub`: `crate::scrub::ScrubCursor`; `log` and `summaries`: [`Position`]) |
 //! | 0x01 | chunk id | [`Record`] |
 //! | 0x02 | | not used |
 //! | 0x03 | chunk id | where the log has the bytes of a chunk whose place is [`Place::Blob`]: [`BlobLocation`] |
+//! | 0x04 | chunk id | the record's [summary](super::summary) |
 //!
 //! A record's value, numbers big-endian:
 //!
@@ -41,6 +42,7 @@ pub(crate) enum KeyKind {
     Setting = 0,
     Record = 1,
     Spot = 3,
+    Summary = 4,
 }
 
 impl KeyKind {
@@ -80,6 +82,14 @@ pub enum State {
     SetAside = 3,
 }
 
+impl State {
+    pub(super) fn decode(number: u8) -> Option<Self> {
+        [Self::Open, Self::Sealed, Self::SetAside]
+            .into_iter()
+            .find(|state| *state as u8 == number)
+    }
+}
+
 /// Where a chunk's bytes are. The numbers are part of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -88,6 +98,14 @@ pub enum Place {
     Blob = 1,
     /// In its own file.
     File = 2,
+}
+
+impl Place {
+    pub(super) fn decode(number: u8) -> Option<Self> {
+        [Self::Blob, Self::File]
+            .into_iter()
+            .find(|place| *place as u8 == number)
+    }
 }
 
 /// The record of a replica in the index of its disk.
@@ -154,17 +172,10 @@ impl Record {
                  {VERSION_HINTED}"
             ));
         }
-        let state = match body.get_u8() {
-            1 => State::Open,
-            2 => State::Sealed,
-            3 => State::SetAside,
-            other => return Err(format!("the index record has an unknown state: {other}")),
-        };
-        let place = match body.get_u8() {
-            1 => Place::Blob,
-            2 => Place::File,
-            other => return Err(format!("the index record has an unknown storage type: {other}")),
-        };
+        let (state, place) = (body.get_u8(), body.get_u8());
+        let state = State::decode(state).ok_or_else(|| format!("the index record has an unknown state: {state}"))?;
+        let place =
+            Place::decode(place).ok_or_else(|| format!("the index record has an unknown storage type: {place}"))?;
         let _reserved = body.get_u8();
         let mut record = Self {
             state,

@@ -8,10 +8,12 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::ChunkId;
+use parking_lot::Mutex;
 use rocksdb::{DB, IteratorMode, ReadOptions, WriteBatch, WriteBatchIterator, WriteOptions};
 
 use super::database::Database;
 use super::record::{KeyKind, chunk_key, chunk_of, setting_key};
+use super::summary::Coverage;
 use crate::storage::error::{DiskError, index_error};
 use crate::storage::log::{BlobLocation, Position};
 
@@ -34,6 +36,8 @@ pub(in crate::storage) struct Rows {
     to_read: bool,
     /// The overlay by key; `None` for a row that was deleted.
     newer: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Which records have summaries. The overlay has none, so it stays off while RocksDB is read-only.
+    summaries: Mutex<Coverage>,
 }
 
 /// Returns the key of the log position up to which rows are in RocksDB.
@@ -56,6 +60,7 @@ impl Rows {
             dir: disk_dir.to_owned(),
             to_read,
             newer: BTreeMap::new(),
+            summaries: Mutex::new(Coverage::Off),
         }
     }
 
@@ -79,6 +84,16 @@ impl Rows {
         row.map(|row| Position::decode(&row).ok_or_else(bad)).transpose()
     }
 
+    /// Continues to keep summaries if they are complete up to `at`, the [position](Self::position) of these rows.
+    pub(super) fn resume_summaries(&self, at: Position) -> Result<(), DiskError> {
+        *self.summaries.lock() = Coverage::stored(self, at)?;
+        Ok(())
+    }
+
+    pub(super) fn has_all_summaries(&self) -> bool {
+        *self.summaries.lock() == Coverage::Complete
+    }
+
     /// Reads a row that no reader will ask for, without adding it to the cache.
     pub(super) fn read_uncached(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DiskError> {
         let mut options = ReadOptions::default();
@@ -89,9 +104,13 @@ impl Rows {
     /// Writes rows to RocksDB that are in the log already, together with `after`, the log position after them: its tables will
     /// have both or neither.
     pub(in crate::storage) fn write(&self, mut batch: WriteBatch, after: Position) -> Result<(), String> {
+        let mut summaries = self.summaries.lock();
+        let coverage = summaries.extend(self, &mut batch, after);
         batch.put(position_key(), after.encode());
         let written = self.db.write_opt(batch, &without_log());
-        written.map_err(rocksdb::Error::into_string)
+        written.map_err(rocksdb::Error::into_string)?;
+        *summaries = coverage;
+        Ok(())
     }
 
     /// Adds the rows of a log entry to the overlay.
@@ -214,13 +233,20 @@ fn reading(from: &[u8], until: &[u8]) -> ReadOptions {
 /// Returns the chunks whose bytes were written to the log with this entry, and their locations.
 pub(super) fn blob_locations_in(entry: &[u8]) -> Vec<(ChunkId, BlobLocation)> {
     let mut spots = Vec::new();
+    rows_of_kind(&WriteBatch::from_data(entry), KeyKind::Spot, |chunk, row| {
+        spots.extend(row.and_then(BlobLocation::decode).map(|spot| (chunk, spot)));
+    });
+    spots
+}
+
+/// Calls `see` with each row of this `kind` in `batch`, and its chunk; `None` for a row that is deleted.
+pub(super) fn rows_of_kind(batch: &WriteBatch, kind: KeyKind, mut see: impl FnMut(ChunkId, Option<&[u8]>)) {
     let see = |key: &[u8], row: Option<&[u8]>| {
-        if key.first() == Some(&(KeyKind::Spot as u8)) {
-            spots.extend(chunk_of(key).zip(row.and_then(BlobLocation::decode)));
+        if let Some(chunk) = chunk_of(key).filter(|_| key.first() == Some(&(kind as u8))) {
+            see(chunk, row);
         }
     };
-    WriteBatch::from_data(entry).iterate(&mut Each(see));
-    spots
+    batch.iterate(&mut Each(see));
 }
 
 /// Calls a function with each row of a batch; `None` for one that is deleted.

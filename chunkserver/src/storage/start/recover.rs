@@ -14,9 +14,9 @@ use gabion_protocol::ChunkId;
 use super::parallel::ProgressCounter;
 use crate::storage::checks::disk_inventory::DiskInventory;
 use crate::storage::chunks::data_dirs::{chunk_path, for_each_file, open_data_dirs};
-use crate::storage::error::DiskError;
+use crate::storage::error::{DiskError, index_error};
 use crate::storage::index::Index;
-use crate::storage::index::record::{Place, Record, State};
+use crate::storage::index::record::{Record, State};
 
 /// Most files of one disk that a start compares with their records: a few seconds on a spinning disk.
 pub(in crate::storage) const FILES_AT_START_MAX: usize = 1000;
@@ -51,27 +51,28 @@ pub(in crate::storage) fn recover(
     pulse: &ProgressCounter,
 ) -> Result<Recovered, DiskError> {
     let (mut found, mut files) = (Recovered::default(), Vec::new());
-    index.records_from(None, |chunk, record| {
+    index.for_each_summary(|chunk, summary| {
         found.chunks += 1;
         pulse.tick();
-        holdings.found(chunk, &record);
-        match record.state {
+        holdings.found(chunk, summary);
+        match summary.state {
             State::Open => found.open += 1,
-            State::Sealed => found.sealed_bytes += record.length,
+            State::Sealed => found.sealed_bytes += summary.length,
             State::SetAside => {}
         }
-        if has_sealed_file(&record) && files.len() <= FILES_AT_START_MAX {
-            files.push((chunk, record));
+        if summary.has_sealed_file() && files.len() <= FILES_AT_START_MAX {
+            files.push(chunk);
         }
-        true
     })?;
     if files.len() > FILES_AT_START_MAX {
         found.has_unchecked_files = true;
         // A disk whose directories cannot be read must stay out of service, instead of reporting all its replicas as damaged.
         return open_data_dirs(dir, || pulse.tick()).map(|()| found);
     }
-    for (chunk, record) in files {
+    for chunk in files {
         pulse.tick();
+        let missing = || index_error(dir, format!("the record of chunk {chunk} is missing"));
+        let record = index.record(chunk)?.ok_or_else(missing)?;
         let damage = file_damage(dir, chunk, &record);
         found.damaged.extend(damage.map(|what| (chunk, record, what)));
     }
@@ -88,11 +89,6 @@ pub(in crate::storage) fn recover(
         Ok(())
     })?;
     Ok(found)
-}
-
-/// Returns whether `record` is that of a sealed chunk with a file of its own.
-pub(in crate::storage) fn has_sealed_file(record: &Record) -> bool {
-    record.state == State::Sealed && record.place == Place::File
 }
 
 /// Compares the file of a sealed chunk with its record, and returns what is wrong with it.
