@@ -4,6 +4,9 @@
 //! by (128 ⊕ j) / ((128 + i) ⊕ j). Both count from 0, so the first parity shard is a plain XOR. Every square submatrix of a Cauchy
 //! matrix is invertible, which is why any k shards yield all the others.
 
+use fearless_simd::prelude::*;
+use fearless_simd::{Level, dispatch, u8x16, u8x64};
+
 use super::layout::Scheme;
 use crate::limits::{DATA_SHARDS_MAX, PARITY_SHARDS_MAX};
 
@@ -22,14 +25,12 @@ pub static COEFFICIENTS: [[u8; DATA_MAX]; PARITY_MAX] = {
     matrix
 };
 
-/// Bytes that are computed at a time. They fit into vector registers.
-const TILE: usize = 128;
+/// Bytes that are computed at a time.
+const TILE: usize = 64;
 
 /// Multiplies `byte` by two.
 const fn double(byte: u8) -> u8 {
-    // All bits are set if the byte overflows. Vector units compute this mask with one comparison.
-    let overflow = (byte.cast_signed() >> 7).cast_unsigned();
-    (byte << 1) ^ (overflow & 0x1d)
+    (byte << 1) ^ ((byte >> 7) * 0x1d)
 }
 
 pub(super) const fn multiply(mut left: u8, mut right: u8) -> u8 {
@@ -61,7 +62,7 @@ pub fn compute(scheme: Scheme, sources: &[(usize, &[u8])], target: usize, length
     let indexes: Vec<usize> = sources.iter().map(|(index, _)| *index).collect();
     let factors = factors(scheme, &indexes, target)?;
     let inputs: Vec<&[u8]> = sources.iter().map(|(_, bytes)| *bytes).collect();
-    Some(weighted_sum(&factors, &inputs, length))
+    Some(weighted_sum(Level::new(), &factors, &inputs, length))
 }
 
 /// Returns the factor of each of the shards `sources` in the shard `target`, by Gauss-Jordan elimination.
@@ -94,40 +95,40 @@ pub(super) fn factors(scheme: Scheme, sources: &[usize], target: usize) -> Optio
     Some(equations.iter().map(|equation| equation[size]).collect())
 }
 
-/// Returns the first `length` bytes of the sum of `inputs`, each multiplied by its factor.
-///
-/// It applies Horner's rule to the bits of the factors: double the sum, and then add each input whose factor has the next bit. That
-/// needs no table lookups, so the compiler vectorises it for every processor.
-fn weighted_sum(factors: &[u8], inputs: &[&[u8]], length: usize) -> Vec<u8> {
-    let with_bit = |bit: u32| -> Vec<&[u8]> {
-        let chosen = factors.iter().zip(inputs).filter(|(factor, _)| *factor >> bit & 1 == 1);
-        chosen.map(|(_, input)| *input).collect()
-    };
-    let steps: Vec<Vec<&[u8]>> = (0..u8::BITS).rev().map(with_bit).skip_while(Vec::is_empty).collect();
+/// Returns the first `length` bytes of the sum of `inputs`, each multiplied by its factor. It uses the vector instructions of `level`.
+pub(super) fn weighted_sum(level: Level, factors: &[u8], inputs: &[&[u8]], length: usize) -> Vec<u8> {
+    dispatch!(level, simd => sum_of_tiles(simd, factors, inputs, length))
+}
+
+/// A product is the sum of the products of a byte's two halves, and one instruction looks many of those up in a table of 16 bytes.
+/// This must be inlined, or it would be compiled without the instructions of `simd`.
+#[inline(always)]
+fn sum_of_tiles<S: Simd>(simd: S, factors: &[u8], inputs: &[&[u8]], length: usize) -> Vec<u8> {
+    let mut terms = Vec::with_capacity(inputs.len());
+    for (factor, input) in factors.iter().zip(inputs) {
+        let low = u8x64::block_splat(u8x16::from_slice(simd, &products(*factor)));
+        let high = u8x64::block_splat(u8x16::from_slice(simd, &products(multiply(*factor, 16))));
+        terms.push((*input, low, high));
+    }
     let mut output = Vec::with_capacity(length.next_multiple_of(TILE));
     for start in (0..length).step_by(TILE) {
-        let mut sum = [0; TILE];
-        for step in &steps {
-            sum.iter_mut().for_each(|byte| *byte = double(*byte));
-            for input in step {
-                let rest = input.get(start..).unwrap_or_default();
-                let padded;
-                let tile = match rest.first_chunk::<TILE>() {
-                    Some(tile) => tile,
-                    None => {
-                        padded = pad(rest);
-                        &padded
-                    }
-                };
-                for (byte, added) in sum.iter_mut().zip(tile) {
-                    *byte ^= added;
-                }
-            }
+        let mut sum = u8x64::splat(simd, 0);
+        for (input, low, high) in &terms {
+            let bytes = match input.get(start..start + TILE) {
+                Some(tile) => u8x64::from_slice(simd, tile),
+                None => u8x64::from_slice(simd, &pad(input.get(start..).unwrap_or_default())),
+            };
+            sum ^= low.swizzle_dyn_within_blocks(bytes & 15) ^ high.swizzle_dyn_within_blocks(bytes >> 4);
         }
-        output.extend_from_slice(&sum);
+        output.extend_from_slice(sum.as_slice());
     }
     output.truncate(length);
     output
+}
+
+/// Returns the products of `factor` with 0 to 15.
+fn products(factor: u8) -> [u8; 16] {
+    std::array::from_fn(|half| multiply(factor, half as u8))
 }
 
 /// Fills the end of an input up to a whole tile.

@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::code::{factors, multiply};
+use super::code::{factors, multiply, weighted_sum};
 use super::*;
 use crate::hint::Hint;
 use crate::ids::{ChunkId, Generation, Timeline, VolumeId};
@@ -158,6 +158,19 @@ fn short_chunks_get_fewer_data_shards_or_no_stripe() {
     let shapes = [MIB + 1, 3 * MIB, 4 * MIB, 4 * MIB + 1, 64 * MIB].map(|length| shape(length).unwrap());
     assert_eq!(shapes, ["2+2", "3+2", "4+2", "3+2", "4+2"]);
     assert!(Layout::try_from((scheme("4+2"), 3 * MIB)).is_err());
+}
+
+/// Servers with different processors share a stripe, so they must compute the same bytes.
+#[test]
+fn every_product_is_the_same_with_and_without_newer_vector_instructions() {
+    let bytes = Vec::from_iter((0..=255).chain([7]));
+    for level in [fearless_simd::Level::baseline(), fearless_simd::Level::new()] {
+        for factor in 0..=255 {
+            let products = bytes.iter().map(|byte| multiply(*byte, factor));
+            let padded = Vec::from_iter(products.chain([0; 100]));
+            assert_eq!(weighted_sum(level, &[factor], &[&bytes], padded.len()), padded);
+        }
+    }
 }
 
 proptest! {
