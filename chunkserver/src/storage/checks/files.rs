@@ -104,7 +104,7 @@ mod tests {
     use crate::storage::chunks::data_dirs::chunk_path;
     use crate::storage::index::change::put;
     use crate::storage::index::database::DIR_NAME;
-    use crate::storage::index::record::{KeyKind, chunk_key};
+    use crate::storage::index::record::{KeyKind, State, chunk_key};
     use crate::storage::start::recover::FILES_AT_START_MAX;
     use crate::storage::testing::{HANG_TIMEOUT, chunk, new, open, packet, write};
 
@@ -168,6 +168,31 @@ mod tests {
         let checked = tokio::time::timeout(HANG_TIMEOUT, async { tokio::join!(store.check_files(), masters) });
         checked.await.unwrap();
         assert_eq!((damaged(&store), store.may_report_digests()), (vec![], true));
+    }
+
+    #[tokio::test]
+    async fn a_disk_that_starts_from_summaries_does_not_vouch_for_a_damaged_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&[dir.path()]);
+        write(&store, new(1, 1), &packet(1, 10)).await;
+        let found = store.find(chunk(1), ReplicaNumber(1)).await.unwrap().unwrap();
+        let mut record = (*found.record).clone();
+        // The disk has many records, but no files to compare.
+        (record.hint, record.state) = (Hint(vec![1]), State::SetAside);
+        let records = (2..=2000).map(|counter| put(chunk(counter), Arc::new(record.clone())));
+        found.disk.commit(records.collect()).await.unwrap();
+        store.close().await;
+        drop((found, store));
+        let db = rocksdb::DB::open_default(dir.path().join(DIR_NAME)).unwrap();
+        db.put(chunk_key(KeyKind::Record, chunk(500)), "damaged").unwrap();
+        db.flush().unwrap();
+        drop(db);
+        let store = open(&[dir.path()]);
+        let disk = &store.disks()[0];
+        assert!(disk.serves(), "the start has not read the records");
+        assert!(!store.may_report_digests());
+        tokio::time::timeout(HANG_TIMEOUT, store.check_files()).await.unwrap();
+        assert!(disk.has_failed());
     }
 
     #[tokio::test]

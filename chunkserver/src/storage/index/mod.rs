@@ -315,17 +315,17 @@ impl Index {
     }
 
     /// Calls `see` with the summary of every record, in key order. A large index does not read the records themselves, if it can
-    /// avoid that.
+    /// avoid that. Returns whether it has read them.
     ///
     /// # Errors
     /// [`DiskError::Index`] if a row does not decode.
-    pub(crate) fn for_each_summary(&self, mut see: impl FnMut(ChunkId, Summary)) -> Result<(), DiskError> {
+    pub(crate) fn for_each_summary(&self, mut see: impl FnMut(ChunkId, Summary)) -> Result<bool, DiskError> {
         let rows = self.rows()?;
         // They are read twice, so that a damaged summary costs only time, and not the disk.
         let mut count = 0;
         if rows.has_all_summaries() {
             match self.scan_summaries(&rows, |_, _| count += 1) {
-                Ok(()) if count > FEW_RECORDS => return self.scan_summaries(&rows, see),
+                Ok(()) if count > FEW_RECORDS => return self.scan_summaries(&rows, see).map(|()| false),
                 Ok(()) => {}
                 Err(error) => tracing::warn!(%error, "cannot read the index's summaries; reading its records instead"),
             }
@@ -334,7 +334,8 @@ impl Index {
         self.records_from(None, |chunk, record| {
             see(chunk, Summary::of(&record));
             true
-        })
+        })?;
+        Ok(true)
     }
 
     fn scan_summaries(&self, rows: &Rows, mut see: impl FnMut(ChunkId, Summary)) -> Result<(), DiskError> {

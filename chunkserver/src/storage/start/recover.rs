@@ -5,7 +5,7 @@
 //! gone or has another length is damage, never absence.
 //!
 //! Each file costs a spinning disk a seek. So a disk with many files is compared only after the start, while it serves
-//! (`checks::files`).
+//! (`checks::files`). The same holds for a disk with many small chunks, whose records the start does not read.
 
 use std::path::Path;
 
@@ -36,7 +36,7 @@ pub struct Recovered {
     pub strangers: u64,
     /// Sealed chunks whose file is gone or has another length, with what is wrong.
     pub damaged: Vec<(ChunkId, Record, String)>,
-    /// Whether the disk has too many files to compare at the start. No orphans, strangers or damage are known then.
+    /// Whether the disk has too many files or records to check at the start. No orphans, strangers or damage are known then.
     pub has_unchecked_files: bool,
 }
 
@@ -51,7 +51,7 @@ pub(in crate::storage) fn recover(
     pulse: &ProgressCounter,
 ) -> Result<Recovered, DiskError> {
     let (mut found, mut files) = (Recovered::default(), Vec::new());
-    index.for_each_summary(|chunk, summary| {
+    let has_read_records = index.for_each_summary(|chunk, summary| {
         found.chunks += 1;
         pulse.tick();
         holdings.found(chunk, summary);
@@ -64,7 +64,7 @@ pub(in crate::storage) fn recover(
             files.push(chunk);
         }
     })?;
-    if files.len() > FILES_AT_START_MAX {
+    if files.len() > FILES_AT_START_MAX || !has_read_records {
         found.has_unchecked_files = true;
         // A disk whose directories cannot be read must stay out of service, instead of reporting all its replicas as damaged.
         return open_data_dirs(dir, || pulse.tick()).map(|()| found);
