@@ -31,8 +31,8 @@ const SHARDS_PER_SERVER_MAX: usize = 8;
 const ROOM_LEFT: u64 = 64 << 20;
 /// After a pass, its policy rests for a quarter of the time that files must be unchanged, but within these bounds.
 const REST: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
-/// It also rests this long for each entry or extent of the pass, so that a large tree takes a small share of the leader's time.
-const REST_PER_ROW: Duration = Duration::from_micros(500);
+/// It also rests this long for each entry or extent of the pass, so that a large tree takes under 1 % of the leader's time.
+const REST_PER_ROW: Duration = Duration::from_millis(2);
 /// The wait before a chunk is tried again after a failure. It doubles with each further failure, up to the second bound.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
 /// Most chunks whose failures are remembered.
