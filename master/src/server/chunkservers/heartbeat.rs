@@ -6,11 +6,13 @@
 //! Orders to re-read a replica change nothing and need no barrier (`suspect_replicas`).
 //!
 //! A slow master must not make its chunkservers look dead. So a heartbeat is checked and recorded from memory, and the time that
-//! the server then waits for its answer does not count as silence.
+//! the server then waits for its answer does not count as silence. The leader of a large cluster also answers before the server
+//! gives up, if necessary without orders: a thousand servers that connect again would slow it down further.
 //!
 //! A chunkserver whose program is too old for the cluster's feature level is refused. It could not decode an answer with an
 //! order of that level, and it would count as a healthy server that never follows its orders.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +24,11 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
+use tokio::time::{Instant, timeout_at};
 
 use super::admission::subject;
+use crate::grant_rows::GrantRows;
+use crate::plan::hold_back::SMALL_FLEET_MAX;
 use crate::plan::search::REPLICATIONS_MAX;
 use crate::server::access::OrderAccess;
 use crate::server::background::compaction::compact_orders;
@@ -32,7 +37,7 @@ use crate::server::erasure::orders::stripe_orders;
 use crate::server::memory::order_watch::{OrderKind, has_orders};
 use crate::server::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::{Master, read_view};
-use crate::state::key::Server;
+use crate::state::key::{Condition, Server};
 use crate::state::reply::{Outcome, Refusal};
 use crate::state::{Command, conditions, read, roots};
 
@@ -47,6 +52,10 @@ pub(in crate::server) const FOLLOWERS_PREPARE_FROM: usize = 32;
 const STILL_WAITING: Duration = Duration::from_millis(250);
 /// A living chunkserver waits no longer than this for an answer, and then connects again.
 const WAITING_MAX: Duration = Duration::from_secs(2);
+/// In a large cluster, orders that are not ready this long after a heartbeat has arrived wait for the next one.
+const ORDERS_WITHIN: Duration = Duration::from_millis(1250);
+/// After this time, its leader answers like a follower. The chunkserver then reports its results again.
+const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
 
 impl Master {
     /// Registers a chunkserver under the name it has proven, and returns its id.
@@ -134,11 +143,11 @@ impl Master {
     }
 
     async fn answer_heartbeat(&self, peer: &PeerInfo, heartbeat: Heartbeat) -> Result<Response, WireError> {
-        let (identity, server) = (&peer.identity, heartbeat.server);
+        let (identity, server, received) = (&peer.identity, heartbeat.server, Instant::now());
         let servers = self.server_rows().await?;
         let row = servers.get(server);
         let was_removed = match row {
-            Some(_) => conditions::was_removed(&servers.rows, server)?,
+            Some(_) => matches!(servers.conditions.get(&server), Some(Condition::Removing { .. })),
             None => {
                 self.read_stale(move |view| conditions::was_removed(view, server))
                     .await?
@@ -181,16 +190,28 @@ impl Master {
             }
             return self.heartbeat_reply(None, Vec::new()).await;
         }
-        // The rare steps are boxed, which keeps the future of an ordinary heartbeat small.
-        if !heartbeat.done.is_empty() {
-            Box::pin(self.log_order_results(server, heartbeat.done)).await?;
+        let deadline = |within| (servers.list.len() > SMALL_FLEET_MAX).then(|| received + within);
+        let answering = async {
+            // The rare steps are boxed, which keeps the future of an ordinary heartbeat small.
+            if !heartbeat.done.is_empty() {
+                Box::pin(self.log_order_results(server, heartbeat.done)).await?;
+            }
+            if !heartbeat.damaged.is_empty() {
+                Box::pin(self.log_damage(server, &heartbeat.damaged)).await?;
+            }
+            let mut orders = self.verify_orders(server).await?;
+            let others = before(deadline(ORDERS_WITHIN), pin!(self.orders(server, peer))).await;
+            orders.extend(others.transpose()?.into_iter().flatten());
+            self.heartbeat_reply(epoch, orders).await
+        };
+        if let Some(answer) = before(deadline(ANSWER_WITHIN), pin!(answering)).await {
+            return answer;
         }
-        if !heartbeat.damaged.is_empty() {
-            Box::pin(self.log_damage(server, &heartbeat.damaged)).await?;
+        // An outdated time is harmless in an answer without an epoch, because a follower may lag too.
+        match self.grant_rows.including(0) {
+            Some(outdated) => self.reply_as_of(&outdated, None, Vec::new()),
+            None => self.heartbeat_reply(None, Vec::new()).await,
         }
-        let mut orders = self.verify_orders(server).await?;
-        orders.extend(self.orders(server, peer).await?);
-        self.heartbeat_reply(epoch, orders).await
     }
 
     /// Checks that a report comes from the directory that is registered as `server`.
@@ -213,8 +234,18 @@ impl Master {
     }
 
     /// Returns the answer to a heartbeat. `epoch` is `None` if this master does not lead.
-    async fn heartbeat_reply(&self, epoch: Option<Epoch>, mut orders: Vec<Order>) -> Result<Response, WireError> {
-        let now = read::now(&*self.grant_rows().await?)?;
+    async fn heartbeat_reply(&self, epoch: Option<Epoch>, orders: Vec<Order>) -> Result<Response, WireError> {
+        self.reply_as_of(&*self.grant_rows().await?, epoch, orders)
+    }
+
+    /// Returns the answer to a heartbeat, with the state time of `rows`.
+    fn reply_as_of(
+        &self,
+        rows: &GrantRows,
+        epoch: Option<Epoch>,
+        mut orders: Vec<Order>,
+    ) -> Result<Response, WireError> {
+        let now = read::now(rows)?;
         let oldest = self.keys.ring.oldest();
         orders.extend((oldest > FIRST_ROOT).then_some(Order::RetireRoots { oldest }));
         Ok(Response::HeartbeatReply {
@@ -305,6 +336,14 @@ impl Master {
             None => drops.remove(&server),
         };
         Ok(orders)
+    }
+}
+
+/// Returns the result of `work`, or `None` if there is a `deadline` and it passes first.
+async fn before<T>(deadline: Option<Instant>, work: impl Future<Output = T> + Unpin) -> Option<T> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, work).await.ok(),
+        None => Some(work.await),
     }
 }
 

@@ -11,6 +11,7 @@ use gabion_protocol::messages::master::*;
 use gabion_protocol::process::monotonic;
 
 use super::fake::*;
+use crate::plan::hold_back::SMALL_FLEET_MAX;
 use crate::server::chunkservers::heartbeat::{FOLLOWERS_PREPARE_FROM, fitting};
 use crate::state::Command;
 
@@ -46,6 +47,35 @@ fn a_server_that_waits_for_a_slow_master_is_alive() {
         drop(slow);
         heartbeat.await.unwrap().unwrap();
         assert!(master.memory.orders.pending(id).is_empty());
+        stop(masters).await;
+    });
+}
+
+#[test]
+fn the_slow_leader_of_a_large_cluster_answers_without_taking_the_results() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let masters = cluster.start().await;
+        let master = &masters[0].master;
+        cluster.client().await;
+        let mut server = register_numbered(&cluster, 0..SMALL_FLEET_MAX + 1).await.remove(0);
+        let beat = Request::Beat(server.beat.clone());
+        let mut is_taken = async || match server.peer.ask(&beat).await.unwrap() {
+            Response::HeartbeatReply { epoch, .. } => epoch.is_some(),
+            other => panic!("{other:?}"),
+        };
+        let polling = Polling::until("the leader takes a heartbeat");
+        while !is_taken().await {
+            polling.pause().await;
+        }
+        // From the next tick on, no request gets the state time, as if the log were applied slowly.
+        let slow = master.grant_rows.copying.lock().await;
+        let polling = Polling::until("state time has moved");
+        while master.grant_rows.current().is_some() {
+            polling.pause().await;
+        }
+        assert!(!is_taken().await);
+        drop(slow);
         stop(masters).await;
     });
 }
