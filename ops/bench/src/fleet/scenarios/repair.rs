@@ -92,11 +92,14 @@ async fn measure_repair(cluster: &Cluster, figures: &mut Figures) -> Result<(u64
         first.context("the masters have repaired nothing")?,
     );
     let (stopwatch, before) = (cluster.stopwatch()?, simulator.progress.lock().made);
+    simulator.progress.lock().longest_silence = Duration::ZERO;
     seconds_until(Instant::now(), cluster.options.repair_time(), || short() == 0).await;
     let (seconds, cpu_seconds) = cluster.elapsed(&stopwatch)?;
     let (made, left) = ((simulator.progress.lock().made - before) as f64, short());
     figures.add("shards rebuilt", simulator.progress.lock().rebuilds as f64);
     figures.add("copies abandoned", simulator.progress.lock().abandoned as f64);
+    let silence = simulator.progress.lock().longest_silence;
+    figures.add("longest time for two heartbeats, s", silence.as_secs_f64());
     figures.add("chunks left to repair", left as f64);
     figures.add(
         "seconds for the whole repair, at this rate",

@@ -8,6 +8,7 @@ mod replicas;
 mod server;
 mod session;
 mod shared;
+mod stripes;
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read as _, Write as _};

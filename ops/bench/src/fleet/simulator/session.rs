@@ -9,17 +9,18 @@ use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::keys::connection_key;
 use gabion_protocol::limits::INVENTORY_DIGESTS;
 use gabion_protocol::messages::master::{
-    AddressReport, BucketPage, DiskReport, Freshness, Heartbeat, InventoryReport, Program, ProgramReport, Query,
-    Registration, Request, Response, ScrubProgress, ScrubReport, StripeInfo, TrafficReport,
+    AddressReport, BucketPage, DiskReport, Heartbeat, InventoryReport, Program, ProgramReport, Registration, Request,
+    Response, ScrubProgress, ScrubReport, TrafficReport,
 };
 use gabion_protocol::net::{self, Acceptor, Connection};
-use gabion_protocol::{ChunkId, ErrorCode, Incarnation, ServerId, WireError};
+use gabion_protocol::{ErrorCode, Incarnation, ServerId, WireError};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use super::server::Server;
 use super::shared::Shared;
+use super::stripes::Stripes;
 use crate::fleet::caller::{Caller, ask_once, random, unexpected};
 
 /// Time between two heartbeats to the leader. A follower gets every second one.
@@ -35,7 +36,7 @@ const FAST_SERVERS: u32 = 64;
 const SLOW_REPORTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(8), Duration::from_secs(5)];
 const SLOW_INVENTORY: Duration = Duration::from_secs(4);
 /// Timeout for connecting, and for most answers.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the answer to an inventory report.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two attempts to reach a master.
@@ -112,15 +113,6 @@ async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnati
     }
 }
 
-/// Asks a master for the stripe of `chunk`.
-async fn stripe_of(connection: &Connection, chunk: ChunkId) -> Result<Option<Box<StripeInfo>>, WireError> {
-    let (query, freshness) = (Query::Stripe { chunk }, Freshness::Stale);
-    match ask_once(connection, &Request::Query { query, freshness }, TIMEOUT).await? {
-        Response::Stripe(stripe) => Ok(stripe),
-        other => Err(unexpected(&other)),
-    }
-}
-
 /// The talk between one server and one master.
 #[derive(Clone, Copy)]
 struct Session<'a> {
@@ -140,9 +132,10 @@ impl Session<'_> {
                     // If this fails, so will the first heartbeat.
                     let _ = ask_once(&connection, &self.inventory(0, 0, None), TIMEOUT).await;
                 }
-                let led = Notify::new();
+                let (led, stripes) = (Notify::new(), Stripes::default());
                 tokio::select! {
-                    _ = Box::pin(self.send_heartbeats(&connection, &led)) => {}
+                    _ = Box::pin(self.send_heartbeats(&connection, &stripes, &led)) => {}
+                    () = Box::pin(stripes.fetch(&connection)) => {}
                     () = Box::pin(self.send_reports(&connection, &led)), if !is_quiet => {}
                 }
                 connection.close();
@@ -167,7 +160,7 @@ impl Session<'_> {
     }
 
     /// Sends heartbeats until one fails. Signals `led` after each that a leader has answered.
-    async fn send_heartbeats(self, connection: &Connection, led: &Notify) -> Result<(), WireError> {
+    async fn send_heartbeats(self, connection: &Connection, stripes: &Stripes, led: &Notify) -> Result<(), WireError> {
         // A quiet server has only one master.
         let is_quiet = self.shared.is_quiet();
         let (mut leads, mut skipped, mut sent) = (is_quiet, false, Instant::now());
@@ -193,7 +186,7 @@ impl Session<'_> {
                 () = early, if leads && all_done.is_some() => {}
             }
             let (before, has_led) = (std::mem::replace(&mut sent, Instant::now()), leads);
-            let answer = self.send_heartbeat(connection).await;
+            let answer = self.send_heartbeat(connection, stripes).await;
             if has_led {
                 let mut progress = self.shared.progress.lock();
                 progress.longest_silence = progress.longest_silence.max(before.elapsed());
@@ -206,7 +199,7 @@ impl Session<'_> {
     }
 
     /// Sends one heartbeat, and follows the orders in the answer. Returns whether the master leads.
-    async fn send_heartbeat(self, connection: &Connection) -> Result<bool, WireError> {
+    async fn send_heartbeat(self, connection: &Connection, stripes: &Stripes) -> Result<bool, WireError> {
         let heartbeat = {
             let mut state = self.server.state.lock();
             self.shared.finish_transfers(self.server, &mut state);
@@ -239,8 +232,10 @@ impl Session<'_> {
             progress.epoch = progress.epoch.max(epoch);
         }
         for order in orders {
-            let stripe = match Shared::shard_to_decode(self.server, &order) {
-                Some(shard) => stripe_of(connection, shard).await?,
+            let stripe = match Shared::shard_to_decode(self.server, &order).map(|shard| stripes.take(shard)) {
+                Some(Some(stripe)) => stripe,
+                // The leader repeats the order.
+                Some(None) => continue,
                 None => None,
             };
             self.shared.obey(self.server, order, stripe.as_deref(), epoch.term);
