@@ -180,13 +180,19 @@ impl Masters {
         Ok(())
     }
 
-    /// Waits until the first master has nearly nothing to do. RocksDB has then finished its compactions.
+    /// Waits until the running masters have had nearly nothing to do for some seconds. RocksDB has then finished its compactions.
     pub(super) async fn wait_until_idle(&self) -> Result<()> {
+        let used = || {
+            let running = self.processes.iter().flatten();
+            running
+                .map(|process| Ok(machine::usage(process.0.id())?.cpu_seconds))
+                .sum::<Result<f64>>()
+        };
         let began = Instant::now();
         loop {
-            let before = self.usage(0)?.cpu_seconds;
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            if self.usage(0)?.cpu_seconds - before < 0.2 || began.elapsed() > DEADLINE {
+            let before = used()?;
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            if used()? - before < 0.5 || began.elapsed() > DEADLINE {
                 return Ok(());
             }
         }

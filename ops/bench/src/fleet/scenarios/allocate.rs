@@ -1,8 +1,6 @@
 //! What it costs the leader to allocate a chunk and to locate a file, compared with a cluster that has as many chunks on ten
 //! servers.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
 use crate::fleet::audit::warm_up;
@@ -10,11 +8,12 @@ use crate::fleet::cluster::Cluster;
 use crate::fleet::figures::Figures;
 use crate::fleet::saved::Saved;
 use crate::fleet::writer::{Writer, path, share};
+use crate::report::median;
 
-/// Number of clients.
+/// Number of clients of each cluster.
 const WORKERS: u64 = 256;
-/// How long the leader's CPU time is measured without clients.
-const BASELINE: Duration = Duration::from_secs(3);
+/// The machine's speed drifts, so the clusters take so many turns, and the median counts.
+const ROUNDS: u64 = 5;
 
 /// The rate of one kind of operation, and the leader's CPU time for each in microseconds.
 #[derive(Debug, Clone, Copy)]
@@ -23,63 +22,101 @@ struct Cost {
     cpu_micros: f64,
 }
 
+#[derive(Debug, Clone, Copy)]
+enum Operation {
+    Write,
+    Locate,
+}
+
+/// The clients of one cluster.
+struct Load<'a> {
+    cluster: &'a Cluster,
+    writers: Vec<Writer>,
+    /// The share of a core that the leader uses without clients.
+    baseline: f64,
+}
+
 pub(super) async fn run(cluster: &Cluster, saved: &Saved, figures: &mut Figures) -> Result<()> {
-    let [write, locate] = measure(cluster).await?;
     let dir = cluster.masters.dir.with_file_name("small");
     let options = cluster.options.with_few_servers();
     let saved = saved.on_other_servers(&options, &dir).await?;
     let small = Cluster::start(&options, &dir, saved.origin()).await?;
     warm_up(&small).await?;
-    let [small_write, small_locate] = measure(&small).await?;
-    small.stop().await?;
-    figures.add("files of one chunk written a second", write.per_second);
-    figures.add("leader's CPU for each write, µs", write.cpu_micros);
-    figures
-        .add(
-            "CPU for each write, over that with 10 servers",
-            write.cpu_micros / small_write.cpu_micros,
-        )
-        .at_most(1.25);
-    figures.add("files located a second", locate.per_second);
-    figures.add("leader's CPU for each locate, µs", locate.cpu_micros);
-    figures
-        .add(
-            "CPU for each locate, over that with 10 servers",
-            locate.cpu_micros / small_locate.cpu_micros,
-        )
-        .at_most(1.25);
-    Ok(())
+    // Work that ends during the measurement would be subtracted as if it went on.
+    small.masters.wait_until_idle().await?;
+    let (mut on_many, mut on_few) = tokio::try_join!(Load::connect(cluster), Load::connect(&small))?;
+    for (operation, [rate, cost, ratio]) in [
+        (
+            Operation::Write,
+            [
+                "files of one chunk written a second",
+                "leader's CPU for each write, µs",
+                "CPU for each write, over that with 10 servers",
+            ],
+        ),
+        (
+            Operation::Locate,
+            [
+                "files located a second",
+                "leader's CPU for each locate, µs",
+                "CPU for each locate, over that with 10 servers",
+            ],
+        ),
+    ] {
+        let (mut rates, mut costs, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+        for round in 0..ROUNDS {
+            let many = on_many.measure(operation, round).await?;
+            let few = on_few.measure(operation, round).await?;
+            rates.push(many.per_second);
+            costs.push(many.cpu_micros);
+            ratios.push(many.cpu_micros / few.cpu_micros);
+        }
+        figures.add(rate, median(&rates));
+        figures.add(cost, median(&costs));
+        // A cost that is not positive means that the baseline was wrong.
+        let is_valid = ratios.iter().chain(&costs).all(|value| *value > 0.0);
+        figures.add(ratio, is_valid.then(|| median(&ratios))).at_most(1.25);
+    }
+    drop(on_few);
+    small.stop().await
 }
 
-/// Writes files of one chunk, and then locates them. The CPU time that the leader needs without clients is subtracted.
-async fn measure(cluster: &Cluster) -> Result<[Cost; 2]> {
-    let (count, mut writers) = (cluster.options.operations, Vec::new());
-    for _ in 0..WORKERS {
-        let mut writer = cluster.writer();
-        writer.caller.last_request().await?;
-        writers.push(writer);
+impl<'a> Load<'a> {
+    /// Connects the clients, and measures the leader while they do nothing.
+    async fn connect(cluster: &'a Cluster) -> Result<Self> {
+        let mut writers = Vec::new();
+        for _ in 0..WORKERS {
+            let mut writer = cluster.writer();
+            writer.caller.last_request().await?;
+            writers.push(writer);
+        }
+        let stopwatch = cluster.stopwatch()?;
+        tokio::time::sleep(cluster.options.idle_time() / 30).await;
+        let (seconds, cpu_seconds) = cluster.elapsed(&stopwatch)?;
+        Ok(Self {
+            cluster,
+            writers,
+            baseline: cpu_seconds / seconds,
+        })
     }
-    // The first period lets the leader finish the work that follows its start.
-    tokio::time::sleep(BASELINE).await;
-    let stopwatch = cluster.stopwatch()?;
-    tokio::time::sleep(BASELINE).await;
-    let (idle_seconds, idle_cpu) = cluster.elapsed(&stopwatch)?;
-    let cost = |(seconds, cpu): (f64, f64)| Cost {
-        per_second: count as f64 / seconds,
-        cpu_micros: 1e6 * (cpu - seconds * idle_cpu / idle_seconds) / count as f64,
-    };
-    let stopwatch = cluster.stopwatch()?;
-    let write = |mut writer: Writer, file| async move {
-        writer.write(path("allocated", file)?, 1, Vec::new()).await?;
-        Ok(writer)
-    };
-    let writers = share(writers, count, write).await?;
-    let written = cost(cluster.elapsed(&stopwatch)?);
-    let stopwatch = cluster.stopwatch()?;
-    let locate = |mut writer: Writer, file| async move {
-        writer.locate(path("allocated", file)?).await?;
-        Ok(writer)
-    };
-    share(writers, count, locate).await?;
-    Ok([written, cost(cluster.elapsed(&stopwatch)?)])
+
+    /// Writes or locates the files of one round, which have one chunk each. The leader's baseline is subtracted from its CPU time.
+    async fn measure(&mut self, operation: Operation, round: u64) -> Result<Cost> {
+        let count = self.cluster.options.operations.div_ceil(ROUNDS);
+        let run = move |mut writer: Writer, file| async move {
+            let path = path("allocated", round * count + file)?;
+            match operation {
+                Operation::Write => drop(writer.write(path, 1, Vec::new()).await?),
+                Operation::Locate => writer.locate(path).await?,
+            }
+            Ok(writer)
+        };
+        let stopwatch = self.cluster.stopwatch()?;
+        self.writers = share(std::mem::take(&mut self.writers), count, run).await?;
+        let (seconds, cpu_seconds) = self.cluster.elapsed(&stopwatch)?;
+        Ok(Cost {
+            per_second: count as f64 / seconds,
+            cpu_micros: 1e6 * (cpu_seconds - seconds * self.baseline) / count as f64,
+        })
+    }
 }
