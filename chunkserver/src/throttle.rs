@@ -8,6 +8,7 @@
 //!
 //! A server has one lane for each disk, so more disks repair more. A new replica uses the lane of the disk that receives it, because
 //! an empty disk receives most of them. Replicas that are read lie on all disks, and their lanes follow from their ids.
+//! Encoding has a second lane for each disk, so that repair does not wait behind its long pauses.
 //!
 //! Invariant: while clients are served, one piece moves at a time in each lane.
 
@@ -25,6 +26,8 @@ use crate::foreground::Foreground;
 const PIECE_BYTES: usize = 128 << 10;
 /// Longest pause: at least 4 MiB a second move, which is enough for all replicas that a master has a server create at a time.
 const REST_MAX: Duration = Duration::from_millis(30);
+/// The pause after a piece of encoding. Each piece also makes other servers read several times as much.
+const ENCODING_REST: Duration = Duration::from_millis(120);
 
 /// The fraction of the server's time that background work may take while clients are served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +36,7 @@ pub(crate) enum Priority {
     Normal,
     /// Half: only one replica is left, and losing it is worse than slowing clients down.
     LastReplica,
-    /// As little as the longest pause allows: encoding only saves space, and occupies many servers at the same time.
+    /// About a MiB a second: encoding only saves space, and occupies many servers at the same time.
     Encoding,
 }
 
@@ -43,7 +46,7 @@ impl Priority {
         let times = match self {
             Self::Normal => 7,
             Self::LastReplica => 1,
-            Self::Encoding => return REST_MAX,
+            Self::Encoding => return ENCODING_REST,
         };
         (took * times).max(least).min(REST_MAX)
     }
@@ -53,12 +56,32 @@ impl Priority {
 #[derive(Debug, Clone)]
 pub(crate) struct Throttle {
     clients: Arc<Foreground>,
-    /// For each lane, the earliest time for its next piece.
-    lanes: Arc<[Arc<Mutex<Instant>>]>,
-    /// The lane that this clone uses.
+    lanes: Arc<[DiskLanes]>,
+    /// The disk whose lanes this clone uses.
     lane: usize,
     /// Shortest pause.
     least: Duration,
+}
+
+/// The lanes of one disk, each with the earliest time for its next piece.
+#[derive(Debug)]
+struct DiskLanes {
+    usual: Arc<Mutex<Instant>>,
+    encoding: Arc<Mutex<Instant>>,
+}
+
+impl DiskLanes {
+    fn new() -> Self {
+        let [usual, encoding] = [(); 2].map(|()| Arc::new(Mutex::new(Instant::now())));
+        Self { usual, encoding }
+    }
+
+    fn of(&self, share: Priority) -> &Arc<Mutex<Instant>> {
+        match share {
+            Priority::Normal | Priority::LastReplica => &self.usual,
+            Priority::Encoding => &self.encoding,
+        }
+    }
 }
 
 /// The permit to move a piece while clients are served. The piece ends when it is dropped.
@@ -83,7 +106,7 @@ impl Throttle {
     pub(crate) fn new(clients: &Arc<Foreground>, least: Duration) -> Self {
         Self {
             clients: Arc::clone(clients),
-            lanes: Arc::new([Arc::new(Mutex::new(Instant::now()))]),
+            lanes: Arc::new([DiskLanes::new()]),
             lane: 0,
             least,
         }
@@ -91,7 +114,7 @@ impl Throttle {
 
     /// Returns this throttle with one lane for each of so many `disks`.
     pub(crate) fn with_lanes(self, disks: usize) -> Self {
-        let lanes = (0..disks.max(1)).map(|_| Arc::new(Mutex::new(Instant::now())));
+        let lanes = (0..disks.max(1)).map(|_| DiskLanes::new());
         Self {
             lanes: lanes.collect(),
             ..self
@@ -126,7 +149,7 @@ impl Throttle {
             return None;
         }
         // The lock is fair: callers are served in the order in which they came.
-        let next = Arc::clone(&self.lanes[self.lane]).lock_owned().await;
+        let next = Arc::clone(self.lanes[self.lane].of(share)).lock_owned().await;
         tokio::select! {
             () = self.clients.until_idle() => None,
             () = sleep_until(*next) => Some(ThrottlePermit {
@@ -142,7 +165,7 @@ impl Throttle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::testing::chunk;
+    use crate::storage::testing::{HANG_TIMEOUT, chunk};
 
     const NONE: Duration = Duration::ZERO;
 
@@ -161,7 +184,7 @@ mod tests {
         assert_eq!(Priority::LastReplica.rest(ms(2), NONE), ms(2));
         assert_eq!(Priority::Normal.rest(ms(500), NONE), REST_MAX);
         assert_eq!(Priority::Normal.rest(NONE, ms(2)), ms(2));
-        assert_eq!(Priority::Encoding.rest(NONE, NONE), REST_MAX);
+        assert_eq!(Priority::Encoding.rest(NONE, NONE), ENCODING_REST);
     }
 
     /// Moves `count` pieces of some milliseconds in each of four replicas at once; when each began and ended.
@@ -216,6 +239,17 @@ mod tests {
         assert!(tokio::time::timeout(ms(20), turn(4)).await.is_err());
         drop(moving);
         assert!(turn(4).await.is_some());
+    }
+
+    #[tokio::test]
+    async fn repair_does_not_wait_for_encoding() {
+        let clients = Arc::new(Foreground::default());
+        let (throttle, _working) = (Throttle::new(&clients, NONE), clients.begin());
+        let _encoding = throttle.turn(Priority::Encoding).await;
+        let repairing = tokio::time::timeout(HANG_TIMEOUT, throttle.turn(Priority::Normal));
+        assert!(repairing.await.unwrap().is_some());
+        let second = tokio::time::timeout(ms(20), throttle.turn(Priority::Encoding));
+        assert!(second.await.is_err());
     }
 
     #[tokio::test]

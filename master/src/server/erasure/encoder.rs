@@ -32,7 +32,7 @@ const PROPOSALS_MAX: usize = 64;
 /// Longest time for building and checking a stripe, besides the time that its chunk takes at [`SLOW_BYTES_PER_SECOND`].
 const BUILD_TIME: Duration = Duration::from_secs(300);
 /// What one stripe gets of a chunkserver that is busy with clients and with other stripes.
-const SLOW_BYTES_PER_SECOND: u64 = 256 << 10;
+const SLOW_BYTES_PER_SECOND: u64 = 32 << 10;
 
 /// What a leader keeps in memory from one round to the next.
 #[derive(Debug, Default)]
