@@ -49,7 +49,7 @@ pub(crate) struct ErasureArguments {
     /// Number of rounds for each kind of download; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Number of times that a file is repaired, encoded and rebuilt, and that another is encoded beside clients; each takes about two minutes
+    /// Number of times that a file is repaired, encoded and rebuilt, and that another is encoded beside clients; each takes about five minutes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     cycles: u8,
     #[command(flatten)]
