@@ -8,7 +8,7 @@
 //!
 //! A server has one lane for each disk, so more disks repair more. A new replica uses the lane of the disk that receives it, because
 //! an empty disk receives most of them. Replicas that are read lie on all disks, and their lanes follow from their ids.
-//! Encoding has a second lane for each disk, so that repair does not wait behind its long pauses.
+//! Encoding has a second lane for each disk, so that its long pauses do not hold up the lane of repair.
 //!
 //! Invariant: while clients are served, one piece moves at a time in each lane.
 

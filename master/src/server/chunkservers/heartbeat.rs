@@ -22,7 +22,7 @@ use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Damage, Heartbeat, Order, Registration, Response};
+use gabion_protocol::messages::master::{Heartbeat, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
 use tokio::time::{Instant, timeout_at};
 
@@ -52,9 +52,10 @@ pub(in crate::server) const FOLLOWERS_PREPARE_FROM: usize = 32;
 const STILL_WAITING: Duration = Duration::from_millis(250);
 /// A living chunkserver waits no longer than this for an answer, and then connects again.
 const WAITING_MAX: Duration = Duration::from_secs(2);
-/// In a large cluster, orders that are not ready this long after a heartbeat has arrived wait for the next one.
+/// So long after a heartbeat has arrived, the leader of a large cluster confirms its results without orders. The chunkserver then
+/// forgets the orders that it has not begun, and gets them again with the next answer.
 const ORDERS_WITHIN: Duration = Duration::from_millis(1250);
-/// After this time, its leader answers like a follower. The chunkserver then reports its results again.
+/// After this time, that leader answers like a follower. The chunkserver then reports its results again.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
 
 impl Master {
@@ -192,15 +193,17 @@ impl Master {
         }
         let deadline = |within| (servers.list.len() > SMALL_FLEET_MAX).then(|| received + within);
         let answering = async {
-            // The rare steps are boxed, which keeps the future of an ordinary heartbeat small.
-            if !heartbeat.done.is_empty() {
-                Box::pin(self.log_order_results(server, heartbeat.done)).await?;
-            }
-            if !heartbeat.damaged.is_empty() {
-                Box::pin(self.log_damage(server, &heartbeat.damaged)).await?;
+            let has_results = !heartbeat.done.is_empty() || !heartbeat.damaged.is_empty();
+            if has_results {
+                // The rare steps are boxed, which keeps the future of an ordinary heartbeat small.
+                Box::pin(self.log_results(server, heartbeat.done, &heartbeat.damaged)).await?;
             }
             let mut orders = self.verify_orders(server).await?;
-            let others = before(deadline(ORDERS_WITHIN), pin!(self.orders(server, peer))).await;
+            let others = before(
+                deadline(ORDERS_WITHIN).filter(|_| has_results),
+                pin!(self.orders(server, peer)),
+            )
+            .await;
             orders.extend(others.transpose()?.into_iter().flatten());
             self.heartbeat_reply(epoch, orders).await
         };
@@ -254,21 +257,6 @@ impl Master {
             orders,
             masters: self.members().into_iter().map(|(_, address)| address).collect(),
         })
-    }
-
-    /// Logs the damage that a chunkserver has found in its own replicas.
-    async fn log_damage(&self, server: ServerId, damaged: &[Damage]) -> Result<(), WireError> {
-        for found in damaged.chunks(BATCH_ROWS_MAX) {
-            for Damage { chunk, what, .. } in found {
-                tracing::warn!(%server, %chunk, what, "a chunkserver found a damaged replica");
-            }
-            let found = found.to_vec();
-            self.propose(&Command::DamageFound { server, found }).await?;
-            // The chunk has one good replica less, and repair should see that at once.
-            self.memory.repairs.wake();
-            self.memory.replica_counts.outdate();
-        }
-        Ok(())
     }
 
     /// Returns the kinds of which `server` has orders. This needs no read barrier.

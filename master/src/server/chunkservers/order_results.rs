@@ -1,4 +1,5 @@
-//! Logs what chunkservers report of their orders: replicas that were removed, made, or found intact or damaged.
+//! Logs what chunkservers report of their orders: replicas that were removed, made, or found intact or damaged. The damage that
+//! they find on their own is logged with it.
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, ServerId};
@@ -13,12 +14,17 @@ use crate::state::repair::CreatedReplica;
 use crate::state::{Command, compaction};
 
 impl Master {
-    /// Logs the results that a heartbeat of `server` reports. Those of compactions are only kept in memory: they are logged when
-    /// the large chunk has all its replicas.
+    /// Logs the results and the damage that a heartbeat of `server` reports. The results of compactions are only kept in memory:
+    /// they are logged when the large chunk has all its replicas.
     ///
     /// # Errors
     /// If a result is not logged: the server reports all of them again.
-    pub(super) async fn log_order_results(&self, server: ServerId, done: Vec<OrderResult>) -> Result<(), WireError> {
+    pub(super) async fn log_results(
+        &self,
+        server: ServerId,
+        done: Vec<OrderResult>,
+        damaged: &[Damage],
+    ) -> Result<(), WireError> {
         let done = self.take_stripe_results(server, done).await?;
         let built = Vec::from_iter(done.iter().filter_map(|result| match result {
             OrderResult::Replicated { chunk, .. } | OrderResult::ReplicationFailed { chunk, .. } => Some(*chunk),
@@ -79,27 +85,40 @@ impl Master {
                 }
             }
         }
-        for done in removed.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec) {
-            self.propose(&Command::ReplicasDropped { server, done }).await?;
+        for Damage { chunk, what, .. } in damaged {
+            tracing::warn!(%server, %chunk, what, "a chunkserver found a damaged replica");
         }
-        for intact in intact.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec) {
-            self.propose(&Command::DamageCleared { server, intact }).await?;
-        }
-        if made.is_empty() && failed.is_empty() && suspected.is_empty() {
+        let most = BATCH_ROWS_MAX;
+        let commands = batches(&removed, most, |done| Command::ReplicasDropped { server, done })
+            .chain(batches(&intact, most, |intact| Command::DamageCleared {
+                server,
+                intact,
+            }))
+            .chain(batches(&made, most, |made| Command::ReplicasCreated { server, made }))
+            .chain(batches(&failed, most, |replicas| Command::ReplicasAbandoned {
+                replicas,
+            }))
+            .chain(batches(&suspected, most, |found| Command::DamageSuspected { found }))
+            .chain(batches(damaged, most, |found| Command::DamageFound { server, found }));
+        let commands = Vec::from_iter(commands);
+        if commands.is_empty() {
             return Ok(());
         }
-        self.memory.health.record_replicas(made.len(), monotonic());
-        let made = batches(&made, BATCH_ROWS_MAX, |made| Command::ReplicasCreated { server, made });
-        let failed = batches(&failed, BATCH_ROWS_MAX, |replicas| Command::ReplicasAbandoned {
-            replicas,
-        });
-        let suspected = batches(&suspected, BATCH_ROWS_MAX, |found| Command::DamageSuspected { found });
-        for command in made.chain(failed).chain(suspected) {
-            log_refused(&self.propose(&command).await?);
+        // They wait for the log together. In turns, a slow leader might never reach the last before the server repeats them all.
+        for outcome in self.propose_each(&commands).await? {
+            log_refused(&outcome?);
         }
-        // What these results make possible need not wait for the next round.
-        self.memory.repairs.wake();
-        self.memory.balance.notify_one();
+        if !damaged.is_empty() {
+            // The chunk has one good replica less, and repair should see that at once.
+            self.memory.repairs.wake();
+            self.memory.replica_counts.outdate();
+        }
+        if !made.is_empty() || !failed.is_empty() || !suspected.is_empty() {
+            self.memory.health.record_replicas(made.len(), monotonic());
+            // What these results make possible need not wait for the next round.
+            self.memory.repairs.wake();
+            self.memory.balance.notify_one();
+        }
         Ok(())
     }
 }

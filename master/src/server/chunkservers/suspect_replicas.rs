@@ -25,8 +25,12 @@ impl Master {
     pub(super) async fn verify_orders(&self, server: ServerId) -> Result<Vec<Order>, WireError> {
         let (replicas, walk) = self.memory.suspect_replicas.known(server, monotonic());
         if walk {
-            let (suspects, view) = (Arc::clone(&self.memory.suspect_replicas), self.raft.stale_view().await);
-            tokio::task::spawn_blocking(move || suspects.walk(&view));
+            let (suspects, raft) = (Arc::clone(&self.memory.suspect_replicas), self.raft.clone());
+            // The scan must run even if this heartbeat is cancelled, or no later one would begin.
+            tokio::spawn(async move {
+                let view = raft.stale_view().await;
+                tokio::task::spawn_blocking(move || suspects.walk(&view));
+            });
         }
         if replicas.is_empty() {
             return Ok(Vec::new());
