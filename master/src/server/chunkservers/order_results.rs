@@ -88,6 +88,12 @@ impl Master {
         for Damage { chunk, what, .. } in damaged {
             tracing::warn!(%server, %chunk, what, "a chunkserver found a damaged replica");
         }
+        // The commands may be logged in any order, so none may undo another.
+        intact.retain(|(chunk, replica)| {
+            !damaged
+                .iter()
+                .any(|found| (found.chunk, found.replica) == (*chunk, *replica))
+        });
         let most = BATCH_ROWS_MAX;
         let commands = batches(&removed, most, |done| Command::ReplicasDropped { server, done })
             .chain(batches(&intact, most, |intact| Command::DamageCleared {
