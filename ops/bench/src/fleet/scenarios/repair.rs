@@ -79,16 +79,17 @@ pub(super) async fn lose_rack(cluster: &Cluster, figures: &mut Figures) -> Resul
     Ok(())
 }
 
-/// Measures the repair from its first order until its end, or until the time is up. Returns the number of chunks that are still
+/// Measures the repair from its beginning until its end, or until the time is up. Returns the number of chunks that are still
 /// under-replicated, and the replicas made a second.
 async fn measure_repair(cluster: &Cluster, figures: &mut Figures) -> Result<(u64, f64)> {
     let (simulator, died) = (&cluster.simulator, Instant::now());
     let short = || simulator.ledger.lock().with_fewer_than(3);
     let lost = short();
     figures.add("chunks that lost a replica", lost as f64);
-    let first = seconds_until(died, DEADLINE, || short() < lost).await;
+    // A few urgent chunks may be repaired minutes before the others, which are held back.
+    let first = seconds_until(died, DEADLINE, || short() < lost - lost / 500).await;
     figures.add(
-        "seconds until the first is repaired",
+        "seconds until repair is under way",
         first.context("the masters have repaired nothing")?,
     );
     let (stopwatch, before) = (cluster.stopwatch()?, simulator.progress.lock().made);
