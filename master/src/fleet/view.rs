@@ -72,6 +72,8 @@ pub struct FleetView {
     leads_since: Option<Duration>,
     /// What a majority of masters has proved since then.
     proof: Option<Arc<MergedHeartbeats>>,
+    /// A server whose last heartbeat is no later than this was lost before this leader was paused.
+    lost_before: Option<Duration>,
     /// Since when this master has received heartbeats without a pause, and when [`Self::detect_pause`] was last called.
     listened: Option<(Duration, Duration)>,
 }
@@ -88,6 +90,7 @@ impl FleetView {
             unreachable: Arc::default(),
             leads_since: None,
             proof: None,
+            lost_before: None,
             listened: None,
         }
     }
@@ -104,13 +107,17 @@ impl FleetView {
     }
 
     /// Records that this master runs at `now`; called several times a second. Returns how long the process was paused,
-    /// if it was. It received no heartbeats during a pause, so a leader then gives all servers a full timeout again.
+    /// if it was. It received no heartbeats during a pause, so a leader then gives the servers a full timeout again. Those that
+    /// were lost stay so, or all copies that replace their replicas would be abandoned.
     pub fn detect_pause(&mut self, now: Duration) -> Option<Duration> {
         let (since, last) = self.listened.unwrap_or((now, now));
         let pause = Some(now.saturating_sub(last)).filter(|gap| *gap > PAUSE);
         self.listened = Some((pause.map_or(since, |_| now), now));
-        if pause.is_some() && self.leads_since.is_some() {
+        if let Some(leads_since) = self.leads_since.filter(|_| pause.is_some()) {
+            let lost_before = last.checked_sub(self.periods.lost).filter(|at| *at >= leads_since);
+            let lost_before = lost_before.or(self.lost_before);
             self.lead(now);
+            self.lost_before = lost_before;
         }
         pause
     }
@@ -237,7 +244,7 @@ impl FleetView {
     /// Records that this master leads from `now` on. Every server gets one full timeout before it becomes suspect or
     /// lost, unless its silence is proved, and earlier gaps between its heartbeats do not count as flapping.
     pub fn lead(&mut self, now: Duration) {
-        (self.leads_since, self.proof) = (Some(now), None);
+        (self.leads_since, self.proof, self.lost_before) = (Some(now), None, None);
         for seen in self.servers.values_mut() {
             seen.returns = [None; FLAPS];
         }
@@ -285,7 +292,8 @@ impl FleetView {
         // Rows may be newer than this view.
         let last = last.or_else(|| self.is_new(server).then_some(now));
         let credited = self.proof.as_ref().map(|proof| proof.silent_since(server));
-        let since = last.max(credited.or(self.leads_since));
+        let was_lost = last.is_some() && last <= self.lost_before;
+        let since = last.max(credited.or(self.leads_since.filter(|_| !was_lost)));
         since.map(|since| now.saturating_sub(since))
     }
 
@@ -346,6 +354,21 @@ mod tests {
 
     fn health(view: &FleetView, millis: u64) -> Health {
         view.health(SERVER, LIFE, at(millis))
+    }
+
+    #[test]
+    fn a_pause_of_the_leader_revives_a_suspect_server_but_not_a_lost_one() {
+        for (paused_at, expected) in [(15_500, Health::Alive), (16_000, Health::Lost)] {
+            let mut view = FleetView::new(PERIODS);
+            view.lead(at(0));
+            view.record_heartbeat(SERVER, LIFE, Load::default(), at(1000));
+            for millis in [paused_at, 30_000, 32_000] {
+                assert_eq!(view.detect_pause(at(millis)).is_some(), millis > paused_at);
+            }
+            assert_eq!(health(&view, 32_000), expected);
+            view.record_heartbeat(SERVER, LIFE, Load::default(), at(32_100));
+            assert_eq!(health(&view, 32_200), Health::Alive);
+        }
     }
 
     #[test]
