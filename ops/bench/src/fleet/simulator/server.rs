@@ -84,6 +84,8 @@ pub(super) struct State {
     pub(super) transfers: BTreeMap<ReplicaId, Transfer>,
     /// Results that no leader has confirmed yet.
     pub(super) done: Vec<OrderResult>,
+    /// Results that a leader has confirmed without any orders. A busy one sends the drops of abandoned copies only afterwards.
+    pub(super) just_confirmed: Vec<OrderResult>,
     /// Until when its disks are busy with the copies that have begun.
     busy_until: Instant,
     /// Bytes of the replicas that it has stored since its start.
@@ -102,6 +104,7 @@ impl State {
             epoch: Epoch::default(),
             transfers: BTreeMap::new(),
             done: Vec::new(),
+            just_confirmed: Vec::new(),
             busy_until: Instant::now(),
             written_bytes: 0,
             has_reported: false,
@@ -120,7 +123,7 @@ impl State {
     /// Returns whether a replica is being made, or was made and no leader has confirmed that yet.
     pub(super) fn is_making(&self, wanted: ReplicaId) -> bool {
         let is_made = |result: &OrderResult| matches!(*result, OrderResult::Replicated { chunk, replica, .. } if (chunk, replica) == wanted);
-        self.transfers.contains_key(&wanted) || self.done.iter().any(is_made)
+        self.transfers.contains_key(&wanted) || self.done.iter().chain(&self.just_confirmed).any(is_made)
     }
 
     pub(super) fn load(&self, chunk_bytes: u64) -> Load {
