@@ -293,7 +293,8 @@ impl FleetView {
         let last = last.or_else(|| self.is_new(server).then_some(now));
         let credited = self.proof.as_ref().map(|proof| proof.silent_since(server));
         let was_lost = last.is_some() && last <= self.lost_before;
-        let since = last.max(credited.or(self.leads_since.filter(|_| !was_lost)));
+        let leads_since = self.leads_since.filter(|_| !was_lost);
+        let since = last.max(credited.or(leads_since));
         since.map(|since| now.saturating_sub(since))
     }
 
