@@ -8,7 +8,7 @@ use gabion_client::terminal::{Failure, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::health::Finding;
 use gabion_protocol::health::checks::{REPAIR_STUCK, RESTORE_OPEN};
-use gabion_protocol::messages::master::{AdminState, Health, ServerPlan};
+use gabion_protocol::messages::master::{AdminState, Health, ServerOverview, ServerPlan};
 
 use super::NEED_FEWER_SERVERS;
 use crate::context::Context;
@@ -109,6 +109,7 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
             Err(error) => return Err(error.into()),
         };
         let has_progressed = work_left(&plan) < std::mem::replace(&mut left, work_left(&plan));
+        let mut delay = None;
         let obstacle = match judge(&plan) {
             Drain::Done => {
                 context.say(&format!(
@@ -128,11 +129,15 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
             Drain::Blocked(obstacle) => Some(obstacle),
             Drain::Running if !has_progressed => {
                 let overview = context.operator.overview().await.ok();
+                delay = overview
+                    .as_ref()
+                    .and_then(|overview| maintenance_delay(&plan, &overview.servers));
                 overview.and_then(|overview| obstacle_in_findings(&plan, &overview.findings))
             }
             Drain::Running => None,
         };
-        let outlook = obstacle.as_ref().map(|obstacle| format!("; {}", obstacle.reason));
+        let outlook = obstacle.as_ref().map(|obstacle| &obstacle.reason).or(delay.as_ref());
+        let outlook = outlook.map(|reason| format!("; {reason}"));
         reporter.report(
             context,
             format!("{name}: {}{}", progress(&plan), outlook.unwrap_or_default()),
@@ -178,6 +183,20 @@ fn obstacle_in_findings(plan: &ServerPlan, findings: &[Finding]) -> Option<Obsta
         code: ErrorCode::Busy,
         reason: text::printable(&finding.summary).into_owned(),
         help: "fix the problems that `gabion admin health --detail` reports".to_owned(),
+    })
+}
+
+/// Says which of the `servers` may hold the drain up, because they are offline for maintenance. That ends by itself, so it is no
+/// obstacle.
+fn maintenance_delay(plan: &ServerPlan, servers: &[ServerOverview]) -> Option<String> {
+    let is_away = |server: &&ServerOverview| {
+        matches!(server.admin_state, AdminState::Maintenance { .. }) && server.info.health != Health::Alive
+    };
+    let away = servers.iter().filter(is_away);
+    let names = Vec::from_iter(away.map(|server| text::printable(&server.info.name)));
+    (plan.needed > 0 && !names.is_empty()).then(|| {
+        let names = names.join(", ");
+        format!("chunks with a replica on a stopped server in maintenance ({names}) wait until it is back or its maintenance ends")
     })
 }
 
@@ -240,6 +259,31 @@ mod tests {
             judged(|plan| plan.server.condition = AdminState::InService),
             Ok(Drain::Cancelled)
         );
+    }
+
+    #[test]
+    fn a_stopped_server_in_maintenance_explains_the_wait() {
+        let delay = |needed, health, admin_state| {
+            let mut plan = plan_of(AdminState::Draining);
+            let mut info = plan.server.info.clone();
+            (plan.needed, info.name, info.health) = (needed, "c6".to_owned(), health);
+            let other = ServerOverview {
+                info,
+                admin_state,
+                disks: Vec::new(),
+                damaged: 0,
+                scrub_age_ms: None,
+                is_inventory_stopped: false,
+                forgotten: 0,
+            };
+            maintenance_delay(&plan, &[other])
+        };
+        let until = gabion_protocol::StateTime(1);
+        let maintenance = AdminState::Maintenance { until };
+        assert!(delay(2, Health::Lost, maintenance).unwrap().contains("(c6)"));
+        assert_eq!(delay(0, Health::Lost, maintenance), None);
+        assert_eq!(delay(2, Health::Alive, maintenance), None);
+        assert_eq!(delay(2, Health::Lost, AdminState::InService), None);
     }
 
     #[test]
