@@ -52,7 +52,7 @@ pub(in crate::server) const FOLLOWERS_PREPARE_FROM: usize = 32;
 const STILL_WAITING: Duration = Duration::from_millis(250);
 /// A living chunkserver waits no longer than this for an answer, and then connects again.
 const WAITING_MAX: Duration = Duration::from_secs(2);
-/// So long after a heartbeat has arrived, the leader of a large cluster confirms its results without orders. The chunkserver then
+/// After this time, the leader of a large cluster confirms a heartbeat's results without sending orders. The chunkserver then
 /// forgets the orders that it has not begun, and gets them again with the next answer.
 const ORDERS_WITHIN: Duration = Duration::from_millis(1250);
 /// After this time, that leader answers like a follower. The chunkserver then reports its results again.

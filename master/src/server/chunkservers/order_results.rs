@@ -110,7 +110,7 @@ impl Master {
         if commands.is_empty() {
             return Ok(());
         }
-        // They wait for the log together. In turns, a slow leader might never reach the last before the server repeats them all.
+        // They are proposed together. If each waited for the previous one, a slow leader might time out before the last.
         for outcome in self.propose_each(&commands).await? {
             log_refused(&outcome?);
         }

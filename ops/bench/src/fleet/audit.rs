@@ -16,7 +16,7 @@ use super::writer::share;
 
 /// All chunks that have changed in the scenario are compared, and at most this many of the others.
 const UNCHANGED_MAX: usize = 100_000;
-/// Number of clients that read the rows. While repair goes on, each of them waits most of the time.
+/// Number of clients that read the rows. Many are needed, because each query is slow during a repair.
 const READERS: usize = 512;
 /// With fewer chunks, the masters have computed their replica digests by the time that all servers have connected.
 const SLOW_START_CHUNKS: u64 = 500_000;

@@ -89,7 +89,7 @@ async fn measure_repair(cluster: &Cluster, figures: &mut Figures) -> Result<(u64
     // A few urgent chunks may be repaired minutes before the others, which are held back.
     let first = seconds_until(died, DEADLINE, || short() < lost - lost / 500).await;
     figures.add(
-        "seconds until repair is under way",
+        "seconds until bulk repair begins",
         first.context("the masters have repaired nothing")?,
     );
     let (stopwatch, before) = (cluster.stopwatch()?, simulator.progress.lock().made);
