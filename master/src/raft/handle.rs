@@ -14,10 +14,10 @@ use futures_util::future::join_all;
 use gabion_protocol::batcher::Batcher;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_status::metrics::Durations;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{Instant as _, RaftMetrics, ServerState};
-use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -493,7 +493,7 @@ impl RaftHandle {
                 .map(|(id, matched)| (*id, matched.map_or(0, |id| id.index)))
                 .collect(),
             voters: nodes(members.voter_ids().collect()),
-            learners: nodes(members.learner_ids().collect()),
+            learners: nodes(members.non_write_voter_ids().collect()),
             state_bytes: self.0.machine.states.current().bytes(),
             refused: self.0.links.refused.lock().clone(),
             failed: watched.running_state.err().map(|fatal| fatal.to_string()),

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft_rt::WatchReceiver as _;
+use openraft::async_runtime::WatchReceiver as _;
 
 use super::log_store::LogStore;
 use super::service::Raft;

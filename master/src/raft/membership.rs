@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _};
-use openraft_rt::WatchReceiver as _;
 use tokio::time::timeout;
 
 use super::handle::{HAND_OVER_TIMEOUT, RaftHandle, stopped};

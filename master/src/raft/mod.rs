@@ -10,7 +10,7 @@
 //! | [`codec`], `applied` | how the log's entries are encoded on disk; the log position that is stored with the rows |
 //! | `log_store`, `log_tail`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
 //! | `log_retention`, `log_sizes`, `old_entries` | how many old entries the log keeps, and their verification |
-//! | [`machine`], `replay`, `snapshot_gap`, `state_hashes` | applies committed entries to the state rows; recovers after a start; hashes them |
+//! | [`machine`], `replay`, `state_hashes` | applies committed entries to the state rows; recovers after a start; hashes them |
 //! | [`snapshots`] | complete copies of the rows, for masters that lag too far behind the log |
 //! | `snapshot_sender`, `snapshot_receiver` | the resumable transfer of such a snapshot between masters |
 //! | `wire`, `connections`, `network`, `pipeline`, `service` | messages, connections, the asking and the answering side |
@@ -62,7 +62,6 @@ pub(crate) mod restart;
 mod roots;
 mod service;
 mod slow_syncs;
-mod snapshot_gap;
 mod snapshot_receiver;
 mod snapshot_sender;
 pub mod snapshots;

@@ -1,7 +1,6 @@
 //! Implements openraft's network: translates its calls into messages on the connections of [`super::connections`]. Appends
 //! are pipelined, see [`super::pipeline`].
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,8 +12,8 @@ use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::watch;
 
@@ -134,11 +133,13 @@ impl Client {
     /// Records what the peer acknowledges to have on its disk. If it denies an entry that it had acknowledged, openraft is
     /// told that the peer is unreachable: the conflict would make it stop this master, which is healthy, instead of the
     /// other.
-    fn note_answer(&self, vote: &Vote, answer: AppendAnswer) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
-        let result = StreamAppendResult::<TypeConfig>::from(answer);
+    fn note_answer(&self, vote: &Vote, answer: AppendAnswer) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let result = AppendResult::<TypeConfig>::from(answer);
         match &result {
             Ok(last) => self.links.acked_states.matched(self.target, vote, *last),
-            Err(StreamAppendError::Conflict(id)) if self.links.acked_states.is_loss(self.target, vote, id.index) => {
+            Err(AppendError::Conflict { log_id: id, .. })
+                if self.links.acked_states.is_loss(self.target, vote, id.index) =>
+            {
                 let why = format!(
                     "master {} has lost log entry {}, which it had acknowledged; remove that master, then add it again \
                      with a new id and an empty directory",
@@ -147,7 +148,7 @@ impl Client {
                 tracing::error!("{why}");
                 return Err(RPCError::Unreachable(Unreachable::from_string(why)));
             }
-            Err(StreamAppendError::Conflict(_) | StreamAppendError::HigherVote(_)) => {}
+            Err(AppendError::Conflict { .. } | AppendError::HigherVote(_)) => {}
         }
         Ok(result)
     }
@@ -160,18 +161,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let (message, payload) =
             Append::encode(rpc).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
         let vote = message.vote();
         match self.ask(Request::Append(message), payload, &option).await? {
-            Response::Append(answer) => Ok(match self.note_answer(&vote, answer)? {
-                Ok(matching) if matching == last => AppendEntriesResponse::Success,
-                Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-                Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-                Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-            }),
+            Response::Append(answer) => self.note_answer(&vote, answer),
             other => Err(unexpected(&other)),
         }
     }
@@ -180,7 +175,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -188,12 +183,6 @@ impl RaftNetworkV2<TypeConfig> for Client {
             return openraft::network::stream_append_sequential(self, input, option);
         }
         async move {
-            // openraft pauses between failed attempts where it makes the next request, so that comes before the connection is
-            // opened: otherwise a peer that refuses connections would be dialed thousands of times a second.
-            let mut input = input.peekable();
-            if Pin::new(&mut input).peek().await.is_none() {
-                return Ok(futures_util::stream::empty().boxed());
-            }
             let connection = self.links.connect(self.target, &self.node, self.purpose).await;
             let exchange = connection.and_then(|connection| connection.open_stream(WINDOW));
             let exchange = exchange.map_err(|error| as_rpc_error(&error))?;

@@ -16,9 +16,9 @@ use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ClusterId, Incarnation};
 use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::process::byte_threads;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, SnapshotPolicy};
-use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -118,7 +118,7 @@ impl Tuning {
             // `log_retention` removes entries, not openraft.
             max_in_snapshot_log_to_keep: u64::MAX,
             install_snapshot_timeout: 10_000,
-            backoff: "50ms 100ms 200ms 400ms 1s".to_owned(),
+            backoff: Some("50ms 100ms 200ms 400ms 1s".to_owned()),
             enable_pre_vote: Some(true),
             quorum_loss_probe_interval: Some(Span(self.timings.silence()).millis()),
             // Rows are not flushed when entries are applied, so a restarted leader must be elected again.
@@ -322,10 +322,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
         let promised = tokio::time::sleep_until(locked + lease);
         let checked = stale_directory::check(&links, &log, &machine.inner, &options.members);
-        let replayed = async {
-            replay_committed(log.clone(), machine.clone()).await?;
-            super::snapshot_gap::close(log.clone(), machine.clone()).await
-        };
+        let replayed = replay_committed(log.clone(), machine.clone());
         let (forgotten, replayed, ()) = tokio::join!(checked, replayed, promised);
         let forgotten = replaced::reason(&links, &log).map(StartError::Replaced).or(forgotten);
         if let Some(error) = forgotten.or_else(|| replayed.err().map(|error| StartError::Raft(error.to_string()))) {

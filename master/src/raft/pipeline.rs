@@ -9,10 +9,8 @@
 //! of the servers' CPU time while one client creates files. So a peer is told every [`COMMIT_UPDATE_INTERVAL`], and applies
 //! what has come until then in one batch.
 //!
-//! Invariants: an answer never counts for a request that openraft made later, because a leader would then trust a lease that
-//! was not granted; the commit index that a peer is told is never above the real one.
+//! Invariant: the commit index that a peer is told is never above the real one.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -43,7 +41,8 @@ pub(super) struct Pipeline<S> {
     exchange: Exchange,
     input: S,
     input_ended: bool,
-    under_way: UnderWay,
+    /// The number of appends that wait for their answer.
+    in_flight: usize,
     /// Index of the last entry in the log, which could be sent.
     readable: watch::Receiver<u64>,
     /// Index of the last entry that was sent, or that the peer is known to have.
@@ -74,30 +73,6 @@ impl CommitNotifier {
     }
 }
 
-/// The last log id of each append in flight, and when it was sent; the oldest first.
-#[derive(Default)]
-struct UnderWay(VecDeque<(Option<LogId>, Instant)>);
-
-/// How much later than the request that was answered a request may be to which openraft attributes the answer.
-const LATER_MAX: Duration = Duration::from_millis(5);
-
-impl UnderWay {
-    /// Removes the oldest append, to which `answer` belongs, and returns whether openraft may have the answer at once.
-    ///
-    /// openraft takes an answer that matches up to an entry as the answer to all requests it has sent up to there, and uses
-    /// the time of the last of them for the leader's lease. A leader that was paused between two such requests, the second of
-    /// which only says that the entry is committed, would trust an answer from before its pause. So that answer is withheld:
-    /// the answer to the second request says as much, and follows.
-    fn answered(&mut self, answer: &AppendAnswer) -> bool {
-        let (Some((_, sent)), AppendAnswer::Matches(matching)) = (self.0.pop_front(), answer) else {
-            return true;
-        };
-        let matching = matching.map(LogId::from);
-        let covered = self.0.iter().take_while(|(last, _)| *last <= matching).last();
-        covered.is_none_or(|(_, later)| later.saturating_duration_since(sent) < LATER_MAX)
-    }
-}
-
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
     /// Creates a pipeline that has sent nothing yet. `readable` holds the index of the last entry that `input` could contain.
     pub(super) fn new(exchange: Exchange, input: S, readable: watch::Receiver<u64>) -> Self {
@@ -106,7 +81,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
             exchange,
             input,
             input_ended: false,
-            under_way: UnderWay::default(),
+            in_flight: 0,
             readable,
             sent: None,
             news: CommitNotifier::default(),
@@ -133,31 +108,27 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
         let give_up = sleep(PROGRESS_TIMEOUT);
         tokio::pin!(give_up);
         loop {
-            let under_way = self.under_way.0.len();
-            if self.input_ended && under_way == 0 {
+            let in_flight = self.in_flight;
+            if self.input_ended && in_flight == 0 {
                 return None;
             }
             let is_retired = self.exchange.connection().is_retired();
-            if is_retired && under_way == 0 {
+            if is_retired && in_flight == 0 {
                 // openraft continues on a new connection.
                 return Some(read_answer(&self.exchange, None));
             }
             tokio::select! {
                 biased;
-                frame = self.exchange.receive(), if under_way > 0 => {
-                    let answer = read_answer(&self.exchange, frame);
-                    if answer.as_ref().is_ok_and(|answer| !self.under_way.answered(answer)) {
-                        give_up.as_mut().reset(Instant::now() + PROGRESS_TIMEOUT);
-                        continue;
-                    }
-                    return Some(answer);
+                frame = self.exchange.receive(), if in_flight > 0 => {
+                    self.in_flight -= 1;
+                    return Some(read_answer(&self.exchange, frame));
                 }
-                () = &mut give_up, if under_way > 0 => return Some(Err(no_progress(&self.exchange))),
+                () = &mut give_up, if in_flight > 0 => return Some(Err(no_progress(&self.exchange))),
                 request = next_append(&mut self.input, &mut self.readable, self.sent, self.news.due()),
-                    if !self.input_ended && !is_retired && under_way < WINDOW => match request {
+                    if !self.input_ended && !is_retired && in_flight < WINDOW => match request {
                     Some(mut request) => {
                         let sent = Instant::now();
-                        if under_way == 0 {
+                        if in_flight == 0 {
                             give_up.as_mut().reset(sent + PROGRESS_TIMEOUT);
                         }
                         self.vote = Some(request.vote);
@@ -168,7 +139,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
                         if let Err(error) = send(&self.exchange, request).await {
                             return Some(Err(error));
                         }
-                        self.under_way.0.push_back((last, sent));
+                        self.in_flight += 1;
                     }
                     None => self.input_ended = true,
                 },
@@ -277,24 +248,5 @@ mod tests {
         log.send_replace(8);
         assert!(is_asked(Some(7), later));
         assert!(!is_asked(Some(8), later));
-    }
-
-    /// The leader was paused after it had sent an entry, and then sends the news that the entry is committed.
-    #[test]
-    fn an_answer_from_before_a_pause_does_not_stand_for_a_question_after_it() {
-        let began = Instant::now();
-        let at = |millis| began + Duration::from_millis(millis);
-        let entry = |index| Some(log_id(3, 1, index));
-        let matches = |index| AppendAnswer::Matches(entry(index).map(Into::into));
-        let mut under_way = UnderWay([(entry(7), at(0)), (entry(7), at(900)), (entry(8), at(901))].into());
-        assert!(!under_way.answered(&matches(7)));
-        assert!(under_way.answered(&matches(7)), "its own answer");
-        assert!(under_way.answered(&matches(8)));
-        // A pause as short as a few milliseconds makes no difference.
-        let mut under_way = UnderWay([(entry(7), at(0)), (entry(7), at(1)), (entry(8), at(900))].into());
-        assert!(under_way.answered(&matches(7)));
-        // The answer covers more than the request it belongs to.
-        let mut under_way = UnderWay([(entry(7), at(0)), (entry(7), at(1)), (entry(8), at(900))].into());
-        assert!(!under_way.answered(&matches(9)));
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use gabion_protocol::batcher::SendBatch;
 use openraft::impls::ProgressResponder;
+use openraft::raft::WriteOption;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::handle::{RaftHandle, stopped};
@@ -63,7 +64,7 @@ impl RaftHandle {
         };
         let logged = async {
             let commands = commands.into_iter().map(LoggedCommand);
-            let mut outcomes = self.0.raft.client_write_many(commands).await;
+            let mut outcomes = self.0.raft.client_write_many(commands, WriteOption::default()).await;
             for reply in replies {
                 let outcome = match &mut outcomes {
                     Ok(outcomes) => match outcomes.next().await {
@@ -79,7 +80,7 @@ impl RaftHandle {
         let _ = timeout_at(until, logged).await;
     }
 
-    /// Logs a command by itself, because Raft checks no term for a batch. These are the leader's own decisions, which are few.
+    /// Logs a command by itself, so that the term is checked for it alone. These are the leader's own decisions, which are few.
     async fn log_in_term(&self, command: Bytes, term: u64) -> Proposed {
         check_size(&command)?;
         let (responder, done) = ProgressResponder::complete_only();

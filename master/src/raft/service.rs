@@ -11,7 +11,7 @@ use gabion_protocol::keys::Key;
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{self, Acceptor, Connection, ConnectionLimiter, ConnectionLimits, Handshakes, Incoming};
 use gabion_protocol::process::monotonic;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -266,15 +266,7 @@ impl Service {
             Request::Append(append) => {
                 self.record_leader_contact(connection, append.vote()).await;
                 let request = append.decode(&payload).map_err(malformed)?;
-                let previous = request.prev_log_id;
-                let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-                let response = self.raft.append_entries(request).await.map_err(stopped)?;
-                if response.is_conflict() && previous.is_none() {
-                    return Err(malformed(
-                        "raft reported a log conflict for an append request that names no previous entry",
-                    ));
-                }
-                let result: StreamAppendResult<TypeConfig> = response.into_stream_result(previous, last);
+                let result = self.raft.append_entries(request).await.map_err(stopped)?;
                 Ok(Response::Append(result.into()))
             }
             Request::TransferLeader { from, to, last } => {
@@ -304,9 +296,6 @@ impl Service {
                 self.record_leader_contact(connection, vote.into()).await;
                 let response = self.raft.install_full_snapshot(vote.into(), snapshot).await;
                 let vote = response.map_err(stopped)?.vote.into();
-                // The leader takes this answer as proof that everything up to `last` is durable here. But openraft skips a
-                // snapshot that the committed entries already cover, and then answers before those entries are synced.
-                self.log.barrier().await.map_err(stopped)?;
                 Ok(Response::Installed { vote })
             }
         }

@@ -49,12 +49,12 @@ openraft::declare_raft_types!(
 pub(crate) type CommittedLeader = LeaderId<u64, u64>;
 pub(crate) type LogId = openraft::LogId<CommittedLeader>;
 pub(crate) type Vote = openraft::impls::Vote<LeaderId<u64, u64>>;
-pub(crate) type Payload = openraft::EntryPayload<LoggedCommand, u64, MasterNode>;
+pub(crate) type Payload = openraft::EntryPayload<LoggedCommand, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeader, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, MasterNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, u64, MasterNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, u64, MasterNode>;
-pub(crate) type Snapshot<D> = openraft::Snapshot<CommittedLeader, u64, MasterNode, D>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, Membership>;
+pub(crate) type Snapshot<D> = openraft::Snapshot<CommittedLeader, Membership, D>;
 
 /// Builds the log id of the entry at `index`, written by the leader `node` of `term`.
 pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {

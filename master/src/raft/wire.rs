@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use gabion_protocol::health::Overview;
 use gabion_protocol::messages::master::{HeldRoots, Program};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
 use super::acked_states::AckedState;
@@ -219,17 +219,21 @@ impl From<VoteRequest<TypeConfig>> for AskVote {
         Self {
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
 impl From<AskVote> for VoteRequest<TypeConfig> {
     fn from(dto: AskVote) -> Self {
+        let last_log_id = dto.last.map(LogId::from);
+        // The message does not name the leader that hands over. But its successor stands only with all of that leader's
+        // entries, so the last entry names it.
+        let author = last_log_id.map(|last| Vote::new_committed(last.leader_id.term, last.leader_id.node_id));
         Self {
             vote: dto.vote.into(),
-            last_log_id: dto.last.map(Into::into),
-            leadership_transfer: dto.leadership_transfer,
+            last_log_id,
+            leadership_transfer_from: author.filter(|_| dto.leadership_transfer),
         }
     }
 }
@@ -356,22 +360,25 @@ pub(crate) enum AppendAnswer {
     HigherVote(VoteDto),
 }
 
-impl From<StreamAppendResult<TypeConfig>> for AppendAnswer {
-    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+impl From<AppendResult<TypeConfig>> for AppendAnswer {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(last) => Self::Matches(last.map(Into::into)),
-            Err(StreamAppendError::Conflict(id)) => Self::Conflict(id.into()),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id, hint: _ }) => Self::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<AppendAnswer> for StreamAppendResult<TypeConfig> {
+impl From<AppendAnswer> for AppendResult<TypeConfig> {
     fn from(answer: AppendAnswer) -> Self {
         match answer {
             AppendAnswer::Matches(last) => Ok(last.map(Into::into)),
-            AppendAnswer::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-            AppendAnswer::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            AppendAnswer::Conflict(id) => Err(AppendError::Conflict {
+                log_id: id.into(),
+                hint: None,
+            }),
+            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -409,6 +416,19 @@ mod tests {
         assert_eq!(&bytes[..expected.len()], &expected[..]);
         let back = message.decode(&payload).unwrap();
         assert_eq!(format!("{back:?}"), format!("{:?}", append()));
+    }
+
+    /// A late request must not lift the lease of a newer leader.
+    #[test]
+    fn a_hand_over_lifts_only_the_lease_of_the_leader_that_ordered_it() {
+        for from in [None, Some(Vote::new_committed(4, 3))] {
+            let sent = VoteRequest::<TypeConfig> {
+                vote: Vote::new(5, 2),
+                last_log_id: Some(log_id(4, 3, 9)),
+                leadership_transfer_from: from,
+            };
+            assert_eq!(VoteRequest::from(AskVote::from(sent.clone())), sent);
+        }
     }
 
     #[test]

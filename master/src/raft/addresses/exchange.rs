@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use gabion_protocol::error::WireError;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::hello::LEVEL_SETTINGS;
-use openraft_rt::WatchReceiver as _;
+use openraft::async_runtime::WatchReceiver as _;
 
 use crate::raft::connections::{PeerConnections, Purpose};
 use crate::raft::handle::RaftHandle;

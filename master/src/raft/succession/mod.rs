@@ -16,9 +16,9 @@ use futures_util::stream::FuturesUnordered;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::process::monotonic;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
-use openraft_rt::WatchReceiver as _;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -133,12 +133,13 @@ impl Succession {
     /// Answers a request for this master's vote.
     pub(super) async fn vote(&self, mut request: VoteRequest<TypeConfig>) -> Result<Response, RaftError<TypeConfig>> {
         let mut departure = self.departure.lock().await;
-        if !departure.may_vote(self.log.vote(), monotonic()) {
+        let own = self.log.vote();
+        if !departure.may_vote(own, monotonic()) {
             drop(departure);
             return Ok(self.raft.vote(request).await?.into());
         }
-        // This makes Raft ignore the lease, and nothing else.
-        request.leadership_transfer = true;
+        // This makes Raft ignore the lease of that leader, and nothing else.
+        request.leadership_transfer_from = own;
         let response = self.raft.vote(request).await?;
         if response.vote_granted {
             departure.voted();
