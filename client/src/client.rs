@@ -76,10 +76,15 @@ impl Client {
             },
             tls: config.tls.policy(),
         };
+        Ok(Self::start(config, dialer))
+    }
+
+    /// Returns a client that identifies itself as `dialer` does, and starts its background tasks.
+    pub(crate) fn start(config: Config, dialer: Dialer) -> Self {
         let inner = Arc::new(Inner::new(config, dialer));
         inner.keep_leases();
         keep_readable(&inner);
-        Ok(Self { inner })
+        Self { inner }
     }
 
     /// Connects to the cluster that the environment and the configuration files name ([`Config::discover`]), as the

@@ -10,7 +10,7 @@ use gabion_protocol::ids::HolderId;
 use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDER_SILENCE_MS, HOLDER_TRUST_MS};
 use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
 use gabion_protocol::messages::master::{
-    GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Request, Response,
+    GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Recalls, Request, Response,
 };
 use gabion_protocol::text::cut;
 use gabion_protocol::{ErrorCode, WireError};
@@ -86,6 +86,13 @@ impl Client {
         })
     }
 
+    /// Returns a client with connections, sessions and memory of its own, which the masters take for the same process as this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sibling(&self) -> Self {
+        Self::start(self.inner.config.clone(), self.inner.masters.dialer().clone())
+    }
+
     /// Returns a client that can change nothing once `holder` has ended. A command that then fails with
     /// [`ErrorCode::HolderEnded`] has not run, and never will. The two clients share their memory limit.
     #[doc(hidden)]
@@ -111,8 +118,8 @@ impl Holder {
         self.confirmed.lock().elapsed() < TRUST
     }
 
-    /// Has the masters confirm the holder, and returns the grants that they recall. It waits for a recall for up to a second.
-    pub async fn listen(&self) -> Result<Vec<Recall>, Error> {
+    /// Has the masters confirm the holder, and returns what they recall. It waits for a recall for up to a second.
+    pub async fn listen(&self) -> Result<Recalls, Error> {
         let (holder, sent) = (self.id, Timestamp::now());
         let waits = self.confirmed.lock().elapsed() < TRUST / 2;
         let answer = self

@@ -128,6 +128,7 @@ mod trash;
 mod tree;
 mod walk;
 mod write;
+mod write_back;
 
 pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport, StoredExtent};
 pub use at::At;
@@ -184,7 +185,11 @@ pub use symlinks::{LinkAttributes, LinkOptions};
 pub use trash::Trashed;
 pub use tree::TreeCopier;
 pub use walk::Walk;
+#[doc(hidden)]
+pub use write::QueuedChange;
 pub use write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};
+#[doc(hidden)]
+pub use write_back::WriteBackSession;
 
 /// Compiles the examples of the manual as documentation tests of this crate.
 #[cfg(doctest)]

@@ -220,3 +220,13 @@ pub const HOLDER_TRUST_MS: u64 = 5000;
 /// Milliseconds of silence after which a holder is evicted if another one needs its locks. It is twice [`HOLDER_TRUST_MS`], so
 /// the holder has stopped relying on them even if its clock is slow.
 pub const HOLDER_SILENCE_MS: u64 = 2 * HOLDER_TRUST_MS;
+/// Delegated directories in a cluster **[format]**: the end of a holder reads all of them.
+pub const DELEGATIONS_MAX: usize = 10_000;
+/// Directories that are delegated to one holder **[format]**.
+pub const HOLDER_DELEGATIONS_MAX: usize = 64;
+/// Inode numbers that a holder reserves at once **[format]**. Those that it does not use are never used.
+pub const RESERVED_INODES: u64 = 16_384;
+/// Milliseconds for which the leader keeps a mount's request waiting for notices.
+pub const NOTICE_POLL_MS: u64 = 5000;
+/// The longest cache time, in milliseconds, with which a mount gets notices: the leader remembers its answers that long.
+pub const NOTICE_CACHE_MS_MAX: u64 = 10 * 60 * 1000;

@@ -54,6 +54,9 @@ pub(crate) struct Arguments {
     /// Apply file locks only within this mount, not across machines
     #[arg(long)]
     pub(crate) local_locks: bool,
+    /// Speed up work on many small files by storing changes in the background; a crash can lose the last second, even of closed files
+    #[arg(long)]
+    pub(crate) write_back: bool,
     /// Show all files as owned by this user ID
     #[arg(long, value_name = "N")]
     pub(crate) uid: Option<u32>,
@@ -122,6 +125,11 @@ impl Arguments {
         let wrong = |why: &str| Failure::usage(format!("cannot mount {directory:?}: {why}"), help);
         let text = directory.to_str().ok_or_else(|| wrong("the path is not valid UTF-8"))?;
         FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text)).map_err(|error| wrong(&error.to_string()))
+    }
+
+    /// Returns whether changes may be queued. The flag `sync` asks for the opposite, and wins.
+    pub(crate) fn queues_changes(&self) -> bool {
+        self.write_back && !self.flags.contains(&KernelFlag::Sync)
     }
 
     /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.

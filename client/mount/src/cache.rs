@@ -12,8 +12,10 @@ use parking_lot::Mutex;
 use crate::nodes::Node;
 use crate::times::{SeenTimes, Times};
 
-/// Entries in each table about files.
-const FILES: usize = 50_000;
+/// Most entries in each table about files.
+const FILES_MAX: usize = 50_000;
+/// Bytes of memory that a file with a name of usual length takes in all tables together.
+const FILE_BYTES: usize = 2048;
 /// Nodes share so many times of change. A collision costs one query.
 const STRIPES: usize = 4096;
 /// A file that is removed sooner than this after it was made is taken for a lock or a temporary file.
@@ -63,20 +65,21 @@ fn table<K: Hash + Eq, V>(entries: usize) -> LruCache<K, V> {
 }
 
 impl Cache {
-    /// Returns an empty cache in which answers count for `lifetime`.
-    pub(crate) fn new(lifetime: Duration) -> Self {
+    /// Returns an empty cache of about `bytes_max` at most, in which answers count for `lifetime`.
+    pub(crate) fn new(lifetime: Duration, bytes_max: usize) -> Self {
+        let files = FILES_MAX.min(bytes_max / FILE_BYTES);
         Self {
             lifetime,
             valid_from: Mutex::new(Instant::now()),
-            names: Mutex::new(table(FILES)),
-            kernel_names: Mutex::new(table(FILES)),
-            births: Mutex::new(table(FILES)),
-            pages: Mutex::new(table(FILES)),
-            times: Mutex::new(table(FILES)),
-            special_files: Mutex::new(table(FILES)),
+            names: Mutex::new(table(files)),
+            kernel_names: Mutex::new(table(files)),
+            births: Mutex::new(table(files)),
+            pages: Mutex::new(table(files)),
+            times: Mutex::new(table(files)),
+            special_files: Mutex::new(table(files)),
             changes: Mutex::new(Changes {
                 times: vec![Instant::now(); STRIPES],
-                answers: table(FILES),
+                answers: table(files),
             }),
         }
     }
@@ -231,6 +234,18 @@ impl Cache {
             (at, path) = (*parent, format!("/{name}{path}"));
         }
         None
+    }
+
+    /// Returns the directories that lead from `top` to `directory` as the kernel last learnt them, with both ends. Returns `None` if
+    /// one of them is forgotten.
+    pub(crate) fn directories_from(&self, top: Node, directory: Node) -> Option<Vec<Node>> {
+        let mut names = self.kernel_names.lock();
+        let parent = |at: &Node| Some(names.get(at).filter(|_| *at != top)?.0);
+        let mut path: Vec<_> = std::iter::successors(Some(directory), parent)
+            .take(DEPTH_MAX + 1)
+            .collect();
+        path.reverse();
+        (path[0] == top).then_some(path)
     }
 
     /// Returns where a name led last.

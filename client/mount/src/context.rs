@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use gabion_client::terminal::Failure;
 use gabion_client::{
-    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata, Precondition,
+    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata, MetadataPage,
+    Precondition,
 };
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::locks::LockScope;
@@ -15,13 +16,15 @@ use tokio::sync::Semaphore;
 use crate::args::Arguments;
 use crate::attributes::{Owners, Update};
 use crate::cache::Cache;
+use crate::files_ahead::FilesAhead;
 use crate::kernel::Kernel;
 use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
-use crate::nodes::{Nodes, Place};
+use crate::nodes::{Nodes, Place, ROOT};
 use crate::recent_content::RecentContent;
 use crate::space::Space;
 use crate::times::Clock;
+use crate::write_back::WriteBack;
 
 /// A change of one place, which is sent as one command.
 #[derive(Debug)]
@@ -66,10 +69,13 @@ pub(crate) struct Context {
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
     pub(crate) list_ahead: ListAhead,
+    pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) locks: Arc<Locks>,
+    /// Set with `--write-back`. All queries and changes then pass through it.
+    pub(crate) write_back: Option<Arc<WriteBack>>,
     pub(crate) space: Space,
     /// Bytes that are free for buffered writes. It is closed when the mount ends.
     pub(crate) write_memory: Arc<Semaphore>,
@@ -84,14 +90,14 @@ pub(crate) struct Context {
 impl Context {
     /// Connects to the cluster. Fails if that is not possible, or `directory` is none.
     pub(crate) async fn connect(arguments: &Arguments, directory: &FsPath) -> Result<Self, Failure> {
-        // Half of the memory is for writes, a quarter for reads, and an eighth for each client.
+        // Half of the memory is for writes, a quarter for reads, and an eighth each for the writing client and the cache.
         let eighth = arguments.memory / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
         let recent_bytes = share(2) / 8;
         let mut config = arguments.config()?;
         config.memory_bytes_max = eighth;
         let wait = config.wait;
-        let client = Client::connect(config.clone()).await?;
+        let client = Client::connect(config).await?;
         let (path, entry) = client.resolve(directory).await?;
         if !entry.is_directory() {
             return Err(Failure::code(
@@ -122,9 +128,14 @@ impl Context {
             true => LockScope::Local,
             false => client.lock_scope().await?,
         };
-        let writer = Client::connect(config).await?;
+        let writer = client.sibling();
+        let locks = Arc::new(Locks::new(scope, client.clone(), writer.clone(), wait));
+        let write_back = (arguments.queues_changes() && !is_read_only)
+            .then(|| Arc::new(WriteBack::new(client.clone(), Arc::clone(&locks), wait, share(1))));
+        let write_bytes = share(4 - u64::from(write_back.is_some()));
         Ok(Self {
-            locks: Arc::new(Locks::new(scope, client.clone(), writer.clone(), wait)),
+            locks,
+            write_back,
             writer,
             directory: directory.clone(),
             is_read_only,
@@ -132,14 +143,15 @@ impl Context {
             wait,
             nodes: Nodes::new(root),
             owners: Owners::new(arguments.uid, arguments.gid),
-            cache: Cache::new(arguments.cache.0),
+            cache: Cache::new(arguments.cache.0, share(1)),
             list_ahead: ListAhead::default(),
+            files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
             clock,
             kernel: Kernel::default(),
             space: Space::default(),
-            write_memory: Arc::new(Semaphore::new(share(4))),
-            write_memory_max: share(4),
+            write_memory: Arc::new(Semaphore::new(write_bytes)),
+            write_memory_max: write_bytes,
             read_memory: Arc::new(Semaphore::new(share(2) - recent_bytes)),
             flush_bytes_max: eighth.min(CHUNK_BYTES_DEFAULT),
             client,
@@ -148,7 +160,7 @@ impl Context {
 
     /// Returns the path in the cluster that the directory `ino` probably has, without asking the masters.
     pub(crate) fn probable_path(&self, ino: Ino) -> Option<FsPath> {
-        let below = self.cache.path_from(crate::nodes::ROOT, self.nodes.live(ino))?;
+        let below = self.cache.path_from(ROOT, self.nodes.live(ino))?;
         FsPath::parse(&format!("{}{below}", self.directory)).ok()
     }
 
@@ -164,23 +176,53 @@ impl Context {
 
     /// Returns how many bytes of memory the buffered writes take.
     pub(crate) fn buffered_bytes(&self) -> u64 {
-        (self.write_memory_max - self.write_memory.available_permits()) as u64
+        let queued = self
+            .write_back
+            .as_ref()
+            .map_or(0, |write_back| write_back.queued_bytes());
+        (self.write_memory_max - self.write_memory.available_permits()) as u64 + queued
     }
 
-    /// Returns the queries whose paths begin where that of `place` does.
-    pub(crate) fn at(&self, place: &Place) -> At {
-        self.client.at(place.base)
+    /// Returns whether the mount has `--write-back`, and `is_true` holds for that.
+    pub(crate) fn write_back_says(&self, is_true: impl FnOnce(&WriteBack) -> bool) -> bool {
+        self.write_back.as_deref().is_some_and(is_true)
     }
 
-    /// Returns what the masters have at `place`. Fails as [`At::stat`] does.
+    /// Waits until the changes that `--write-back` has queued are stored: those of `only` one inode, or else all.
+    pub(crate) async fn store_queue(&self, only: Option<Ino>) -> Result<(), Error> {
+        match (&self.write_back, only) {
+            (Some(write_back), Some(ino)) => write_back.sync_inode(ino).await,
+            (Some(write_back), None) => write_back.sync().await,
+            (None, _) => Ok(()),
+        }
+    }
+
+    /// Returns what the masters have at `place`. Fails as [`gabion_client::At::stat`] does.
     pub(crate) async fn stat(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
-        let found = self.at(place).stat(&place.path, filter).await;
+        let found = match &self.write_back {
+            Some(write_back) => write_back.stat(place.base, &place.path, filter).await,
+            None => self.client.at(place.base).stat(&place.path, filter).await,
+        };
         found.inspect(|found| self.clock.learn(found))
     }
 
-    /// Opens the file at `place` for reading, and returns it with its metadata. Fails as [`At::open`] does.
+    /// Returns at most `limit` entries of the directory at `place` after the name `after`. Fails as [`gabion_client::At::list`] does.
+    pub(crate) async fn list(&self, place: &Place, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
+        let (at, filter) = (self.client.at(place.base), AttributeFilter::for_stat());
+        match &self.write_back {
+            Some(write_back) => write_back.list(place.base, &place.path, after, limit).await,
+            None => at.list(&place.path, after, limit, filter).await,
+        }
+    }
+
+    /// Opens the file at `place` for reading, and returns it with its metadata. Fails as [`gabion_client::At::open`] does.
     pub(crate) async fn open(&self, place: &Place) -> Result<(FileReader, Metadata), Error> {
-        let opened = self.at(place).open(&place.path, AttributeFilter::for_stat()).await;
+        self.store_queue(Some(place.base)).await?;
+        let opened = self
+            .client
+            .at(place.base)
+            .open(&place.path, AttributeFilter::for_stat())
+            .await;
         opened.inspect(|(_, found)| self.clock.learn(found))
     }
 
@@ -199,6 +241,34 @@ impl Context {
             },
         };
         let attempt = |clients: Clients| async move { clients.names.mutate(edit.clone(), times).await };
-        self.locks.change(&[author], attempt).await
+        let Some(write_back) = &self.write_back else {
+            return self.locks.change(&[author], attempt).await;
+        };
+        if let Some(times) = times {
+            let is_audited = matches!(
+                edit.action,
+                EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. }
+            );
+            let user = is_audited.then(|| self.owners.describe(author.user()));
+            let path_of = |directory| self.probable_directories(directory);
+            if let Some(answer) = write_back
+                .queue_edit(author, (edit, times), user.as_deref(), &path_of)
+                .await?
+            {
+                return Ok(answer);
+            }
+        }
+        let direct = write_back.begin_edit(edit).await?;
+        let result = self.locks.change(&[author], attempt).await;
+        direct.end_edit(edit, &result);
+        result
+    }
+
+    /// Returns the directories that probably lead from the mounted one to `directory`, with both ends.
+    fn probable_directories(&self, directory: Ino) -> Option<Vec<Ino>> {
+        let path = self.cache.directories_from(ROOT, self.nodes.live(directory))?;
+        path.into_iter()
+            .map(|node| Some(self.nodes.place(node).ok()?.base))
+            .collect()
     }
 }

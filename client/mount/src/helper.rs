@@ -87,7 +87,7 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
         let flag = name.replace('_', "-");
         let word = match (flag.as_str(), value) {
             ("ro", "") => "--read-only".to_owned(),
-            ("read-only" | "allow-other" | "now" | "local-locks" | "remount", "") => format!("--{flag}"),
+            ("read-only" | "allow-other" | "now" | "local-locks" | "write-back" | "remount", "") => format!("--{flag}"),
             ("noexec" | "suid" | "sync", "") => format!("--flags={flag}"),
             // Commas separate options here.
             ("masters", _) => format!("--masters={}", value.replace('+', ",")),

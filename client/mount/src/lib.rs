@@ -11,15 +11,18 @@
 //! | [`filesystem`] | what each request does |
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
+//! | [`write_back`] | delegated directories, in which changes are queued |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
-//! | [`list_ahead`], [`recent_content`] | saving the queries of `stat`, and the reads of files that were just written |
+//! | [`list_ahead`], [`files_ahead`], [`recent_content`] | saving the queries of `stat`, and the wait for small files |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
-//! * The masters resolve every component of a path that a program opens, enters or changes. Only `stat` uses cached names.
+//! * Outside of delegations, the masters resolve every component of a path that a program opens, enters or changes. Only `stat`
+//!   uses cached names.
 //! * The changes of a file are committed in the order in which they were flushed, and none after one that failed.
-//! * `fsync` and `close` succeed only if all that was written through their handle is durable.
+//! * `fsync` and `close` succeed only if all that was written through their handle is durable. With `--write-back`, `close`
+//!   needs it only to be queued.
 //! * Memory grows with what is open, not with the number of live files that were seen.
 
 mod args;
@@ -30,6 +33,7 @@ mod caller;
 mod context;
 mod errors;
 mod file;
+mod files_ahead;
 mod filesystem;
 mod helper;
 mod kernel;
@@ -44,6 +48,7 @@ mod session;
 mod space;
 mod times;
 mod waiting;
+mod write_back;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -8,6 +8,7 @@
 //! * When a mount ends, it removes only itself and the dead mount that it has covered.
 
 mod entries;
+mod outcome;
 mod replace;
 
 use std::fs::{File, ReadDir, TryLockError};
@@ -26,6 +27,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::args::KernelFlag;
 use entries::Entry;
+use outcome::{Announcer, Outcome};
 pub(crate) use replace::Options;
 
 /// Longest wait for the lock of a mount point. Gabion holds it only briefly, but any other program can take it too.
@@ -123,6 +125,14 @@ impl OwnMount {
         }
     }
 
+    /// Makes [`unmount`] wait until this process has stored its queue or has ended.
+    pub(crate) fn announcer(&self) -> Option<Announcer> {
+        let announcer = Announcer::new(self.entry.as_ref()?);
+        announcer
+            .inspect_err(|error| tracing::warn!(%error, "`gabion umount` will not wait for the queued changes"))
+            .ok()
+    }
+
     /// Unmounts it, unless it has been unmounted or covered: the kernel would then unmount whatever has taken its place.
     pub(crate) fn unmount(self) -> Result<(), Failure> {
         let _lock = lock(&self.path);
@@ -172,23 +182,32 @@ pub(crate) fn remount(mountpoint: &Path, is_read_only: bool, flags: &[KernelFlag
 }
 
 /// Unmounts Gabion from `mountpoint`, and any dead mounts beneath it. Fails if it is not mounted there, or if it is in
-/// use and `is_lazy` is false.
+/// use and `is_lazy` is false. Unless `is_lazy`, it also waits for the queue of `--write-back`, and fails if that is lost.
 pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool) -> Result<(), Failure> {
     let shown = mountpoint.display();
     let path = resolve(mountpoint).map_err(|error| Failure::local("unmount", &shown, &error))?;
-    let _lock = lock(&path);
-    if gabion_on_top(&path).is_none() {
+    let lock = lock(&path);
+    let Some(entry) = gabion_on_top(&path) else {
         return Err(Failure::code(
             ErrorCode::NotFound,
             format!("cannot unmount {shown}: Gabion is not mounted there"),
             "list the Gabion mounts with `findmnt -t fuse.gabion`",
         ));
-    }
+    };
+    let outcome = (!is_lazy).then(|| Outcome::of(&entry)).flatten();
     remove_top(&path, is_lazy)?;
     while gabion_on_top(&path).is_some() && is_dead(&path) {
         remove_top(&path, true)?;
     }
-    Ok(())
+    drop(lock);
+    if outcome.is_none_or(Outcome::wait) {
+        return Ok(());
+    }
+    Err(Failure::code(
+        ErrorCode::OutcomeUnknown,
+        format!("unmounted {shown}, but its last changes may have been lost"),
+        "the mount's log names the files",
+    ))
 }
 
 /// Unmounts the topmost file system at `path`, whatever it is.

@@ -1,5 +1,5 @@
-//! The content of small files that this mount has just written. Programs such as `pip` and `git` read each file back, and the
-//! kernel drops the pages of a file whose modification time has changed.
+//! The content of small files that this mount has just written or fetched ahead. Programs such as `pip` and `git` read each file
+//! back, and the kernel drops the pages of a file whose modification time has changed.
 //!
 //! An entry belongs to one generation of one inode, so it can never be outdated.
 
@@ -47,7 +47,7 @@ impl RecentContent {
         }
     }
 
-    /// Keeps `content` if the masters' answer to its write proves that it is the whole `file`.
+    /// Keeps `content` if the masters' answer proves that it is the whole `file`.
     pub(crate) fn keep(&self, node: Node, file: &Metadata, content: Bytes) {
         if (file.entry.length, file.entry.known_crc()) != (content.len() as u64, Some(checksum::crc(&content))) {
             return;
@@ -61,6 +61,11 @@ impl RecentContent {
         {
             files.remove(oldest);
         }
+    }
+
+    /// Returns whether the content of some generation of `node` is here.
+    pub(crate) fn contains(&self, node: Node) -> bool {
+        self.files.lock().entries.contains(&node)
     }
 
     /// Returns the content of `node` at `generation`, for a read that ends at the offset `end`. After a read that reaches the end of

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use gabion_client::ErrorCode;
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::output::note;
@@ -39,6 +40,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let filesystem = Arc::new(Filesystem::new(Arc::clone(&context)));
     runtime.spawn(Arc::clone(&filesystem).sweep());
     runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
+    runtime.spawn(Arc::clone(&filesystem).follow_notices(arguments.cache.0));
+    if let Some(write_back) = &context.write_back {
+        runtime.spawn(Arc::clone(write_back).send());
+    }
 
     let listen = |kind| {
         let _entered = runtime.enter();
@@ -64,6 +69,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })?;
     let mount = claim.into_mount(device);
     mount.widen_read_ahead();
+    let mut announcer = context.write_back.as_ref().and_then(|_| {
+        let _entered = runtime.enter();
+        mount.announcer()
+    });
     if !arguments.quiet {
         let (shown, how) = (
             mountpoint.display(),
@@ -85,7 +94,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let ended = runtime.block_on(async {
         let served = tokio::task::spawn_blocking(serve);
         service::notify_ready();
+        let announcing = announcer
+            .as_mut()
+            .map(|announcer| announcer.serve(async || filesystem.store_queue().await.is_ok()));
         let (served, is_restart) = tokio::select! {
+            Some(never) = OptionFuture::from(announcing) => match never {},
             served = served => (served.unwrap_or_else(|error| Err(error.into())), false),
             _ = terminate.recv() => (Ok(()), false),
             _ = interrupt.recv() => (Ok(()), std::env::var_os(RESTART_ON_SIGINT).is_some()),
@@ -94,6 +107,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let stored = filesystem.finish().await;
         // A failure leaves a dead mount, as a crash does: a supervisor restarts the mount after both.
         stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
+        if let Some(announcer) = announcer {
+            announcer.announce_success();
+        }
         served.map_err(|error| Failure::local("serve", mountpoint.display(), &error))?;
         if is_restart { Ok(()) } else { mount.unmount() }
     });

@@ -204,6 +204,11 @@ impl ChunkPool {
         Ok(answer)
     }
 
+    /// Returns whether a command in `session` may use the chunks.
+    pub(crate) fn belongs_to(&self, session: &Session) -> bool {
+        self.session.id() == session.id()
+    }
+
     /// Counts one of the chunks as used.
     pub(crate) fn count_used(&self) {
         self.left.fetch_sub(1, Ordering::Relaxed);

@@ -404,6 +404,12 @@ impl Masters {
 
     /// Sends `request` to masters until one of them answers it or the time is up.
     pub(crate) async fn ask(&self, request: Request) -> Result<Response, WireError> {
-        self.ask_within(request, self.wait, InDoubt::default()).await
+        self.ask_patiently(request, Duration::ZERO).await
+    }
+
+    /// Does what [`Self::ask`] does for a request that the leader may keep waiting for `delay`.
+    pub(crate) async fn ask_patiently(&self, request: Request, delay: Duration) -> Result<Response, WireError> {
+        self.ask_within(request, self.wait.saturating_add(delay), InDoubt::default())
+            .await
     }
 }

@@ -1,7 +1,7 @@
 //! The user that commands name for the audit trail, and the commands that need one.
 
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, LinkChange, Op, Precondition};
+use gabion_protocol::messages::master::{Edit, EditAction, LinkChange, Op, Precondition, WriteBack};
 use gabion_protocol::text::cut;
 
 tokio::task_local! {
@@ -44,6 +44,7 @@ fn may_be_audited(op: &Op) -> bool {
         Op::Link(LinkChange::Make { replace, .. }) => *replace,
         Op::Edit(edit) => edit_may_be_audited(edit),
         Op::Mutate(mutations) => mutations.iter().any(|mutation| edit_may_be_audited(&mutation.edit)),
+        Op::WriteBack(WriteBack::Store { .. }) => true,
         _ => false,
     }
 }

@@ -7,7 +7,7 @@ use gabion_protocol::hello::{
     LEVEL_LARGE_FLEETS, LEVEL_PROGRAMS, LEVEL_RECOVERY, LEVEL_SALVAGE, LEVEL_SESSION_LIFETIME, LEVEL_SETTINGS,
     LEVEL_TLS,
 };
-use gabion_protocol::limits::LOCK_POLL_MS;
+use gabion_protocol::limits::{LOCK_POLL_MS, NOTICE_POLL_MS};
 use gabion_protocol::messages::master::{
     Admin, Change, FileChange, Freshness, LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LockProbe, LockRequest, Op, Query,
     Request, TreeCopy,
@@ -21,7 +21,7 @@ pub(super) fn is_too_new(request: &Request, level: u32) -> bool {
         Request::Admin(Admin::LookUpChunks { .. } | Admin::LookUpInode { .. }) => level < LEVEL_SALVAGE,
         Request::Admin(Admin::Backup(_) | Admin::Restore(_)) => level < LEVEL_RECOVERY,
         Request::Admin(Admin::Roots(_)) => level < LEVEL_ROOTS,
-        Request::Locks(_) | Request::Admin(Admin::Holders(_)) => level < LEVEL_LOCKS,
+        Request::Locks(_) | Request::Watch { .. } | Request::Admin(Admin::Holders(_)) => level < LEVEL_LOCKS,
         Request::OpenTimedSession => level < LEVEL_SESSION_LIFETIME,
         Request::Admin(Admin::Settings { .. } | Admin::ChangeSetting { .. }) => level < LEVEL_SETTINGS,
         Request::Admin(Admin::Keys(_) | Admin::Audit(_)) | Request::CommandFor { .. } | Request::CommandsFor(_) => {
@@ -71,6 +71,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Addresses(_)
         | Request::Append(_)
         | Request::Locks(_)
+        | Request::Watch { .. }
         | Request::Admin(_) => true,
     }
 }
@@ -123,7 +124,9 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Traffic(_)
         | Request::Program(_)
         | Request::Addresses(_)
-        | Request::Append(_) => false,
+        | Request::Append(_)
+        // The answer to one of two requests would be thrown away, with its notices.
+        | Request::Watch { .. } => false,
     }
 }
 
@@ -133,6 +136,7 @@ pub(super) fn intended_delay(request: &Request) -> Duration {
         Request::Locks(LockRequest::Listen { waits: true, .. } | LockRequest::Probe(LockProbe { waits: true, .. })) => {
             Duration::from_millis(LOCK_POLL_MS)
         }
+        Request::Watch { .. } => Duration::from_millis(NOTICE_POLL_MS),
         _ => Duration::ZERO,
     }
 }

@@ -666,6 +666,7 @@ impl State {
             | Op::Mutate(_)
             | Op::Salvage(_)
             | Op::Holder(_)
+            | Op::WriteBack(_)
             | Op::Link(_) => panic!("no test needs it"),
         }
     }

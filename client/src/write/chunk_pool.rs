@@ -273,7 +273,7 @@ pub(super) async fn append(
 
 /// Writes a small packet to ready chunks until a whole chain has stored it. Chunkservers are told that the chunk
 /// belongs to `file`, or to the file that the chunk can become.
-async fn write_small_chunk(
+pub(super) async fn write_small_chunk(
     inner: &Arc<Inner>,
     ready: &Arc<ReadyChunks>,
     origin: &Origin,

@@ -15,6 +15,7 @@
 //! | `resume` | continues an upload that was interrupted |
 //! | `target`, `appender` | write to files that exist |
 //! | `ranges`, `range_steps` | write many ranges at once; cut them into what one command takes |
+//! | `queued` | stores the changes that a mount has queued |
 //! | `append_progress` | knows how much an appender has put into its file |
 //! | `record_batcher` | appends small records in batches |
 //!
@@ -32,6 +33,7 @@ mod file_writer;
 mod local;
 mod options;
 mod packet;
+mod queued;
 mod range_steps;
 mod ranges;
 mod record_batcher;
@@ -46,6 +48,8 @@ pub use file_writer::FileWriter;
 pub(crate) use file_writer::create_empty;
 pub(crate) use local::upload_file;
 pub use options::CreateOptions;
+pub use queued::QueuedChange;
+pub(crate) use queued::store_queued;
 pub use range_steps::RangeWrite;
 pub use resume::ResumedUpload;
 pub(crate) use resume::resume_file;

@@ -294,6 +294,12 @@ impl RaftHandle {
         self.0.machine.view().await
     }
 
+    /// Returns a log index that every later view includes.
+    pub(crate) fn applied_index(&self) -> u64 {
+        let metrics = self.0.raft.metrics();
+        metrics.borrow_watched().last_applied.map_or(0, |id| id.index)
+    }
+
     /// Says that a client reads, so that for a while the rows are kept ready for views.
     pub(crate) fn expect_reads(&self) {
         self.0.machine.expect_reads();

@@ -16,6 +16,7 @@
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
 //! | `locks` | grants and recalls file locks, and evicts their holders |
+//! | `write_back` | recalls delegated directories for the requests that need them |
 //! | `shared` | the state of a running master, which all of the above use |
 //! | `access` | signs tokens for chunks and tickets for connections |
 //! | `memory` | what a master keeps in memory for these tasks, one file for each topic |
@@ -38,6 +39,7 @@ mod requests;
 mod roots;
 mod run;
 mod shared;
+mod write_back;
 
 pub use run::{Running, StartError, open_keyring, start};
 

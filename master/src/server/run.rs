@@ -22,6 +22,7 @@ use super::chunkservers::peer_heartbeats;
 use super::memory::Memory;
 use super::memory::order_watch::OrderWatch;
 use super::memory::probes::Probes;
+use super::memory::watchers::Watchers;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, settings, tls};
 use super::requests::listen;
@@ -111,6 +112,7 @@ struct Applier {
     replica_digests: Arc<ReplicaDigests>,
     grant_rows: Arc<GrantRowsCache>,
     orders: Arc<OrderWatch>,
+    watchers: Arc<Watchers>,
 }
 
 impl Machine for Applier {
@@ -118,6 +120,9 @@ impl Machine for Applier {
         let reply = apply_bytes(batch, at, command)?;
         self.grant_rows.observe(batch.changes(), at.index);
         self.orders.observe(batch.changes(), at.index);
+        if self.watchers.is_active() {
+            self.watchers.observe(batch.changes(), at.index, monotonic());
+        }
         Ok(reply)
     }
 
@@ -182,6 +187,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         grant_rows: Arc::clone(&grant_rows),
     };
     let orders = Arc::<OrderWatch>::default();
+    let watchers = Arc::<Watchers>::default();
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
     let raft = raft::start(RaftOptions {
@@ -203,6 +209,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             replica_digests: Arc::clone(&replica_digests),
             grant_rows: Arc::clone(&grant_rows),
             orders: Arc::clone(&orders),
+            watchers: Arc::clone(&watchers),
         }),
         fleet: Arc::clone(&fleet),
         tuning: tuning(config),
@@ -222,6 +229,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         memory: Memory {
             probes: Probes::new(monotonic()).into(),
             orders,
+            watchers,
             ..Memory::default()
         },
         replica_digests,

@@ -27,7 +27,7 @@ use crate::replica_digests::ReplicaDigests;
 use crate::server_rows::ServerRows;
 use crate::state::key::Server;
 use crate::state::rows::RowsError;
-use crate::state::{Command, Outcome, Reply, read};
+use crate::state::{Command, Outcome, Refusal, Reply, read};
 use crate::store::state_db::View;
 
 /// Longest wait for a majority to agree to a command. After it, the client repeats the command under the same request id.
@@ -118,6 +118,12 @@ impl Master {
         let is_refused = |answer: &Result<_, _>| matches!(answer, Err(ProposeError::NotLeader { .. }));
         if !proposed.is_empty() && proposed.iter().all(is_refused) {
             return Err(self.not_leader());
+        }
+        for (_, reply) in proposed.iter().flatten() {
+            // The others do not wait for a recall. The sender repeats such a command by itself, and learns of any error then.
+            if let Reply(Err(Refusal::Delegated { directory })) = reply {
+                let _ = Box::pin(self.recall(*directory, tokio::time::Instant::now())).await;
+            }
         }
         let outcome = |(command, proposed): (&Command, Result<(u64, Reply), ProposeError>)| {
             let (_, reply) = proposed.map_err(|error| self.propose_error(&command.cannot(), error))?;

@@ -14,6 +14,7 @@
 //! | [`access`] | what each key may do, and the audit trail |
 //! | `files` | uploads, changes of files, compaction |
 //! | [`locks`] | file locks across machines, and their holders |
+//! | [`write_back`] | directories that are delegated to a mount, and the changes that it has queued there |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
 //! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
@@ -52,6 +53,7 @@ pub mod recovery;
 mod replication;
 pub mod rows;
 mod tx;
+pub mod write_back;
 
 pub use cluster::deadlines::TICK_ROWS_MAX;
 pub use cluster::level::{LEVEL_FIRST, LEVEL_KNOWN};
@@ -82,6 +84,8 @@ use key::{
 use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash, tree_copies};
 use rows::{Batch, Confined, Rows, RowsError};
 use tx::{ApplyContext, ApplyError, Tx};
+use write_back::footprint::Observed;
+use write_back::{conflicts, delegations};
 
 /// Applies a logged command, given as bytes, to `batch` and returns its reply.
 ///
@@ -211,9 +215,14 @@ fn once(
     let rows = &*batch;
     let confined = rights.as_deref().map(|rights| Confined { rows, rights });
     let rows = confined.as_ref().map_or(rows as &dyn Rows, |confined| confined);
-    let mut tx = Tx::new(world, rows);
+    let observed = delegations::exist(batch)?.then(|| Observed::new(rows));
+    let mut tx = Tx::new(world, observed.as_ref().map_or(rows, |observed| observed));
     tx.sender = sender;
-    let (reply, changes) = finish(client(&mut tx, request), tx)?;
+    let mut result = client(&mut tx, request);
+    if let Some(observed) = &observed {
+        result = conflicts::check_command(batch, &tx, request, observed.take(), result);
+    }
+    let (reply, changes) = finish(result, tx)?;
     batch.absorb(changes);
     let mut tx = Tx::new(world, &*batch);
     let reply = sessions::remember(&mut tx, session, request, reply)?;
@@ -385,6 +394,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
         ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
         ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
+        ClientCommand::WriteBack(command) => write_back::run(tx, session, command, request.wall_ms),
     }
 }
 

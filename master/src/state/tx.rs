@@ -1,6 +1,8 @@
 //! The transaction in which one command runs: typed access to the rows, cluster-wide facts, and how a command ends
 //! early.
 
+use std::ops::Range;
+
 use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
 use gabion_protocol::messages::master::FileTime;
 
@@ -79,6 +81,8 @@ pub(super) struct Tx<'b> {
     pub(super) change_ms: Option<i64>,
     /// The sender's time for the mutation that is being applied.
     pub(super) mutation_time: Option<FileTime>,
+    /// The number that its holder has chosen for the inode which that mutation creates.
+    pub(super) chosen_ino: Option<Ino>,
     /// The sender of a client's command, from the feature level at which senders are logged.
     pub(super) sender: Option<&'b Sender>,
     batch: Batch<'b>,
@@ -91,6 +95,7 @@ impl<'b> Tx<'b> {
             world,
             change_ms: None,
             mutation_time: None,
+            chosen_ino: None,
             sender: None,
             batch: Batch::new(base),
         }
@@ -185,7 +190,19 @@ impl<'b> Tx<'b> {
 
     /// Allocates the number of a new inode.
     pub(super) fn next_ino(&mut self) -> Result<Ino, RowsError> {
-        self.count(|counters| advance(&mut counters.ino)).map(Ino)
+        match self.chosen_ino.take() {
+            Some(chosen) => Ok(chosen),
+            None => self.count(|counters| advance(&mut counters.ino)).map(Ino),
+        }
+    }
+
+    /// Allocates `count` numbers for inodes that are created later.
+    pub(super) fn reserve_inos(&mut self, count: u64) -> Result<Range<u64>, RowsError> {
+        self.count(|counters| {
+            let reserved = counters.ino..counters.ino.checked_add(count)?;
+            counters.ino = reserved.end;
+            Some(reserved)
+        })
     }
 
     /// Allocates the id of a new chunk in the current timeline, and a replica on each of `servers`.

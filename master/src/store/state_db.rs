@@ -22,6 +22,7 @@ use super::row_cache::RowCache;
 use super::{StoreError, durable};
 use crate::state::key::prefix_end;
 use crate::state::rows::{Row, RowKey, Rows, RowsError};
+use crate::state::write_back::footprint::Footprint;
 
 /// Key of the applied log id and membership.
 pub(crate) const APPLIED: [u8; 2] = [0x00, 0x01];
@@ -206,6 +207,7 @@ impl StateDb {
             memory_only: false,
             missed: AtomicBool::new(false),
             rights: None,
+            footprint: None,
         }
     }
 
@@ -268,6 +270,8 @@ pub struct View {
     missed: AtomicBool,
     /// The rights of the confined key whose query this view answers.
     rights: Option<Arc<Rights>>,
+    /// What has been read, if that is recorded.
+    footprint: Option<Arc<Mutex<Footprint>>>,
 }
 
 impl std::fmt::Debug for View {
@@ -282,6 +286,11 @@ impl View {
     /// Confines every read of this view to `rights`.
     pub(crate) fn confine(&mut self, rights: Arc<Rights>) {
         self.rights = Some(rights);
+    }
+
+    /// Returns a record of what is read from this view from now on.
+    pub(crate) fn observe(&mut self) -> Arc<Mutex<Footprint>> {
+        Arc::clone(self.footprint.get_or_insert_default())
     }
 
     /// Runs `read` and returns its result if all that it needs is in memory, so that it can run on threads that must
@@ -309,6 +318,9 @@ impl View {
 
     /// Returns what `read` makes of the value under `key`; `None` if there is no row.
     fn read<T>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, RowsError> {
+        if let Some(footprint) = &self.footprint {
+            footprint.lock().add(key);
+        }
         let value = self.rows.borrow_owner().db.get_pinned_opt(key, &self.lookups);
         Ok(value.map_err(|error| self.error(&error))?.as_deref().map(read))
     }
@@ -378,11 +390,14 @@ impl Rows for View {
         let mut options = range_options(to);
         options.set_read_tier(self.tier());
         let rows = self.rows.borrow_dependent().iterator_opt(forward(from), options);
-        rows.take(limit)
-            .map(|row| {
-                row.map_err(|error| self.error(&error))
-                    .map(|(key, value)| (key.into(), value.into()))
-            })
-            .collect()
+        let found = rows.take(limit).map(|row| {
+            row.map_err(|error| self.error(&error))
+                .map(|(key, value)| (key.into(), value.into()))
+        });
+        let found: Vec<Row> = found.collect::<Result<_, _>>()?;
+        if let Some(footprint) = &self.footprint {
+            footprint.lock().add_scan(from, &found);
+        }
+        Ok(found)
     }
 }

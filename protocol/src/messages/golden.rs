@@ -42,6 +42,7 @@ mod settings;
 mod sharing;
 mod tls;
 mod upgrades;
+mod write_back;
 
 use balance::{balance, balance_ops};
 use changes::{change_ops, change_requests, change_responses};
@@ -172,6 +173,7 @@ fn golden_messages() {
     all.extend(posix::posix());
     all.extend(erasure::erasure());
     all.extend(large_fleets::large_fleets());
+    all.extend(write_back::write_back());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

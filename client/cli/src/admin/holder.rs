@@ -1,4 +1,4 @@
-//! `gabion admin holder`: lists and evicts the mounts that hold file locks.
+//! `gabion admin holder`: lists and evicts the mounts that hold file locks or delegations.
 
 use gabion_client::terminal::{Columns, Failure, ago, text};
 use gabion_client::{HolderId, HolderInfo, Role};
@@ -20,6 +20,7 @@ struct HolderRecord {
     #[serde(skip)]
     since_ms: i64,
     locks: u64,
+    delegations: u64,
     silent_ms: u64,
 }
 
@@ -40,6 +41,7 @@ impl From<HolderInfo> for HolderRecord {
             since: text::rfc3339(holder.opened_ms),
             since_ms: holder.opened_ms,
             locks: holder.grants,
+            delegations: holder.delegations,
             silent_ms: holder.silent_ms,
         }
     }
@@ -61,13 +63,14 @@ async fn list(context: &Context, args: HolderList) -> Result<(), Failure> {
     let holders: Vec<_> = holders.into_iter().map(HolderRecord::from).collect();
     print_list(args.printing.output, Named("holders", &holders), &|output| {
         if holders.is_empty() {
-            return output.line("No mount holds a lock.");
+            return output.line("No mount holds a lock or a delegation.");
         }
         let columns = Columns::of(&holders)
             .numbers("id", |holder| holder.id)
             .names("key", |holder| &holder.key)
             .names("mount", |holder| &holder.mount)
             .numbers("locks", |holder| holder.locks)
+            .numbers("delegations", |holder| holder.delegations)
             .words("since", |holder| text::table_time(holder.since_ms))
             .words("last heard", |holder| ago(Some(holder.silent_ms)));
         output.table(&columns.table())
@@ -77,8 +80,12 @@ async fn list(context: &Context, args: HolderList) -> Result<(), Failure> {
 async fn evict(context: &Context, args: HolderEvict) -> Result<(), Failure> {
     let changed = args.applying.apply;
     let holder = HolderRecord::from(context.operator.evict_holder(HolderId(args.id), changed).await?);
+    let queued = match holder.delegations {
+        0 => String::new(),
+        delegations => format!(" and {}; its queued changes are lost", count(delegations, "delegation")),
+    };
     let line = format!(
-        "{} holder {} ({}) with {}",
+        "{} holder {} ({}) with {}{queued}",
         if changed { "evicted" } else { "plan: evict" },
         holder.id,
         text::printable(&holder.mount),

@@ -76,7 +76,7 @@ Examples:
     /// Follow the replacement of the root key, and retire the old one
     #[command(subcommand)]
     Root(super::root::Root),
-    /// List and evict the mounts that hold file locks
+    /// List and evict the mounts that hold file locks or delegations
     #[command(subcommand)]
     Holder(super::holder::Holder),
 }

@@ -8,17 +8,17 @@ use super::common::{Printing, remote_path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Holder {
-    /// List the mounts that take file locks
+    /// List the mounts that take file locks or delegations
     List(HolderList),
-    /// Release all locks of a mount (dry run without --apply)
+    /// Release all locks and delegations of a mount (dry run without --apply)
     Evict(HolderEvict),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A mount becomes a holder when a program first takes a lock on it. The number of locks counts each
-file once for flock and once for fcntl. It includes locks that were released within the last second
-or two.
+A mount becomes a holder when a program first takes a lock on it, or when --write-back first gets a
+directory delegated. The number of locks counts each file once for flock and once for fcntl. It
+includes locks that were released within the last second or two.
 
 Examples:
   # List all holders
@@ -35,8 +35,9 @@ pub(crate) struct HolderList {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The programs that held the locks get I/O errors, and their buffered writes are discarded. You do not
-need this command for a machine that is down, because its locks are released automatically.
+The programs that held the locks get I/O errors, and their buffered writes are discarded. A mount
+with --write-back also loses the changes that it has queued. You do not need this command for a
+machine that is down, because its locks and delegations are released automatically.
 
 Examples:
   # Show what evicting holder 4711 would do

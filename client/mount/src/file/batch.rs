@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Metadata, Precondition, RangeWrite};
+use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Ino, Metadata, Precondition, RangeWrite};
 use gabion_protocol::messages::master::{FileTime, MutationTimes};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::write_buffer::WriteBuffer;
 use crate::attributes::Update;
-use crate::locks::{Author, Clients, Locks};
-use crate::times::Clock;
+use crate::context::Context;
+use crate::locks::{Author, Clients};
+use crate::write_back::SmallWrite;
 
 /// How long writes wait for more.
 const WRITE_DELAY: Duration = Duration::from_secs(5);
@@ -67,6 +68,8 @@ pub(super) struct Batch {
     pub(super) attributes: Update,
     /// Whether a program was told that one of its edits has succeeded.
     pub(super) is_acknowledged: bool,
+    /// Whether a program waits for one of its edits to be durable, so that it must not be queued.
+    pub(super) is_awaited: bool,
     /// The authors of the edits. If one of them loses a lock, the batch is discarded.
     authors: Vec<Author>,
     /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
@@ -75,7 +78,7 @@ pub(super) struct Batch {
     memory: Option<OwnedSemaphorePermit>,
 }
 
-/// What the masters say of a batch that they have committed.
+/// What the masters say of a batch that they have committed, or will say of one that is queued.
 #[derive(Debug)]
 pub(super) enum Stored {
     Ranges(Metadata),
@@ -89,6 +92,7 @@ impl Batch {
             ranges: WriteBuffer::default(),
             attributes: Update::default(),
             is_acknowledged: false,
+            is_awaited: false,
             authors: Vec::new(),
             bytes: 0,
             began: Instant::now(),
@@ -140,18 +144,18 @@ impl Batch {
         self.began.elapsed() >= if self.is_append() { APPEND_DELAY } else { WRITE_DELAY }
     }
 
-    /// Makes the changes in the handle that `file` returns, but not before `turn` has succeeded. Ranges travel to the
+    /// Makes the changes to `ino` in the handle that `file` returns, but not before `turn` has succeeded. Ranges travel to the
     /// chunkservers meanwhile.
     pub(super) async fn store(
         self,
-        locks: &Locks,
-        clock: &Clock,
+        context: &Context,
+        ino: Ino,
         file: impl Fn(&Clients) -> File,
         turn: impl Future<Output = Result<(), Error>> + Send,
     ) -> Result<Stored, Error> {
         let (cut, turn) = (self.ranges.cut_at(), turn.shared());
         let (ranges, length) = self.ranges.into_ranges();
-        let (attributes, times) = self.attributes.stamp(clock);
+        let (attributes, times) = self.attributes.stamp(&context.clock);
         let changes = Changes {
             appended: self.appended.into(),
             cut,
@@ -161,7 +165,20 @@ impl Batch {
             times,
         };
         let attempt = |clients: Clients| changes.store(file(&clients), turn.clone());
-        locks.change(&self.authors, attempt).await
+        let Some(write_back) = &context.write_back else {
+            return context.locks.change(&self.authors, attempt).await;
+        };
+        let is_small = !self.is_awaited && write_back.is_new(ino);
+        if let Some(write) = is_small.then(|| changes.small_write()).flatten() {
+            turn.clone().await?;
+            if let Some(file) = write_back.queue_write(&self.authors, ino, &write).await? {
+                return Ok(Stored::Ranges(file));
+            }
+        }
+        let direct = write_back.begin_write(ino).await?;
+        let result = context.locks.change(&self.authors, attempt).await;
+        direct.end_write(result.as_ref().err());
+        result
     }
 }
 
@@ -178,6 +195,15 @@ struct Changes {
 }
 
 impl Changes {
+    fn small_write(&self) -> Option<SmallWrite> {
+        SmallWrite::new(
+            &self.appended,
+            (&self.ranges, self.length),
+            &self.attributes,
+            self.times?,
+        )
+    }
+
     async fn store(
         &self,
         file: File,

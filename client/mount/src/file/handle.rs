@@ -138,7 +138,7 @@ impl Handle {
 
     async fn read_stored(&self, range: &Range<u64>) -> Result<Bytes> {
         if !self.avoids_caches
-            && let Some(bytes) = self.file.recently_written(range)
+            && let Some(bytes) = self.file.recent_content(range)
         {
             return Ok(bytes);
         }

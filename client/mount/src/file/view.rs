@@ -29,6 +29,12 @@ pub(super) struct View {
     pub(super) asked: Option<Instant>,
     /// When this mount last changed the file in the cluster. Answers to earlier questions may lack that.
     changed: Option<Instant>,
+    /// When the leader last reported a change by another client. Answers to earlier questions are taken, but do not count.
+    noticed: Option<Instant>,
+    /// The length that the kernel has last asked for and got.
+    told_length: u64,
+    /// When the masters were asked for the attributes that the kernel may be relying on.
+    told: Option<Instant>,
     /// `None` if every edit is stored.
     unstored: Option<Unstored>,
     /// The generation that the kernel's pages belong to, but for the edits that are not stored.
@@ -69,6 +75,9 @@ impl View {
         Self {
             asked: Some(asked),
             changed: None,
+            noticed: None,
+            told_length: known.entry.length,
+            told: Some(asked),
             unstored: None,
             pages: known.generation,
             stale_from: (pages != Some(known.generation)).then_some(0),
@@ -126,6 +135,28 @@ impl View {
         untold.filter(|_| is_for_read && self.stale_from.is_some())
     }
 
+    /// Records that the kernel gets `stat`, either because it `has_asked` for attributes or with a lookup.
+    ///
+    /// The kernel ignores an answer during which it gets a notice, and a read then ends at the old length. So it may not keep the
+    /// first answer with a new length. When it asks again, it has that length, and [`Self::notice`] can do no harm.
+    pub(super) fn tell(&mut self, stat: &mut Stat, has_asked: bool) {
+        let length = stat.metadata.entry.length;
+        if length != self.told_length || self.asked.is_none() {
+            stat.lifetime = Duration::ZERO;
+        }
+        if has_asked {
+            self.told_length = length;
+        }
+        self.told = self.asked.filter(|_| !stat.lifetime.is_zero());
+    }
+
+    /// Records that another client has changed the file. If the kernel may be told to drop its attributes, returns when the masters
+    /// were asked for those.
+    pub(super) fn notice(&mut self) -> Option<Instant> {
+        (self.asked, self.noticed) = (None, Some(Instant::now()));
+        self.told.take().filter(|_| self.length() == self.told_length)
+    }
+
     /// Returns whether the length has changed in a way that the kernel must learn by asking for attributes.
     pub(super) fn is_resized(&self) -> bool {
         self.has_shrunk || self.has_grown
@@ -172,7 +203,7 @@ impl View {
         if is_overtaken || self.is_gone || is_older(answer.generation, self.known.generation) {
             return false;
         }
-        self.asked = Some(asked);
+        self.asked = Some(asked).filter(|asked| Some(*asked) > self.noticed);
         if self.unstored.is_none() {
             self.hole_bytes = answer.hole_bytes();
         }
@@ -203,7 +234,7 @@ impl View {
         let is_latest = self.changed.is_none_or(|changed| changed < sent);
         self.expire();
         if !is_older(answer.generation, self.known.generation) {
-            self.asked = is_latest.then_some(sent);
+            self.asked = (is_latest && Some(sent) > self.noticed).then_some(sent);
             // Only the answer to a mutation counts the holes.
             if self.unstored.is_none() && answer.posix().is_some() {
                 self.hole_bytes = answer.hole_bytes();
@@ -392,6 +423,24 @@ mod tests {
         assert!(!view.learn(&file(u32::MAX, 10), Instant::now()));
         assert!(view.learn(&file(u32::MAX / 4 * 3, 10), Instant::now()));
         assert_eq!(view.take_stale(), Some(0));
+    }
+
+    #[test]
+    fn a_notice_never_makes_the_kernel_ignore_a_new_length() {
+        let mut view = View::new(file(0, 0), Instant::now(), Some(0));
+        let answer_kernel = |view: &mut View| {
+            view.learn(&file(1, 9), Instant::now() + Duration::from_millis(1));
+            let mut stat = view.shown(Node(2), Duration::from_secs(1));
+            view.tell(&mut stat, true);
+            !stat.lifetime.is_zero()
+        };
+        let asked = Instant::now();
+        view.learn(&file(1, 9), asked);
+        assert_eq!(view.notice(), None, "the kernel is about to ask");
+        assert!(view.learn(&file(1, 9), asked) && view.asked.is_none());
+        assert!(!answer_kernel(&mut view) && view.notice().is_none());
+        assert!(answer_kernel(&mut view) && view.notice().is_some());
+        assert_eq!(view.notice(), None, "the kernel has nothing left to drop");
     }
 
     #[test]

@@ -76,14 +76,24 @@ impl Filesystem {
         let open = self.files.get(node);
         let asked = Instant::now();
         let finding = async {
-            if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
+            // A reader would have to wait for the queue, and the mount probably still has the content.
+            let is_queued = self
+                .context
+                .write_back_says(|write_back| write_back.is_pending(node.ino()));
+            let is_at_hand = is_queued || self.context.recent_content.contains(node);
+            if is_at_hand || flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
                 return Ok((None, self.context.stat(&place, AttributeFilter::for_stat()).await?));
             }
             let (reader, found) = self.context.open(&place).await?;
             Ok((Some(reader), found))
         };
         let checking = async {
-            if !will_write {
+            // Only a key that may write gets a delegation.
+            if !will_write
+                || self
+                    .context
+                    .write_back_says(|write_back| write_back.knows(place.base, &place.path))
+            {
                 return Ok(());
             }
             let client = &self.context.client;
@@ -117,6 +127,9 @@ impl Filesystem {
         if handle.is_direct {
             // Before other reads, the kernel checks for changes itself.
             self.stat(handle.file.node).await?;
+        }
+        if range.start == 0 && !handle.may_write {
+            self.fetch_following(&handle.file);
         }
         handle.read(range).await
     }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, MetadataPage};
+use gabion_client::MetadataPage;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::names::Found;
@@ -84,12 +84,14 @@ impl Filesystem {
             }
             let cursor = listing.cursors.range(..=position).next_back();
             let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
-            let (at, asked) = (self.context.at(place), Instant::now());
+            let asked = Instant::now();
             // The C library takes `ENOENT` for the end of the listing, so a directory that is out of reach would look empty.
-            let page = at
-                .list(&place.path, after, LIST_PAGE_MAX as u32, AttributeFilter::for_stat())
+            let page = self
+                .context
+                .list(place, after, LIST_PAGE_MAX as u32)
                 .await
                 .map_err(by_inode)?;
+            self.expect_reads(place, after.is_none(), &page);
             if let Some(last) = page.entries.last() {
                 self.context.clock.learn(last);
                 listing

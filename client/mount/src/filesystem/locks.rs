@@ -6,7 +6,7 @@ use std::sync::Arc;
 use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 
 use super::tables::Filesystem;
-use crate::errors::Result;
+use crate::errors::{Result, by_inode};
 use crate::file::OpenFile;
 use crate::locks::LockCall;
 
@@ -14,11 +14,12 @@ impl Filesystem {
     /// Locks a range of `file`. If someone else is in the way, it `waits` or fails with `EAGAIN`.
     pub(crate) async fn lock(&self, file: &Arc<OpenFile>, call: &LockCall, waits: bool) -> Result<()> {
         let locks = &self.context.locks;
+        self.make_known(call).await?;
         match (
             locks.strongest(call.target, call.locker.owner, call.range),
             call.range.is_exclusive,
         ) {
-            (Some(true), false) => file.flush().await?,
+            (Some(true), false) => self.store(file).await?,
             // As on Linux, `flock` gives up a shared lock before it tries to get an exclusive one.
             (Some(false), true) if call.target.class == LockClass::Flock => self.unlock(file, call).await?,
             // The truncation of `open` must not erase what the current holder writes while this call waits.
@@ -26,6 +27,17 @@ impl Filesystem {
             _ => {}
         }
         locks.lock(call, waits, || self.refresh(file)).await
+    }
+
+    /// Returns a lock that is in the way of `call`, and the process that holds it.
+    pub(crate) async fn test_lock(&self, call: &LockCall) -> Result<Option<(LockRange, u32)>> {
+        self.make_known(call).await?;
+        self.context.locks.test(call).await
+    }
+
+    /// Stores the queued changes of the file of `call`. The masters check the right to lock a file, so they must know it.
+    async fn make_known(&self, call: &LockCall) -> Result<()> {
+        self.context.store_queue(Some(call.target.file)).await.map_err(by_inode)
     }
 
     /// Makes sure that programs see everything that other machines have stored up to now.
@@ -54,6 +66,12 @@ impl Filesystem {
         self.context.locks.unlock(call).and(stored)
     }
 
+    /// Makes the writes to `file` durable, with everything that `--write-back` has queued before.
+    async fn store(&self, file: &Arc<OpenFile>) -> Result<()> {
+        file.flush().await?;
+        self.store_queue().await
+    }
+
     async fn store_if_locked(
         &self,
         file: &Arc<OpenFile>,
@@ -62,7 +80,7 @@ impl Filesystem {
         range: LockRange,
     ) -> Result<()> {
         match self.context.locks.strongest(target, owner, range) {
-            Some(_) => file.flush().await,
+            Some(_) => self.store(file).await,
             None => Ok(()),
         }
     }
@@ -91,7 +109,7 @@ impl Filesystem {
         let (locks, ino) = (&self.context.locks, file.node.ino());
         if locks.has_locks(ino, number) {
             // A failure is reported to the writers.
-            let _ = file.flush().await;
+            let _ = self.store(&file).await;
         }
         locks.release(ino, number);
     }

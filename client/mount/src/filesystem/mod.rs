@@ -8,18 +8,22 @@
 //! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
 //! | [`content`] | opening, reading and changing files |
+//! | [`fetching`] | none: small files that will probably be read next |
 //! | [`copying`] | copying a range by sharing its chunks |
 //! | [`locks`] | locking, unlocking and closing files |
+//! | [`notices`] | none: what other clients have changed |
 //!
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
 //! write can be written through its first handle.
 
 mod content;
 mod copying;
+mod fetching;
 mod listing;
 mod locks;
 mod metadata;
 mod names;
+mod notices;
 mod renaming;
 mod tables;
 

@@ -1,4 +1,5 @@
-//! Looking up, creating, linking and removing. Each change is one command, and durable when it is answered.
+//! Looking up, creating, linking and removing. Each change is one command, and is durable when it is answered unless
+//! `--write-back` has queued it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -57,6 +58,18 @@ impl Filesystem {
         name: &str,
         may_be_outdated: impl Future<Output = bool>,
     ) -> Result<Found> {
+        if let Some(write_back) = &self.context.write_back {
+            let (place, asked) = (self.child(directory, name)?, Instant::now());
+            if write_back.knows(place.base, &place.path) {
+                return Ok(self.found(directory, &place, self.find(&place).await?, asked).await);
+            }
+            if let Some(since) = write_back.fixed_since(place.base, &place.path)
+                && let Some(stat) = self.cached(directory, name)
+                && stat.lifetime >= self.context.cache.left(since)
+            {
+                return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
+            }
+        }
         let is_cached = self.cached(directory, name).is_some();
         let page = (!is_cached).then(|| self.page_to_read(directory, name)).flatten();
         if (is_cached || page.is_some()) && may_be_outdated.await {
@@ -97,15 +110,8 @@ impl Filesystem {
         let Ok(place) = self.context.nodes.place(directory) else {
             return;
         };
-        let (at, asked) = (self.context.at(&place), Instant::now());
-        let page = at
-            .list(
-                &place.path,
-                page.after.as_deref(),
-                PAGE_ENTRIES,
-                AttributeFilter::for_stat(),
-            )
-            .await;
+        let asked = Instant::now();
+        let page = self.context.list(&place, page.after.as_deref(), PAGE_ENTRIES).await;
         let page = page.ok().filter(|_| !self.context.cache.has_changed(directory, asked));
         for metadata in page.into_iter().flat_map(|page| page.entries) {
             self.context
@@ -127,10 +133,8 @@ impl Filesystem {
 
     /// Returns the answer to a lookup in `directory`, once the kernel's pages and names agree with it.
     async fn for_kernel(&self, directory: Node, mut stat: Stat, lifetime: Duration) -> Found {
-        if let Some(file) = self.files.get(stat.node)
-            && !file.prepare_lookup().await
-        {
-            stat.lifetime = Duration::ZERO;
+        if let Some(file) = self.files.get(stat.node) {
+            file.prepare_lookup(&mut stat).await;
         }
         let entry = &stat.metadata.entry;
         if entry.is_directory()

@@ -1,4 +1,4 @@
-//! Renaming and exchanging. Each change is one command, and durable when it is answered.
+//! Renaming and exchanging. Each is one command, like the changes in [`super::names`].
 
 use std::time::Instant;
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
 use crate::context::Context;
-use crate::errors::{Errno, Result};
+use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
 use crate::nodes::Node;
 
@@ -98,6 +98,11 @@ impl Filesystem {
         }
     }
 
+    /// Waits until everything that `--write-back` has queued is stored.
+    pub(crate) async fn store_queue(&self) -> Result<()> {
+        self.context.store_queue(None).await.map_err(by_inode)
+    }
+
     /// Sweeps all handles and locks, again and again.
     pub(crate) async fn sweep(self: Arc<Self>) {
         loop {
@@ -114,7 +119,11 @@ impl Filesystem {
         let files = self.files.all();
         let stored = join_all(files.iter().map(OpenFile::flush)).await;
         join_all(files.iter().map(|file| file.settle())).await;
+        let queued = match &self.context.write_back {
+            Some(write_back) => write_back.finish().await.map_err(by_inode),
+            None => Ok(()),
+        };
         self.context.locks.finish().await;
-        stored.into_iter().collect()
+        stored.into_iter().chain([queued]).collect()
     }
 }

@@ -52,6 +52,11 @@ impl Locks {
         }
     }
 
+    /// Fails as [`Self::change`] does if one of `authors` has lost a lock.
+    pub(crate) fn check_authors(&self, authors: &[Author]) -> std::result::Result<(), Error> {
+        self.clients_for(authors).map(drop)
+    }
+
     fn clients_for(&self, authors: &[Author]) -> std::result::Result<Clients, Error> {
         let state = self.state.lock();
         if let Some(user) = authors.iter().find_map(|author| state.losses.barred(author)) {

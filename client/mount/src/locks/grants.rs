@@ -49,7 +49,7 @@ impl TargetLocks {
 
 impl Locks {
     /// Returns the mount's registration, and creates it if there is none.
-    pub(super) async fn register(self: &Arc<Self>) -> Result<Arc<Registration>> {
+    pub(crate) async fn register(self: &Arc<Self>) -> Result<Arc<Registration>> {
         if let Some(registration) = self.state.lock().registration.clone() {
             return Ok(registration);
         }
@@ -74,16 +74,14 @@ impl Locks {
             holder,
             confirmed: Notify::new(),
             ended: CancellationToken::new(),
+            recalled: Default::default(),
         });
         let mut state = self.state.lock();
         if state.is_ending {
             return Err(Errno::ENOLCK);
         }
         state.registration = Some(Arc::clone(&registration));
-        tracing::info!(
-            holder = registration.holder.id().0,
-            "registered as a holder of file locks"
-        );
+        tracing::info!(holder = registration.holder.id().0, "registered as a holder");
         tokio::spawn(Arc::clone(&self).listen(Arc::clone(&registration)));
         Ok(registration)
     }
@@ -111,17 +109,21 @@ impl Locks {
             match answer {
                 Ok(recalls) => {
                     registration.confirmed.notify_waiters();
-                    for recall in recalls {
+                    if !recalls.directories.is_empty() {
+                        registration.recalled.0.lock().extend(recalls.directories);
+                        registration.recalled.1.notify_one();
+                    }
+                    for recall in recalls.locks {
                         tokio::spawn(Arc::clone(&self).give_back(Arc::clone(&registration), recall));
                     }
                 }
                 // Revoking a key ends its holders.
                 Err(error) if matches!(error.code(), ErrorCode::HolderEnded | ErrorCode::WrongKey) => {
-                    tracing::warn!(holder = holder.id().0, %error, "this mount is no longer a holder of file locks");
+                    tracing::warn!(holder = holder.id().0, %error, "this mount is no longer a holder");
                     self.lose(holder.id());
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot renew the file locks; retrying");
+                    tracing::warn!(%error, "cannot renew the registration as a holder; retrying");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             }

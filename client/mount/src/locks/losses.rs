@@ -20,6 +20,11 @@ pub(crate) struct Author {
 }
 
 impl Author {
+    /// Returns the user who makes the change.
+    pub(crate) fn user(self) -> u32 {
+        self.users[0]
+    }
+
     /// Adds this author to `authors`, which keeps only the earliest moment for the same users.
     pub(crate) fn join(self, authors: &mut Vec<Self>) {
         match authors.iter_mut().find(|author| author.users == self.users) {

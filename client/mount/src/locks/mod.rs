@@ -24,5 +24,5 @@ mod state;
 mod table;
 
 pub(crate) use losses::Author;
-pub(crate) use state::{Clients, LockCall, Locks};
+pub(crate) use state::{Clients, LockCall, Locks, Registration};
 pub(crate) use table::Locker;

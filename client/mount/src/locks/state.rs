@@ -1,10 +1,10 @@
 //! The tables, the grants and the registration. One mutex covers all of them, so that losing the registration is atomic.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Client, Holder, HolderId};
+use gabion_client::{Client, Holder, HolderId, Ino};
 use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockScope, LockTarget};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -44,14 +44,29 @@ pub(crate) struct Clients {
     pub(crate) writer: Client,
 }
 
-/// The mount's registration as a holder. It begins with the first lock, and lasts until the unmount or an eviction.
+/// The mount's registration as a holder. It begins with the first lock or delegation, and lasts until the unmount or an eviction.
 #[derive(Debug)]
-pub(super) struct Registration {
-    pub(super) holder: Holder,
+pub(crate) struct Registration {
+    pub(crate) holder: Holder,
     pub(super) clients: Clients,
     /// Announces that the masters have confirmed the holder.
     pub(super) confirmed: Notify,
-    pub(super) ended: CancellationToken,
+    pub(crate) ended: CancellationToken,
+    /// The delegated directories that the leader has recalled, and what announces them.
+    pub(super) recalled: (Mutex<BTreeSet<Ino>>, Notify),
+}
+
+impl Registration {
+    /// Returns whether the masters cannot have evicted the holder for its silence, and are not known to have ended it otherwise.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.holder.is_trusted() && !self.ended.is_cancelled()
+    }
+
+    /// Waits until the leader recalls delegated directories, and returns them.
+    pub(crate) async fn recalled_directories(&self) -> BTreeSet<Ino> {
+        self.recalled.1.notified().await;
+        std::mem::take(&mut self.recalled.0.lock())
+    }
 }
 
 /// A program's call to lock, unlock or test a range.
@@ -138,7 +153,7 @@ impl Locks {
     }
 
     /// Records that the masters have ended `holder`, and logs the locks that are lost with it.
-    pub(super) fn lose(&self, holder: HolderId) {
+    pub(crate) fn lose(&self, holder: HolderId) {
         let lost = self.state.lock().end_registration(holder);
         for (target, locker) in lost {
             tracing::error!(

@@ -9,11 +9,13 @@ use rustix::fs::{Mode, OFlags};
 /// One mount. Its numbers are unique only while it exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
-    id: String,
+    pub(super) id: String,
     /// `major:minor`.
     pub(super) device: String,
     /// The type of its file system.
     kind: String,
+    /// The user whose process serves it, if it is a FUSE mount.
+    pub(super) owner: Option<u32>,
 }
 
 impl Entry {
@@ -52,7 +54,11 @@ fn stack(table: &[u8], path: &Path, top: &str) -> Vec<Entry> {
     while let Some(found) = lines.iter().position(|fields| fields[0] == next) {
         let fields = lines.swap_remove(found);
         let kind = fields.iter().skip_while(|field| **field != b"-").nth(1);
+        let options = fields.last().map(|options| text(options)).unwrap_or_default();
         entries.push(Entry {
+            owner: options
+                .split(',')
+                .find_map(|option| option.strip_prefix("user_id=")?.parse().ok()),
             id: text(fields[0]),
             device: text(fields[2]),
             kind: kind.map(|kind| text(kind)).unwrap_or_default(),

@@ -361,7 +361,7 @@ impl AsyncFilesystem for Requests {
         let found = match kind {
             // This is how `F_OFD_GETLK` asks for the caller's own locks.
             LockType::Unlock => locks.own_lock(&call).map(|range| (range, 0)),
-            LockType::Read | LockType::Write => killable(request, locks.test(&call).boxed()).await?,
+            LockType::Read | LockType::Write => killable(request, self.fs.test_lock(&call).boxed()).await?,
         };
         Ok(found.map(|(range, pid)| lock_response(range, pid)))
     }
@@ -413,6 +413,7 @@ impl AsyncFilesystem for Requests {
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
         killable(request, self.handle(handle)?.sync().boxed()).await?;
+        killable(request, self.fs.store_queue().boxed()).await?;
         self.fs.context.locks.check_handle(handle.0).map_err(errno)
     }
 
@@ -505,9 +506,9 @@ impl AsyncFilesystem for Requests {
         Ok(())
     }
 
-    async fn fsyncdir(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool) -> Result<()> {
-        // Changes of names are durable when they are answered.
-        Ok(())
+    async fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool) -> Result<()> {
+        // Changes of names that are not queued are durable when they are answered.
+        killable(request, self.fs.store_queue().boxed()).await
     }
 
     async fn statfs(&self, request: &Request, _: INodeNo) -> Result<StatfsResponse> {

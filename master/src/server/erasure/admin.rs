@@ -75,6 +75,7 @@ impl Master {
 
     /// Returns the directory at `path`, if it can have a policy.
     async fn policy_directory(&self, path: &FsPath) -> Result<Ino, WireError> {
+        self.recall_path(path).await?;
         let (path, cannot) = (
             path.clone(),
             format!("cannot change the erasure-coding policy of {path}"),
@@ -120,6 +121,7 @@ impl Master {
                 format!("cannot continue at this cursor: {error}"),
             )
         })?;
+        self.recall_path(&path).await?;
         let fleet = self.repair_fleet().await?;
         let mut survey = Survey::new(Racks::among(&fleet, fleet.takers()), wall_ms());
         survey.to_decode = (purpose == Purpose::Decode).then(Vec::new);

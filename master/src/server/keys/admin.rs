@@ -55,6 +55,9 @@ impl Master {
     }
 
     async fn change_keys(&self, operator: &Identity, change: KeyChange, apply: bool) -> Result<Response, WireError> {
+        if let KeyChange::Grant { path, .. } = &change {
+            self.recall_path(path).await?;
+        }
         let by = operator.holder();
         let event = note_event("KEYS_CHANGED", &plan::event_text(&change), Some(operator));
         let (command, plan) = read_many(self.view().await?, move |view| {

@@ -46,6 +46,7 @@ impl Master {
                 description: holder.description,
                 opened_ms: holder.opened_ms,
                 grants: holder.grants,
+                delegations: holder.write_back.delegations,
                 silent_ms: Span(memory.silence(id)).millis(),
             };
             found.into_iter().map(info).collect()

@@ -25,7 +25,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 /// The silence after which a holder is evicted although nobody needs its locks.
 const SILENCE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// The same for a holder without grants, which loses nothing.
+/// The same for a holder without grants or delegations, which loses nothing.
 const IDLE_SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Measures the silence of holders, and evicts those that are long gone. Runs for ever.
@@ -61,7 +61,11 @@ pub(in crate::server) async fn lead(master: &Master, term: u64) {
 
 impl Master {
     /// Calls `work` with the memory of `term`. Fails with a redirect if a later term has begun.
-    pub(super) fn with_holders<T>(&self, term: u64, work: impl FnOnce(&mut Holders) -> T) -> Result<T, WireError> {
+    pub(in crate::server) fn with_holders<T>(
+        &self,
+        term: u64,
+        work: impl FnOnce(&mut Holders) -> T,
+    ) -> Result<T, WireError> {
         let done = self.memory.holders.lock().of_term(term).map(work);
         done.ok_or_else(|| self.not_leader())
     }
@@ -71,7 +75,7 @@ impl Master {
         let ids: BTreeSet<_> = all.iter().map(|(id, _)| *id).collect();
         self.with_holders(term, |memory| memory.forget(|id| !ids.contains(&id)))?;
         for (id, holder) in all {
-            let limit = if holder.grants == 0 {
+            let limit = if holder.is_idle() {
                 IDLE_SILENCE_MAX
             } else {
                 SILENCE_MAX
@@ -85,18 +89,27 @@ impl Master {
 
     /// Ends the holder `id`, either for `operator` or because it is silent. The command is bound to `term`, because a later
     /// leader may have heard from the holder.
-    pub(super) async fn evict(&self, term: u64, id: HolderId, operator: Option<&Identity>) -> Result<(), WireError> {
+    pub(in crate::server) async fn evict(
+        &self,
+        term: u64,
+        id: HolderId,
+        operator: Option<&Identity>,
+    ) -> Result<(), WireError> {
         let holder = read_view(self.view().await?, move |view| Ok(key::get(view, &LockHolderKey(id))?)).await?;
         if let Some(holder) = holder {
+            let queued = match holder.write_back.delegations {
+                0 => String::new(),
+                delegations => format!(" and {}", count(delegations, "delegation")),
+            };
             let text = format!(
-                "evicted {}holder {id} with {}: {} on {}",
+                "evicted {}holder {id} with {}{queued}: {} on {}",
                 if operator.is_some() { "" } else { "the unresponsive " },
                 count(holder.grants, "lock"),
                 holder.key,
                 printable(&holder.description)
             );
             let event =
-                (operator.is_some() || holder.grants > 0).then(|| note_event("HOLDER_EVICTED", &text, operator));
+                (operator.is_some() || !holder.is_idle()).then(|| note_event("HOLDER_EVICTED", &text, operator));
             self.propose_in_term(term, &Command::Locks(LockCommand::Evict { holder: id, event }))
                 .await?;
             tracing::info!("{text}");

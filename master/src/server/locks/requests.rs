@@ -8,7 +8,7 @@ use gabion_protocol::ids::HolderId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
 use gabion_protocol::locks::LockRange;
-use gabion_protocol::messages::master::{GrantChange, LockProbe, LockRequest, Recall, Response};
+use gabion_protocol::messages::master::{GrantChange, LockProbe, LockRequest, Recalls, Response};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::server::requests::query::refused;
@@ -66,7 +66,7 @@ impl Master {
 
     /// Returns the recalls for `holder`. An answer promises that the holder is not evicted for its silence within [`SILENCE`]
     /// after it sent the request.
-    async fn listen(&self, term: u64, key: &Identity, holder: HolderId, waits: bool) -> Result<Vec<Recall>, WireError> {
+    async fn listen(&self, term: u64, key: &Identity, holder: HolderId, waits: bool) -> Result<Recalls, WireError> {
         self.check_holder(key, holder).await?;
         match self.with_holders(term, |memory| memory.hear(holder))? {
             Some(news) if waits => {

@@ -37,7 +37,7 @@ impl Counters {
             | Request::Append(_) => &self.commands,
             Request::Query { .. } | Request::QueryWithOptions { .. } => &self.queries,
             Request::Beat(_) => &self.heartbeats,
-            Request::Locks(_) => &self.locks,
+            Request::Locks(_) | Request::Watch { .. } => &self.locks,
             _ => &self.others,
         }
     }

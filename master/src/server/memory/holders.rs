@@ -1,5 +1,5 @@
-//! What the leader remembers about the holders of file locks: when it last heard from each, which grants it has recalled, and
-//! who waits for which range. None of it is logged, so each term starts with an empty memory.
+//! What the leader remembers about the holders: when it last heard from each, what it has recalled, and who waits for which
+//! range or directory. None of it is logged, so each term starts with an empty memory.
 //!
 //! Time is measured by a clock that runs only while this master leads and can be heard. Neither an election nor a pause of the
 //! masters therefore makes a holder look silent.
@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::ids::HolderId;
+use gabion_protocol::ids::{HolderId, Ino};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LOCK_POLL_MS};
 use gabion_protocol::locks::{LockRange, LockRanges, LockTarget};
-use gabion_protocol::messages::master::Recall;
+use gabion_protocol::messages::master::{Recall, Recalls};
 use tokio::sync::{Notify, watch};
 
 use crate::state::locks::grants::{self, Grants};
@@ -32,6 +32,10 @@ pub(crate) struct Holders {
     last_recall: u64,
     contacts: HashMap<HolderId, Contact>,
     contests: HashMap<LockTarget, Contest>,
+    /// The directories whose delegations a request is waiting for, each with the time until which that counts.
+    awaited: HashMap<Ino, Duration>,
+    /// Wakes those requests whenever a delegation may have ended.
+    ends: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -41,6 +45,8 @@ struct Contact {
     is_condemned: bool,
     /// The recalls that the holder has not fetched yet.
     recalls: BTreeMap<LockTarget, Recall>,
+    /// The same for its delegated directories.
+    directories: BTreeSet<Ino>,
     /// Ends the wait of the holder's `Listen`.
     news: Arc<Notify>,
 }
@@ -76,6 +82,7 @@ impl Holders {
     /// Advances the clock, and forgets the holders that have stopped waiting.
     pub(crate) fn advance(&mut self, time: Duration) {
         self.clock += time;
+        self.awaited.retain(|_, until| *until > self.clock);
         self.contests.retain(|_, contest| {
             contest.line.retain(|place| place.until > self.clock);
             !contest.line.is_empty() || contest.confirmations.receiver_count() > 0
@@ -88,6 +95,7 @@ impl Holders {
             heard: self.clock,
             is_condemned: false,
             recalls: BTreeMap::new(),
+            directories: BTreeSet::new(),
             news: Arc::default(),
         })
     }
@@ -120,6 +128,7 @@ impl Holders {
         for contact in ended.iter().filter_map(|id| self.contacts.remove(id)) {
             contact.news.notify_one();
         }
+        self.delegations_ended();
         for contest in self.contests.values_mut() {
             contest.line.retain(|place| !ended.contains(&place.holder));
             contest.confirmations.send_modify(|_| {});
@@ -141,15 +150,42 @@ impl Holders {
         recall.number
     }
 
+    /// Recalls the delegation of `directory` from `holder`.
+    pub(crate) fn recall_directory(&mut self, holder: HolderId, directory: Ino) {
+        let contact = self.contact(holder);
+        contact.directories.insert(directory);
+        contact.news.notify_one();
+    }
+
+    /// Records that a request waits for the delegations at or below `directory`, and returns what announces their end.
+    pub(crate) fn await_directory(&mut self, directory: Ino) -> watch::Receiver<()> {
+        self.awaited.insert(directory, self.clock + PLACE_KEPT);
+        self.ends.subscribe()
+    }
+
+    /// Returns whether a request has just waited for one of `directories`.
+    pub(crate) fn is_awaited(&self, directories: &[Ino]) -> bool {
+        directories.iter().any(|directory| self.awaited.contains_key(directory))
+    }
+
+    /// Wakes the requests that wait for delegations.
+    pub(crate) fn delegations_ended(&self) {
+        self.ends.send_replace(());
+    }
+
     /// Returns and forgets as many recalls for `holder` as fit one answer.
-    pub(crate) fn take_recalls(&mut self, holder: HolderId) -> Vec<Recall> {
+    pub(crate) fn take_recalls(&mut self, holder: HolderId) -> Recalls {
         let contact = self.contact(holder);
         let taken = std::iter::from_fn(|| Some(contact.recalls.pop_first()?.1));
-        let taken = taken.take(BATCH_ROWS_MAX).collect();
+        let locks = taken.take(BATCH_ROWS_MAX).collect();
+        let directories = std::mem::take(&mut contact.directories)
+            .into_iter()
+            .take(BATCH_ROWS_MAX)
+            .collect();
         if !contact.recalls.is_empty() {
             contact.news.notify_one();
         }
-        taken
+        Recalls { locks, directories }
     }
 
     /// Records that `holder` has carried out `recall`.
@@ -233,7 +269,7 @@ mod tests {
     fn a_confirmation_counts_only_in_the_term_of_its_recall() {
         let (mut memory, holder) = (Holders::default(), HolderId(1));
         memory.recall(holder, TARGET, 1);
-        let old = memory.take_recalls(holder)[0];
+        let old = memory.take_recalls(holder).locks[0];
         let confirmed = memory.of_term(1).unwrap().watch(TARGET);
         memory.confirm(holder, &old);
         assert!(confirmed.borrow().is_empty());

@@ -30,6 +30,7 @@ pub(crate) mod scrubs;
 pub(crate) mod server_scans;
 pub(crate) mod space;
 pub(crate) mod suspect_replicas;
+pub(crate) mod watchers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +56,7 @@ pub(crate) struct Memory {
     /// hold up all others.
     pub(crate) drops: Mutex<BTreeMap<ServerId, (ChunkId, ReplicaNumber)>>,
     pub(crate) orders: Arc<order_watch::OrderWatch>,
+    pub(crate) watchers: Arc<watchers::Watchers>,
     pub(crate) requests: request_limits::RequestLimits,
     pub(crate) counters: counters::Counters,
     pub(crate) space: space::SpaceStatus,

@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 const CLIENT_REQUESTS_MAX: usize = 4096;
 /// The maximum number of concurrent requests of all chunkservers.
 const SERVER_REQUESTS_MAX: usize = 4096;
-/// The maximum number of concurrent requests about file locks. Each holder always has one.
-const LOCK_REQUESTS_MAX: usize = 4 * HOLDERS_MAX;
+/// The maximum number of concurrent requests about file locks and notices. A mount always has up to two.
+const LOCK_REQUESTS_MAX: usize = 5 * HOLDERS_MAX;
 
 /// How many more requests may be in progress, for clients, for chunkservers and for file locks.
 #[derive(Debug)]

@@ -39,7 +39,9 @@ impl Master {
             | Request::CommandsFor(_)
             | Request::Append(_)
             | Request::Locks(_) => true,
-            Request::OpenSession | Request::OpenTimedSession | Request::Register(_) => is_replaced,
+            Request::OpenSession | Request::OpenTimedSession | Request::Register(_) | Request::Watch { .. } => {
+                is_replaced
+            }
             _ => is_replaced && request.query().is_some_and(|(query, _)| *query != Query::Status),
         };
         if !is_refused {

@@ -70,7 +70,7 @@ impl Master {
             None => logged(op.into_logged(asker, Vec::new())),
             Some(wish) => self.place_chunks(asker, op, wish, logged).await?,
         };
-        let outcome = self.propose(&command).await?;
+        let outcome = self.propose_after_recalls(&command).await?;
         self.respond(asker, request, outcome).await
     }
 
@@ -139,6 +139,7 @@ impl Master {
     async fn admit(&self, request: RequestId, op: &Op) -> Result<(), WireError> {
         check(op)?;
         self.check_space(request, op).await?;
+        self.check_not_awaited(op).await?;
         self.may_change(op).await
     }
 
@@ -246,6 +247,8 @@ impl Master {
             Metadata(metadata),
             Holder(holder),
             Mutated(mutated),
+            Delegated(delegated),
+            Inodes(inodes),
             Removed { files, directories, bytes },
             Trashed { ino, files, directories, bytes, keep_ms },
             Snapshot(info),
@@ -262,6 +265,10 @@ impl Master {
             Outcome::Upload { upload, generation, chunk_bytes, replicas, chunks } => {
                 let (chunks, servers) = self.signed(asker, request, chunks).await?;
                 Response::Upload { upload, generation, chunk_bytes, replicas, chunks, servers }
+            }
+            Outcome::Returned => {
+                self.memory.holders.lock().delegations_ended();
+                Response::Done
             }
             Outcome::Chunks(chunks) => {
                 let (chunks, servers) = self.signed(asker, request, chunks).await?;

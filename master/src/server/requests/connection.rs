@@ -167,7 +167,7 @@ async fn handle(
     master.check_root(&peer.identity).await?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
-    if matches!(request, Request::Locks(_)) {
+    if matches!(request, Request::Locks(_) | Request::Watch { .. }) {
         let limit = Arc::clone(&master.memory.requests.locks);
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
     }
@@ -194,6 +194,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Role::Operator => Box::pin(master.begin_audit(identity, &request)).await,
         _ => None,
     };
+    let watched = master.before_answer(peer.incarnation, &request);
     // Each in a box of its own: as one future, every task that holds it would be as large as all of them together,
     // also for the compiler.
     let answering: BoxFuture<'_, Answer<Response>> = match request {
@@ -217,12 +218,12 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
             Box::pin(master.commands(identity, commands.into_iter().map(Into::into).collect()))
         }
         Request::CommandsFor(commands) => Box::pin(master.commands(identity, commands)),
-        Request::Query { query, freshness } => Box::pin(master.query(identity, query, freshness)),
+        Request::Query { query, freshness } => Box::pin(master.query(peer, query, freshness)),
         Request::QueryWithOptions {
             query,
             freshness,
             options,
-        } => Box::pin(master.query_with_options(identity, query, freshness, options)),
+        } => Box::pin(master.query_with_options(peer, query, freshness, options)),
         Request::Access { server } => Box::pin(master.access(identity, server)),
         Request::Register(registration) => Box::pin(master.register(peer, registration)),
         Request::Beat(heartbeat) => Box::pin(master.heartbeat(peer, heartbeat)),
@@ -234,6 +235,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Request::Addresses(report) => Box::pin(master.address_report(peer, *report)),
         Request::Append(records) => Box::pin(master.append(identity, *records)),
         Request::Locks(request) => Box::pin(master.lock_request(identity, request)),
+        Request::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.
             if admin.is_read_only() {
@@ -245,6 +247,9 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         }
     };
     let mut response = answering.await?;
+    if let Some(index) = watched {
+        master.after_answer(peer.incarnation, index, &response);
+    }
     if let Response::Overview(overview) = &mut response
         && peer.level < LEVEL_LOCKS
     {

@@ -9,12 +9,14 @@
 //! | `records` | appends that chunkservers forward in batches |
 //! | `placement` | chooses chunkservers for new chunks, and waits while there are too few |
 //! | `query`, `metadata` | reads; entries with their versions and attributes |
+//! | `notices` | tells mounts what is outdated in their caches |
 //! | `open_files` | locates the bytes of files, including open files that were renamed |
 
 pub(super) mod command;
 pub(super) mod connection;
 pub(super) mod listen;
 pub(super) mod metadata;
+mod notices;
 pub(super) mod open_files;
 pub(super) mod placement;
 pub(super) mod query;

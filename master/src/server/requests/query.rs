@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
@@ -20,6 +21,7 @@ use crate::server::shared::{Master, defaults, just_beginning, read_many, read_vi
 use crate::state::access::keys;
 use crate::state::read::{self, ReadError};
 use crate::state::repair;
+use crate::state::write_back::{conflicts, delegations};
 use crate::store::state_db::View;
 
 /// How long a request waits for a new count of replicas before it takes the previous one.
@@ -43,11 +45,11 @@ impl Master {
     /// The refusal, or a redirect to the leader.
     pub(in crate::server) async fn query(
         &self,
-        asker: &Identity,
+        peer: &PeerInfo,
         query: Query,
         freshness: Freshness,
     ) -> Result<Response, WireError> {
-        let answer = self.query_with_options(asker, query, freshness, QueryOptions { base: None });
+        let answer = self.query_with_options(peer, query, freshness, QueryOptions { base: None });
         Ok(match answer.await? {
             Response::LocatedFile { located, .. } => Response::Located(located),
             answer => answer,
@@ -61,7 +63,7 @@ impl Master {
     /// As [`Self::query`]; [`ErrorCode::InvalidArgument`] for a base inode with a query that has no path.
     pub(super) async fn query_with_options(
         &self,
-        asker: &Identity,
+        peer: &PeerInfo,
         query: Query,
         freshness: Freshness,
         QueryOptions { base }: QueryOptions,
@@ -69,10 +71,29 @@ impl Master {
         // The hash is that of this master's own state, whichever master leads.
         let is_local = matches!(query, Query::StateHash { .. });
         self.raft.expect_reads();
-        let view = match freshness {
+        let mut view = match freshness {
             Freshness::Linearizable if !is_local => self.view().await?,
             Freshness::Linearizable | Freshness::Stale => self.raft.stale_view().await,
         };
+        if freshness == Freshness::Linearizable && conflicts::reads_files(&query) {
+            // If the row is not in memory, the slower way finds out.
+            if !matches!(view.in_memory(|view| delegations::exist(view)), Some(Ok(false))) {
+                let answer = |view| self.answer_for(&peer.identity, view, query.clone(), freshness, base);
+                return Box::pin(self.answer_after_recalls(Some(peer.incarnation), &query, view, answer)).await;
+            }
+        }
+        self.answer_for(&peer.identity, view, query, freshness, base).await
+    }
+
+    /// Answers `query` from what `asker` may see of `view`.
+    async fn answer_for(
+        &self,
+        asker: &Identity,
+        view: View,
+        query: Query,
+        freshness: Freshness,
+        base: Option<Ino>,
+    ) -> Result<Response, WireError> {
         let view = self.confine(asker, view).await?;
         read::rights::check_query(&view, &query).map_err(|error| refused("cannot inspect the cluster", error))?;
         let (view, query) = match (query, base) {

@@ -62,7 +62,8 @@ fn kind(request: &Request) -> Kind {
         | Request::CommandsFor(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
-        | Request::Locks(_) => Kind::Files,
+        | Request::Locks(_)
+        | Request::Watch { .. } => Kind::Files,
         Request::Access { .. } => Kind::Access,
         Request::Register(_)
         | Request::Beat(_)

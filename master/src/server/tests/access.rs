@@ -93,6 +93,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Nothing: OpenSession,
         Nothing: OpenTimedSession,
         Nothing: Locks(LockRequest::Scope),
+        Nothing: Watch { cache_ms: 0 },
         AnyGrant: Access { server },
         Read: Query { query: query(), freshness },
         Read: QueryWithOptions { query: query(), freshness, options: QueryOptions { base: None } },

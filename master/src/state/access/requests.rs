@@ -3,7 +3,9 @@
 
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{Change, EditAction, HolderCommand, LinkChange, MetadataRead, Query, TreeCopy};
+use gabion_protocol::messages::master::{
+    Change, EditAction, HolderCommand, LinkChange, MetadataRead, Query, TreeCopy, WriteBack,
+};
 use gabion_protocol::path::FsPath;
 
 use super::inodes;
@@ -49,6 +51,12 @@ fn command_rule(command: &ClientCommand) -> Rule {
         // Each lock is checked when it is granted. See `locks::grants`.
         Is::Holder(HolderCommand::Open { .. }) => Rule::Somewhere(Right::Read),
         Is::Holder(HolderCommand::Join(_) | HolderCommand::Close(_)) => Rule::Anybody,
+        Is::WriteBack(step) => match step {
+            WriteBack::Delegate { directory, .. } => Rule::Inode(*directory, Right::Write),
+            WriteBack::Return { .. } => Rule::Anybody,
+            WriteBack::Reserve { .. } => Rule::Somewhere(Right::Write),
+            WriteBack::Store { .. } => Rule::Paths,
+        },
         // A report deletes nothing: the chunkserver reads its replica again.
         Is::ReportDamage { .. } => Rule::Somewhere(Right::Read),
         // The leader accepts these only from operators. A confined key would not pass here either.

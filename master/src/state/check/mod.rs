@@ -28,6 +28,7 @@ mod quotas;
 mod snapshots;
 mod trash;
 mod uploads;
+mod write_back;
 
 /// Findings that are kept, so that the report of a badly damaged state remains readable.
 const FINDINGS_MAX: usize = 1000;
@@ -96,6 +97,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_keys(&mut report);
     state.check_audit(&mut report);
     state.check_locks(&mut report);
+    state.check_write_back(&mut report);
     state.check_servers(&mut report);
     state.check_clock(&mut report);
     state.check_events(&mut report);

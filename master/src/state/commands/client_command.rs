@@ -7,8 +7,8 @@ use gabion_protocol::ids::RequestId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LEVEL_LOCKS, LEVEL_POSIX, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef,
-    TreeCopy,
+    HolderCommand, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_WRITE_BACK, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt,
+    Stage, TrashRef, TreeCopy, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -199,6 +199,18 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             HolderCommand::Close(holder) => on("end holder ", holder),
         }
         .needs_level(LEVEL_LOCKS),
+        Is::WriteBack(step) => match step {
+            // A mount should not begin to queue changes that the masters have no space for.
+            WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).needs_space(),
+            WriteBack::Return { .. } => on("return delegated directories", &""),
+            WriteBack::Reserve { .. } => on("reserve inode numbers", &""),
+            WriteBack::Store { mutations, .. } => {
+                let mut rules = on("store the queued changes", &"");
+                rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
+                rules
+            }
+        }
+        .needs_level(LEVEL_WRITE_BACK),
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space.
         Is::ReportDamage { chunk, .. } => on("report damage to chunk ", chunk),

@@ -6,7 +6,7 @@
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, HolderId, Ino, ReplicaNumber, ServerId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{Entry, FileVersion, Metadata, Mutated, SnapshotInfo, TreeProgress};
+use gabion_protocol::messages::master::{Delegated, Entry, FileVersion, Metadata, Mutated, SnapshotInfo, TreeProgress};
 use serde::{Deserialize, Serialize};
 
 pub use super::refusal::Refusal;
@@ -165,6 +165,12 @@ pub enum Outcome {
     Holder(HolderId),
     /// The result of the last of a list of mutations.
     Mutated(Box<Mutated>),
+    /// The directory that was delegated.
+    Delegated(Box<Delegated>),
+    /// Delegations have been returned.
+    Returned,
+    /// The inode numbers that were reserved.
+    Inodes(std::ops::Range<u64>),
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

@@ -1,6 +1,8 @@
-//! The rows of file locks and their holders **[format]**.
+//! The rows of holders, and of their file locks and delegations **[format]**.
 
-use gabion_protocol::ids::HolderId;
+use std::ops::Range;
+
+use gabion_protocol::ids::{HolderId, Incarnation};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::locks::{LockRanges, LockScope};
 use serde::{Deserialize, Serialize};
@@ -9,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitialLockScope(pub LockScope);
 
-/// A mount that takes file locks.
+/// A mount that takes file locks or delegations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockHolder {
     /// The key that it belongs to.
@@ -20,6 +22,43 @@ pub struct LockHolder {
     pub opened_ms: i64,
     /// The number of its grants.
     pub grants: u64,
+    /// The state of its write-back.
+    pub write_back: WriteBackState,
+}
+
+impl LockHolder {
+    /// Returns whether the holder would lose nothing if it ended.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.grants == 0 && self.write_back.delegations == 0
+    }
+}
+
+/// What the masters know of a holder's write-back.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteBackState {
+    /// The number of directories that are delegated to it.
+    pub delegations: u64,
+    /// The version of its last step.
+    pub version: u64,
+    /// The number of its queued mutations that have been applied.
+    pub stored: u64,
+    /// The inode numbers that it has reserved and not used yet.
+    pub inodes: Range<u64>,
+}
+
+/// The part that a directory has in delegations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Delegation {
+    /// Everything below the directory is delegated.
+    Here {
+        /// The holder.
+        holder: HolderId,
+        /// The incarnation with which the holder's process connects.
+        process: Incarnation,
+    },
+    /// This many directories below it are delegated.
+    Below(u64),
 }
 
 /// The ranges of a file that a holder may lock.

@@ -436,7 +436,7 @@ table! {
     /// The root keys that chunkservers use. A chunkserver whose key is from the cluster's first root key has no row.
     ServerRoot = 52: ServerRootKey(ServerId) => ServerRoot,
 
-    /// The mounts that take file locks.
+    /// The mounts that take file locks or delegations.
     LockHolder = 53: LockHolderKey(HolderId) => LockHolder,
 
     /// The ranges that holders may lock. The grants on one target are stored together, and never conflict.
@@ -466,6 +466,9 @@ table! {
 
     /// Index of the sealed chunks whose stripes are being decoded.
     Decoding = 59: DecodingKey(ChunkId) => KeyOnly,
+
+    /// The directories that are delegated to a holder, and all directories above them.
+    Delegation = 60: DelegationKey(Ino) => Delegation,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

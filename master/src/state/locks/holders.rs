@@ -12,9 +12,11 @@ use crate::state::commands::client_command::{ClientCommand, ClientRequest};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{
     self, HolderGrantKey, Key as _, LockGrantKey, LockHolder, LockHolderKey, SessionHolder, SessionHolderKey,
+    WriteBackState,
 };
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx, at_most};
+use crate::state::write_back::delegations;
 
 /// Returns at most `limit` holders in the order of their ids, beginning after `after`.
 ///
@@ -46,8 +48,11 @@ pub(in crate::state) fn run(
             tx.put(&SessionHolderKey(session), &SessionHolder(*id));
         }
         HolderCommand::Close(id) => {
-            own(tx.rows(), key, *id)?;
+            let holder = own(tx.rows(), key, *id)?;
             end(tx, *id)?;
+            if holder.write_back.delegations > 0 {
+                return Ok(Outcome::Returned);
+            }
         }
     }
     Ok(Outcome::Done)
@@ -62,6 +67,7 @@ fn open(tx: &mut Tx<'_>, key: &Identity, description: &str, opened_ms: i64) -> R
         description: description.to_owned(),
         opened_ms,
         grants: 0,
+        write_back: WriteBackState::default(),
     };
     tx.put(&LockHolderKey(id), &holder);
     Ok(id)
@@ -83,8 +89,14 @@ pub(in crate::state) fn check_fence(tx: &Tx<'_>, request: &ClientRequest) -> Res
     }
 }
 
-/// Deletes the holder `id` and its grants. Returns whether it existed.
+/// Deletes the holder `id` with its grants and delegations. Returns whether it existed.
 pub(in crate::state) fn end(tx: &mut Tx<'_>, id: HolderId) -> Result<bool, RowsError> {
+    if tx
+        .get(&LockHolderKey(id))?
+        .is_some_and(|holder| holder.write_back.delegations > 0)
+    {
+        delegations::end_all(tx, id)?;
+    }
     for (row, _) in key::scan_prefix::<HolderGrantKey>(tx.rows(), &HolderGrantKey::prefix(id), usize::MAX)? {
         tx.delete(&LockGrantKey {
             target: row.target,

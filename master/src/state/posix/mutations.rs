@@ -24,17 +24,33 @@ pub(in crate::state) fn run(
     mutations: &[Mutation],
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
+    let last = apply_all(tx, session, mutations.iter().map(|mutation| (mutation, None)), wall_ms)?;
+    let mutated = last.map(|(edit, applied)| answer(tx, edit, &applied)).transpose()?;
+    Ok(Outcome::Mutated(Box::new(mutated.unwrap_or_default())))
+}
+
+/// Carries the mutations out in their order, and returns what the last one has done. Each may come with the number of the inode
+/// that it creates.
+pub(in crate::state) fn apply_all<'a>(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    mutations: impl ExactSizeIterator<Item = (&'a Mutation, Option<Ino>)>,
+    wall_ms: i64,
+) -> Result<Option<(&'a Edit, Applied)>, ApplyError> {
     at_most(mutations.len(), MUTATIONS_MAX)?;
     let (mut last, mut other_names) = (None, 0);
-    for Mutation { edit, times } in mutations {
+    for (Mutation { edit, times }, chosen) in mutations {
         at_most(tx.changes().len(), MUTATED_ROWS_MAX)?;
         // Finding a file by its number may climb from each of its names.
         let base = tx.get(&InodeKey(edit.base))?;
         other_names += base.map_or(0, |inode| inode.posix.other_names.len());
         at_most(other_names, HARD_LINKS_MAX)?;
         let creates = creates_inode(&edit.action)?;
-        tx.mutation_time = Some(times.now);
+        (tx.mutation_time, tx.chosen_ino) = (Some(times.now), chosen);
         let applied = edits::apply(tx, session, edit, wall_ms)?;
+        if chosen.is_some() && (!creates || tx.chosen_ino.is_some()) {
+            return Err(Refusal::NotMutation.into());
+        }
         if let Outcome::Entry(entry) = &applied.outcome {
             let at_creation = creates.then_some(times.now);
             let times = MutationTimes {
@@ -46,8 +62,7 @@ pub(in crate::state) fn run(
         }
         last = Some((edit, applied));
     }
-    let mutated = last.map(|(edit, applied)| answer(tx, edit, &applied)).transpose()?;
-    Ok(Outcome::Mutated(Box::new(mutated.unwrap_or_default())))
+    Ok(last)
 }
 
 /// Returns whether `action` creates the inode that it leaves at its place. Refuses actions that create other inodes too, or whose

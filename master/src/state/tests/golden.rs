@@ -34,6 +34,7 @@ mod salvage;
 mod settings;
 mod unlinked;
 mod upload_targets;
+mod write_back;
 
 const CHUNK: ChunkId = ChunkId {
     volume: VolumeId(0),
@@ -978,6 +979,7 @@ fn bytes_are_frozen() {
         merges::gathering,
         posix::all,
         erasure::all,
+        write_back::all,
     ] {
         part(&mut golden);
     }
@@ -1002,6 +1004,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.extend([Refusal::HolderEnded, Refusal::Locked]);
     all.extend(posix::refusals());
     all.push(Refusal::NotEncodable { chunk: CHUNK });
+    all.extend(write_back::refusals());
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(
@@ -1018,7 +1021,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
 
 proptest! {
     #[test]
-    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=59) {
+    fn any_bytes_decode_or_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0u8..=60) {
         let mut framed = vec![1];
         framed.extend(&bytes);
         for bytes in [&bytes, &framed] {

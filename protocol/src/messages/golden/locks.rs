@@ -6,7 +6,7 @@ use crate::locks::{LockClass, LockRange, LockScope, LockTarget};
 #[rustfmt::skip]
 pub(super) fn locks() -> Vec<String> {
     use master::{
-        Admin, GrantChange, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Op, Recall, Request, Response,
+        Admin, GrantChange, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Op, Recall, Recalls, Request, Response,
     };
     let (holder, file, description) = (HolderId(300), Ino(4), || "d".to_owned());
     let [flock, target] = LockClass::ALL.map(|class| LockTarget { file, class });
@@ -26,10 +26,10 @@ pub(super) fn locks() -> Vec<String> {
         Response::Holder(holder),
         Response::LockScope(LockScope::Local),
         Response::LockScope(LockScope::Cluster),
-        Response::Recalls(vec![recall]),
+        Response::Recalls(Recalls { locks: vec![recall], directories: vec![file] }),
         Response::LockGranted(true),
         Response::LockConflict(Some(range)),
-        Response::Holders(vec![HolderInfo { id: holder, key, description: description(), opened_ms: -2, grants: 3, silent_ms: 4 }]),
+        Response::Holders(vec![HolderInfo { id: holder, key, description: description(), opened_ms: -2, grants: 3, silent_ms: 4, delegations: 5 }]),
     ];
     let mut all = lines("op", &commands.map(Op::Holder));
     all.extend(lines("master request", &requests.map(Request::Locks)));

@@ -346,6 +346,9 @@ pub enum ClientCommand<S: Stage> {
     /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Needs [`super::LEVEL_POSIX`]. Answer:
     /// `Response::Mutated`.
     Mutate(Vec<super::Mutation>),
+    /// Takes or returns a delegation, or stores what a mount has queued. Needs [`super::LEVEL_WRITE_BACK`]. Answer: see
+    /// [`super::WriteBack`].
+    WriteBack(super::WriteBack),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -401,7 +404,7 @@ impl Op {
                 RemoveSnapshot { path, name }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
-                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mutate)
+                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mutate, WriteBack)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },
             Self::OpenSized { path, options, room, .. } => ClientCommand::OpenSized { path, options, placements, room },

@@ -98,6 +98,15 @@ pub struct Recall {
     pub number: u64,
 }
 
+/// What other clients need of a holder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recalls {
+    /// The grants to reduce.
+    pub locks: Vec<Recall>,
+    /// The delegated directories to return.
+    pub directories: Vec<Ino>,
+}
+
 /// An operator's request about holders. The answer is `Response::Holders`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HolderRequest {
@@ -132,4 +141,6 @@ pub struct HolderInfo {
     pub grants: u64,
     /// Milliseconds since the leader last heard from it, not counting any time before that leader's election.
     pub silent_ms: u64,
+    /// The number of directories that are delegated to it.
+    pub delegations: u64,
 }

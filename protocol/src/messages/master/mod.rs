@@ -27,6 +27,7 @@ mod links;
 mod locks;
 mod metadata;
 mod namespace;
+mod notices;
 mod options;
 mod overview;
 mod posix;
@@ -46,6 +47,7 @@ mod tls;
 mod trash;
 mod tree;
 mod upgrade;
+mod write_back;
 
 use serde::{Deserialize, Serialize};
 
@@ -86,12 +88,13 @@ pub use keys::{
 pub use links::LinkChange;
 pub use locks::{
     GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LEVEL_LOCKS, LockProbe, LockRequest,
-    Recall,
+    Recall, Recalls,
 };
 pub use metadata::{AttributeFilter, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Seal, UploadOptions,
 };
+pub use notices::Notices;
 pub use options::{FileHandle, QueryOptions};
 pub use overview::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview,
@@ -121,6 +124,7 @@ pub use tls::{PlainKey, TlsStatus};
 pub use trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use tree::{TreeCopy, TreeProgress};
 pub use upgrade::{MasterLevel, UpgradeStatus};
+pub use write_back::{Delegated, LEVEL_WRITE_BACK, QueuedMutation, WriteBack};
 
 /// Deprecated name of [`ChunkProblem`].
 #[deprecated(note = "use `ChunkProblem`")]
@@ -217,6 +221,12 @@ pub enum Request {
     CommandsFor(Vec<UserCommand>),
     /// A mount's request about file locks. Masters know it from [`LEVEL_LOCKS`] on.
     Locks(LockRequest),
+    /// A mount waits for notices about what the leader has answered to its incarnation, for at most
+    /// [`crate::limits::NOTICE_POLL_MS`]. Answer: [`Response::Notices`]. Masters know it from [`LEVEL_LOCKS`] on.
+    Watch {
+        /// How long the mount keeps an answer, in milliseconds.
+        cache_ms: u64,
+    },
 }
 
 /// A command that travels with others: the same as [`Request::Command`].

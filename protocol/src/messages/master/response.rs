@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Attributes, AuditPage, BalancePlan, BucketRequest, ChunkGrant, ChunkInfo, ChunkLookup, ChunkReport, Defaults,
-    DiskOrder, Entry, ErasureAnswer, ErasureSavings, EventPage, FileHandle, FileVersion, HolderInfo, KeyList, KeyPage,
-    KeyPlan, KnownInode, Located, Metadata, MetadataPage, Mutated, Order, Overview, OwnRights, Page, Programs,
-    QuotaReport, Recall, RecordPosition, RecoveryAnswer, RootStatus, ServerAccess, ServerDisks, ServerInventory,
-    ServerPlan, ServerScrub, ServerState, SettingChange, SettingList, SnapshotInfo, SnapshotPage, Status, StripeInfo,
-    TlsStatus, TrashEntry, TrashPage, TreeProgress, UnhealthyChunk, UpgradeStatus,
+    Delegated, DiskOrder, Entry, ErasureAnswer, ErasureSavings, EventPage, FileHandle, FileVersion, HolderInfo,
+    KeyList, KeyPage, KeyPlan, KnownInode, Located, Metadata, MetadataPage, Mutated, Notices, Order, Overview,
+    OwnRights, Page, Programs, QuotaReport, Recalls, RecordPosition, RecoveryAnswer, RootStatus, ServerAccess,
+    ServerDisks, ServerInventory, ServerPlan, ServerScrub, ServerState, SettingChange, SettingList, SnapshotInfo,
+    SnapshotPage, Status, StripeInfo, TlsStatus, TrashEntry, TrashPage, TreeProgress, UnhealthyChunk, UpgradeStatus,
 };
 use crate::error::WireError;
 use crate::ids::{Epoch, HolderId, Ino, MasterId, ServerId, StateTime, UploadGeneration};
@@ -348,8 +348,8 @@ pub enum Response {
     Holder(HolderId),
     /// Where the locks of new mounts should apply.
     LockScope(LockScope),
-    /// The holder still exists, and other holders need these of its grants.
-    Recalls(Vec<Recall>),
+    /// The holder still exists, and must give up what others need.
+    Recalls(Recalls),
     /// Whether a grant was changed. If not, another holder has one of the ranges or is next in line for it.
     LockGranted(bool),
     /// Another holder's lock that is in the way; `None` if the range can be requested.
@@ -378,4 +378,10 @@ pub enum Response {
         /// Whether the leader has examined all replicas of the server.
         is_exact: bool,
     },
+    /// The directory that was delegated.
+    Delegated(Box<Delegated>),
+    /// The inode numbers that were reserved.
+    Inodes(std::ops::Range<u64>),
+    /// What has changed since a mount last asked.
+    Notices(Notices),
 }

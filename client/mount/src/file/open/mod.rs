@@ -204,14 +204,31 @@ impl OpenFile {
             Some(length) => (stat.metadata.entry.length, stat.lifetime) = (length, Duration::ZERO),
             None => self.drop_stale_pages().await,
         }
+        self.state.lock().view.tell(&mut stat, true);
         stat
     }
 
-    /// Prepares the kernel's pages for the answer to a lookup, and returns whether the kernel may keep its attributes. It
-    /// waits as [`Self::drop_stale_pages`] does.
-    pub(crate) async fn prepare_lookup(self: &Arc<Self>) -> bool {
+    /// Prepares the kernel's pages for the answer to a lookup, and decides whether the kernel may keep `stat`. It waits as
+    /// [`Self::drop_stale_pages`] does.
+    pub(crate) async fn prepare_lookup(self: &Arc<Self>, stat: &mut Stat) {
         self.drop_stale_pages().await;
-        !self.state.lock().view.is_resized()
+        let view = &mut self.state.lock().view;
+        if view.is_resized() {
+            stat.lifetime = Duration::ZERO;
+        }
+        view.tell(stat, false);
+    }
+
+    /// Records the leader's notice that another client has changed the file, and makes the kernel ask again if that is safe.
+    pub(crate) fn notice(&self) {
+        // The lock keeps the view from learning a new length before the kernel has the notice.
+        let view = &mut self.state.lock().view;
+        if view
+            .notice()
+            .is_some_and(|told| !self.context.cache.left(told).is_zero())
+        {
+            self.context.kernel.drop_attributes(self.node);
+        }
     }
 
     /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.

@@ -45,8 +45,8 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Returns the stored bytes of `range` if this mount has written them recently, and the file has not changed since.
-    pub(in crate::file) fn recently_written(&self, range: &Range<u64>) -> Option<Bytes> {
+    /// Returns the stored bytes of `range` if this mount has written or fetched them recently, and the file has not changed since.
+    pub(in crate::file) fn recent_content(&self, range: &Range<u64>) -> Option<Bytes> {
         let generation = {
             let view = &self.state.lock().view;
             // After an append, the view does not know the generation until it has asked.

@@ -15,6 +15,7 @@ use crate::file::batch::{Batch, Edit, Stored};
 use crate::locks::{Author, Clients};
 use crate::space::Demand;
 use crate::times::{SeenTimes, Times};
+use crate::write_back::WriteBack;
 
 /// Full batches of one file on their way: one is pushed while the other is synced.
 const FLIGHTS_MAX: usize = 2;
@@ -37,7 +38,11 @@ impl OpenFile {
 
     /// Returns whether the masters will probably accept an edit: the file still exists, and the edit fits the quotas and the disks.
     pub(crate) async fn probably_accepts(&self, edit: &Edit) -> bool {
-        let demand = {
+        let context = &self.context;
+        if context.write_back_says(WriteBack::has_failed) {
+            return false;
+        }
+        let mut demand = {
             let view = &self.state.lock().view;
             if view.known.parent.is_none() && !self.is_kept() {
                 return false;
@@ -51,7 +56,12 @@ impl OpenFile {
                 quota: &self.quota,
             }
         };
-        let context = &self.context;
+        if let Some(write_back) = &context.write_back {
+            let is_small = edit.length_after(self.length()) <= SMALL_CHUNK_BYTES;
+            // The masters may not know the file's directory yet.
+            let directory = demand.directory.map(|directory| write_back.anchor(directory));
+            demand.directory = directory.filter(|_| !is_small || !write_back.is_new(self.place.base));
+        }
         // The other edits are stored immediately anyway, or need no space.
         demand.bytes == 0
             || context
@@ -89,6 +99,7 @@ impl OpenFile {
                     let batch = state.batch.get_or_insert_with(Batch::new);
                     batch.add(edit, author, now, memory);
                     batch.is_acknowledged |= !is_durable;
+                    batch.is_awaited |= is_durable;
                     break if is_durable { self.send(state) } else { None };
                 }
                 state.flights[0].done.clone()
@@ -148,8 +159,7 @@ impl OpenFile {
         let sent = Instant::now();
         let content = batch.ranges.contiguous(SMALL_CHUNK_BYTES);
         // Outcomes are recorded in order. If an earlier batch fails, it has recorded the loss of this one.
-        let (locks, clock) = (&self.context.locks, &self.context.clock);
-        let storing = Box::pin(batch.store(locks, clock, |clients| self.writer_for(clients), turn));
+        let storing = Box::pin(batch.store(&self.context, self.place.base, |clients| self.writer_for(clients), turn));
         let ((), stored) = try_join(outcome(previous), storing.map(Ok)).await?;
         let stored = stored.map_err(by_inode);
         if let (Ok(Stored::Ranges(file)), Some(content)) = (&stored, content) {

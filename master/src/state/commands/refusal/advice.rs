@@ -35,6 +35,9 @@ impl Refusal {
             Self::Leased { .. } => {
                 "try again later; the lease ends when its holder closes the file or stops renewing the lease"
             }
+            Self::Delegated { .. } => {
+                "try again later; if this persists, find the mount with `gabion admin holder list` and check its log"
+            }
             Self::LeaseLost { .. } => "check the contents of the file, then open it again",
             Self::TooManyPieces { .. } => "split the write into smaller writes",
             Self::QuotaExceeded { reserved: 0, .. } => {

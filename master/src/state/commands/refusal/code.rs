@@ -9,7 +9,7 @@ impl Refusal {
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NotReady | Self::SenderUnknown => ErrorCode::Busy,
+            Self::NotReady | Self::SenderUnknown | Self::Delegated { .. } => ErrorCode::Busy,
             Self::Denied { .. } | Self::NoGrant { .. } | Self::ForeignSession => ErrorCode::WrongRole,
             Self::KeyRevoked { .. } => ErrorCode::WrongKey,
             Self::HolderEnded => ErrorCode::HolderEnded,
@@ -61,6 +61,7 @@ impl Refusal {
             | Self::RangeNotShared
             | Self::SpecialFile { .. }
             | Self::NotMutation
+            | Self::OutOfOrder
             | Self::LeaseTime { .. } => ErrorCode::InvalidArgument,
             Self::TooFewServers { .. } | Self::TooFewMembers { .. } => ErrorCode::TooFewServers,
             Self::UploadGone { .. }
@@ -83,6 +84,7 @@ impl Refusal {
             | Self::BalanceStopped
             | Self::ExtentsChanged { .. }
             | Self::Locked
+            | Self::NotDelegable
             | Self::NotEncodable { .. }
             | Self::Leased { .. } => ErrorCode::Conflict,
             Self::ServerForeign { .. }

@@ -584,7 +584,7 @@ pub enum Refusal {
     #[error("a key cannot revoke itself, and the key of a master cannot be revoked")]
     NotRevocable,
     /// The holder of file locks has ended, or belongs to another key.
-    #[error("this mount's registration as a holder of file locks has ended")]
+    #[error("this mount's registration as a holder has ended")]
     HolderEnded,
     /// Another holder has been granted a conflicting range.
     #[error("another mount has locked the file")]
@@ -611,6 +611,18 @@ pub enum Refusal {
         /// The chunk.
         chunk: ChunkId,
     },
+    /// The request has to wait until the delegations at or below a directory have ended.
+    #[error("a mount with --write-back has not yet stored its changes to this part of the tree")]
+    Delegated {
+        /// The directory.
+        directory: Ino,
+    },
+    /// The directory cannot be delegated.
+    #[error("it is the root, contains snapshots, or is needed by another client")]
+    NotDelegable,
+    /// A step of a holder's write-back does not follow from its earlier steps.
+    #[error("the step is out of order")]
+    OutOfOrder,
 }
 
 fn quota_limit(limit: &u64, is_bytes: &bool) -> String {
@@ -644,11 +656,14 @@ fn by(holder: &Option<String>) -> String {
 
 impl Refusal {
     /// Returns whether the refusal is not stored as the command's reply, so that the same command may be sent again and
-    /// succeed. This is so only where the leader's choice, or the missing cluster, was the reason; a late duplicate of
-    /// such a command can do no harm.
+    /// succeed. This is so only where the leader's choice, the missing cluster or a delegation was the reason; a late
+    /// duplicate of such a command can do no harm.
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::TooFewServers { .. } | Self::NotReady | Self::SenderUnknown)
+        matches!(
+            self,
+            Self::TooFewServers { .. } | Self::NotReady | Self::SenderUnknown | Self::Delegated { .. }
+        )
     }
 
     /// Returns the error that is sent to the client. Its message begins with `cannot` ([`crate::state::Command::cannot`]).

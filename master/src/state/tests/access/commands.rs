@@ -1,6 +1,6 @@
 //! Every command, sent by every kind of key, with its target named in every way.
 
-use gabion_protocol::messages::master::TreeCopy;
+use gabion_protocol::messages::master::{HolderCommand, TreeCopy};
 
 use super::sample_commands::{OtherEnd, Target, aimed_at};
 use super::*;
@@ -14,6 +14,9 @@ fn targets(machine: &mut Machine, ann: &mut KeyClient) -> Vec<(&'static str, Tar
         discard("/t/a/d/gone"), discard("/home/gone"), remove_but_keep_open("/t/a/d/open"), snapshot("/t/a/d"),
         symlink("/home/absolute", "/t/a/d"), symlink("/home/relative", "d/../../t/a/d"),
     ]);
+    let opened = ann.run(machine, ClientCommand::Holder(HolderCommand::Open { description: String::new() }));
+    let Ok(Outcome::Holder(holder)) = opened else { panic!("{opened:?}") };
+    ann.run_all(machine, [ClientCommand::Holder(HolderCommand::Join(holder))]);
     let begin_copy = TreeCopy::Begin { source: path("/home/d"), to: path("/t/a/d/copy"), parents: false, keep_times: true };
     let [upload, copy, own_upload, pool] =
         [open("/t/a/d/upload", 1), ClientCommand::CopyTree(begin_copy), open("/home/upload", 0), open_pool()]

@@ -2,8 +2,8 @@
 
 use gabion_protocol::messages::master::{
     AdminStateChange, Change, ChangedRange, CopyFiles, FileChange, FileHandle, FileTime, FileVersion, HolderCommand,
-    Mutation, MutationTimes, RangeChanges, SealedChunk, SharedChunk, SharedRange, SourceRange, SpecialFile, SpliceAt,
-    TreeCopy,
+    Mutation, MutationTimes, QueuedMutation, RangeChanges, SealedChunk, SharedChunk, SharedRange, SourceRange,
+    SpecialFile, SpliceAt, TreeCopy, WriteBack,
 };
 
 use super::*;
@@ -87,7 +87,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Link(LinkChange::ChangeAttributes { path: directory().join("f").unwrap(), change: set_attribute("m") }),
         Write: ChangeFile(change_file(Change::Truncate { length: 0 })),
         Write: Edit(Box::new(Edit { base: ino, path: path("/"), action: EditAction::Update, options: edit_options.clone() })),
-        Write: Mutate(vec![touch]),
+        Write: Mutate(vec![touch.clone()]),
         Read: Copy(copy_file(file(), own_free())),
         Write: Copy(copy_file(own_file(), file())),
         Read: CopyExtents { upload: other.upload, generation, source: file(), offset: 0, version: None },
@@ -103,6 +103,8 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         AnyGrant: ReportDamage { chunk: seal().chunk, server: ServerId(1), replica: ReplicaNumber(1), what: text() },
         // Locks themselves are no client's commands. They have their table in `state::tests::locks`.
         AnyGrant: Holder(HolderCommand::Open { description: text() }),
+        // The other steps have their tests in `state::tests::write_back`.
+        Write: WriteBack(WriteBack::Store { first: 0, mutations: vec![QueuedMutation { mutation: touch, new: None }] }),
         // The leader refuses these before they are logged. Here they must fail for every confined key anyway.
         Everything: SetQuota { path: directory(), change: byte_quota(1 << 40) },
         Everything: SetCondition { server: ServerId(4), change: AdminStateChange::Serve, force: () },

@@ -14,7 +14,8 @@ pub(super) fn all(golden: &mut Golden) {
     let [flock, target] = LockClass::ALL.map(|class| LockTarget { file: Ino(0x1234), class });
     let ranges = || LockRanges::from_iter([LockRange::whole(false), LockRange { start: 0, end: 5, is_exclusive: true }]);
     golden.row("meta.initial_lock_scope", &InitialLockScopeKey, &InitialLockScope(LockScope::Cluster));
-    let row = LockHolder { key: key(), description: description(), opened_ms: -2, grants: 3 };
+    let write_back = WriteBackState { delegations: 4, version: 5, stored: 6, inodes: 7..8 };
+    let row = LockHolder { key: key(), description: description(), opened_ms: -2, grants: 3, write_back };
     golden.row("lock_holder", &LockHolderKey(holder), &row);
     golden.row("lock_grant", &LockGrantKey { target, holder }, &LockGrant { version: 7, ranges: ranges() });
     golden.row("holder_grant", &HolderGrantKey { holder, target: flock }, &KeyOnly);

@@ -1,0 +1,56 @@
+//! Fetches the small files that [`crate::files_ahead`] expects a program to read next.
+
+use std::sync::Arc;
+
+use gabion_client::{Entry, EntryKind, FsPath, Ino, MetadataPage};
+use gabion_protocol::limits::SMALL_CHUNK_BYTES;
+
+use super::tables::Filesystem;
+use crate::context::Context;
+use crate::file::OpenFile;
+use crate::nodes::Place;
+
+/// Returns whether [`crate::recent_content`] would keep the content of `entry`.
+fn is_small_file(entry: &Entry) -> bool {
+    entry.kind == EntryKind::File && (1..=SMALL_CHUNK_BYTES).contains(&entry.length) && entry.known_crc().is_some()
+}
+
+impl Filesystem {
+    /// Records that a program has listed `page` of the directory at `place`.
+    pub(super) fn expect_reads(&self, place: &Place, is_first_page: bool, page: &MetadataPage) {
+        if !place.is_in_snapshot() {
+            let entries = page.entries.iter().map(|found| &found.entry);
+            let files = entries.filter(|entry| is_small_file(entry)).map(|entry| entry.ino);
+            self.context.files_ahead.listed(place.base, is_first_page, files);
+        }
+    }
+
+    /// Records that a program begins to read `file`, and fetches the files that will probably follow.
+    pub(super) fn fetch_following(&self, file: &OpenFile) {
+        let found = file.stat().metadata;
+        if let Some(directory) = found
+            .parent
+            .filter(|_| is_small_file(&found.entry) && !file.is_in_snapshot())
+        {
+            for next in self.context.files_ahead.read(directory, found.entry.ino) {
+                tokio::spawn(fetch(Arc::clone(&self.context), next));
+            }
+        }
+    }
+}
+
+/// If this fails, the program's own read reports why.
+async fn fetch(context: Arc<Context>, file: Ino) -> Option<()> {
+    let node = context.nodes.live(file);
+    if context.recent_content.contains(node) {
+        return None;
+    }
+    let _memory = context.read_memory.try_acquire_many(SMALL_CHUNK_BYTES as u32).ok()?;
+    let (reader, found) = context.open(&Place::new(file, FsPath::root())).await.ok()?;
+    if is_small_file(&found.entry) {
+        let content = reader.read_at(0, found.entry.length).await.ok()?;
+        // The copy frees the larger buffer in which the bytes have arrived.
+        context.recent_content.keep(node, &found, content.to_vec().into());
+    }
+    Some(())
+}

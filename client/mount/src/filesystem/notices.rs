@@ -1,0 +1,51 @@
+//! Drops what the mount and the kernel have cached when the leader reports that another client has changed it.
+//!
+//! This only shortens the time for which an answer is outdated. A notice may be lost, so `--cache` remains the guarantee.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_client::ErrorCode;
+use gabion_protocol::limits::NOTICE_CACHE_MS_MAX;
+use tokio::time::sleep;
+
+use super::tables::Filesystem;
+
+/// The pause between two requests, which gathers the notices about a busy directory.
+const PAUSE: Duration = Duration::from_millis(2);
+/// The pause after the masters could not be reached.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The pause after the masters have refused to send notices.
+const REFUSAL_DELAY: Duration = Duration::from_secs(60);
+
+impl Filesystem {
+    /// Follows the leader's notices for as long as the mount runs, unless `cache_time` is zero or too long for them.
+    pub(crate) async fn follow_notices(self: Arc<Self>, cache_time: Duration) {
+        if cache_time.is_zero() || cache_time > Duration::from_millis(NOTICE_CACHE_MS_MAX) {
+            return;
+        }
+        let context = &self.context;
+        loop {
+            let notices = match context.client.notices(cache_time).await {
+                Ok(notices) => notices,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot get notices");
+                    let is_refused = matches!(error.code(), ErrorCode::Protocol | ErrorCode::LimitExceeded)
+                        || error.is_permission_denied();
+                    sleep(if is_refused { REFUSAL_DELAY } else { RETRY_DELAY }).await;
+                    continue;
+                }
+            };
+            if notices.is_incomplete {
+                context.cache.expire_all();
+                self.files.all().iter().for_each(|file| file.notice());
+            }
+            for node in notices.inodes.into_iter().map(|ino| context.nodes.live(ino)) {
+                context.cache.changed(node);
+                // The kernel caches no names, so it asks the mount about every other file anyway.
+                self.files.get(node).inspect(|file| file.notice());
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! Queues a change, or keeps the tree right while the change goes to the masters directly.
+
+use std::time::{Duration, Instant};
+
+use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, QueuedChange};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::{Edit, EditAction, Mutated, MutationTimes};
+use gabion_protocol::process::write_time_us;
+
+use super::prediction::{Demand, Obstacle, SmallWrite, plain};
+use super::queue::{BYTES_MAX, CHANGES_MAX, Item};
+use super::state::{Room, State, WriteBack};
+use super::tree::{Concerned, Tree, entries_of};
+use crate::locks::Author;
+
+/// The most questions that one change asks in order to be queued.
+const QUESTIONS_MAX: usize = 8;
+/// How long the room under a quota counts.
+const ROOM_LIFETIME: Duration = Duration::from_secs(1);
+/// The bytes and the entries that must remain under every quota, because other clients may use that room at the same time.
+const ROOM_LEFT_MIN: [u64; 2] = [4 * BYTES_MAX, 4 * CHANGES_MAX as u64];
+/// How long no directory is asked for after a direct change with an unknown outcome. The masters may apply it for some time yet.
+const DOUBT: Duration = Duration::from_secs(60);
+
+/// What keeps an attempt from queueing its change.
+#[derive(Debug, PartialEq, Eq)]
+enum Hindrance {
+    Obstacle(Obstacle),
+    QueueFull,
+    /// The room under the quotas of this anchor is not known.
+    Room(Ino),
+}
+
+impl From<Obstacle> for Hindrance {
+    fn from(obstacle: Obstacle) -> Self {
+        Self::Obstacle(obstacle)
+    }
+}
+
+/// A change that goes to the masters directly. If this is dropped before its end, the change counts as having an unknown outcome.
+#[derive(Debug)]
+pub(crate) struct DirectChange<'a> {
+    write_back: &'a WriteBack,
+    concerned: Concerned,
+    is_in_doubt: bool,
+}
+
+impl WriteBack {
+    /// Queues `edit` and returns the masters' future answer, or returns `None` if it must be sent directly. `user` is for the audit
+    /// trail. `path_of` returns the directories that probably lead to a directory, from the top down.
+    pub(crate) async fn queue_edit(
+        &self,
+        author: Author,
+        (edit, times): (&Edit, MutationTimes),
+        user: Option<&str>,
+        path_of: &(dyn Fn(Ino) -> Option<Vec<Ino>> + Sync),
+    ) -> Result<Option<Mutated>, Error> {
+        let change = |_: &Tree| Ok(plain(edit.clone(), times));
+        self.queue(&[author], &change, user, path_of).await
+    }
+
+    /// Queues a write to `file` and returns the file as it will be, or returns `None` if the write must be sent directly.
+    pub(crate) async fn queue_write(
+        &self,
+        authors: &[Author],
+        file: Ino,
+        write: &SmallWrite,
+    ) -> Result<Option<Metadata>, Error> {
+        let change = |tree: &Tree| write.to_change(tree, file, write_time_us());
+        let queued = self.queue(authors, &change, None, &|_| None).await?;
+        Ok(queued.and_then(|answer| answer.entry))
+    }
+
+    async fn queue(
+        &self,
+        authors: &[Author],
+        change: &(dyn Fn(&Tree) -> Result<QueuedChange, Obstacle> + Sync),
+        user: Option<&str>,
+        path_of: &(dyn Fn(Ino) -> Option<Vec<Ino>> + Sync),
+    ) -> Result<Option<Mutated>, Error> {
+        let mut asked = Vec::new();
+        loop {
+            self.locks.check_authors(authors)?;
+            let hindrance = {
+                let state = &mut *self.state.lock();
+                state.check()?;
+                match self.attempt(state, change, user) {
+                    Ok(answer) => return Ok(Some(answer)),
+                    Err(hindrance) => hindrance,
+                }
+            };
+            // The answer to a question has not helped if it comes up again.
+            if asked.contains(&hindrance) || asked.len() == QUESTIONS_MAX {
+                return Ok(None);
+            }
+            // A question that fails leaves it to the masters to say why.
+            match &hindrance {
+                Hindrance::QueueFull => {
+                    self.until(|state| !self.is_queue_full(state)).await?;
+                    continue;
+                }
+                Hindrance::Room(anchor) => Box::pin(self.learn_room(*anchor)).await,
+                Hindrance::Obstacle(Obstacle::Outside(directory)) => Box::pin(self.reach(path_of(*directory))).await,
+                Hindrance::Obstacle(Obstacle::Unknown(base, path)) => {
+                    drop(Box::pin(self.stat(*base, path, AttributeFilter::for_stat())).await);
+                }
+                Hindrance::Obstacle(Obstacle::Unlisted(directory)) => {
+                    drop(Box::pin(self.list(*directory, &FsPath::root(), None, LIST_PAGE_MAX as u32)).await);
+                }
+                Hindrance::Obstacle(Obstacle::NotEmpty) => {
+                    return Err(Error::new(ErrorCode::NotEmpty, "the directory is not empty"));
+                }
+                Hindrance::Obstacle(Obstacle::Direct) => return Ok(None),
+            }
+            asked.push(hindrance);
+        }
+    }
+
+    fn attempt(
+        &self,
+        state: &mut State,
+        change: &dyn Fn(&Tree) -> Result<QueuedChange, Obstacle>,
+        user: Option<&str>,
+    ) -> Result<Mutated, Hindrance> {
+        if !state.tree.roots.is_empty() && (!state.is_trusted() || self.is_tree_full(state)) {
+            self.work.notify_one();
+            return Err(Obstacle::Direct.into());
+        }
+        let (mut change, now) = (change(&state.tree)?, Instant::now());
+        let Demand {
+            root,
+            growth,
+            needs_number,
+        } = state.tree.check(&change.mutation.mutation.edit)?;
+        if !state.in_use.contains_key(&root) || (needs_number && state.numbers.is_empty()) {
+            self.work.notify_one();
+            return Err(Obstacle::Direct.into());
+        }
+        if self.is_queue_full(state) {
+            return Err(Hindrance::QueueFull);
+        }
+        let added_before = state.added;
+        if let Some((anchor, bytes)) = growth {
+            let room = state.rooms.get(&anchor).filter(|room| now < room.until);
+            let room = room.ok_or(Hindrance::Room(anchor))?;
+            let added = [state.added[0].saturating_add(bytes), state.added[1] + 1];
+            let is_uncertain = room.is_limited() && state.tree.has_direct_changes();
+            if is_uncertain || added[0] > room.limits[0] || added[1] > room.limits[1] {
+                return Err(Obstacle::Direct.into());
+            }
+            state.added = added;
+        }
+        if needs_number {
+            change.mutation.new = state.numbers.next().map(Ino);
+        }
+        let path = state.tree.path_of(&change.mutation.mutation.edit);
+        let (answer, touched) = state.tree.apply(&mut change.mutation, root);
+        let item = Item {
+            change,
+            user: user.map(str::to_owned),
+            path,
+            queued: now,
+            added_before,
+        };
+        if state.queue.push(item, touched) {
+            self.work.notify_one();
+        }
+        state.in_use.insert(root, now);
+        state.policy.queued(now);
+        Ok(answer)
+    }
+
+    async fn learn_room(&self, anchor: Ino) {
+        // The masters' answer counts at least the changes that are stored by now.
+        let (added, moment) = {
+            let state = self.state.lock();
+            let stored = state.queue.oldest().map_or(state.added, |oldest| oldest.added_before);
+            (stored, state.tree.now())
+        };
+        let asked = Instant::now();
+        let Ok(report) = self.client.at(anchor).quota(&FsPath::root()).await else {
+            return;
+        };
+        let mut limits = [u64::MAX; 2];
+        for quota in report.above.iter().chain([&report.own]) {
+            for (kind, left) in [quota.bytes_left(), quota.entries_left()].into_iter().enumerate() {
+                let limit = left.map(|left| added[kind].saturating_add(left).saturating_sub(ROOM_LEFT_MIN[kind]));
+                limits[kind] = limits[kind].min(limit.unwrap_or(u64::MAX));
+            }
+        }
+        let (state, until) = (&mut *self.state.lock(), asked + ROOM_LIFETIME);
+        state.rooms.retain(|_, room| room.until > asked);
+        let room = Room { limits, until };
+        if !room.is_limited() || state.tree.now() == moment {
+            state.rooms.insert(anchor, room);
+        }
+    }
+
+    /// Learns the directories on `path` if it leads through a delegated one. Otherwise the change counts towards a delegation.
+    async fn reach(&self, path: Option<Vec<Ino>>) {
+        let Some(path) = path else { return };
+        let known = {
+            let (state, now) = (&mut *self.state.lock(), Instant::now());
+            let Some(known) = path
+                .iter()
+                .rposition(|directory| state.tree.directories.contains_key(directory))
+            else {
+                if let Some(wanted) = state.policy.direct(path, now) {
+                    state.wanted = Some(wanted);
+                    self.work.notify_one();
+                }
+                return;
+            };
+            known
+        };
+        for directory in &path[known + 1..] {
+            let _ = self
+                .stat(*directory, &FsPath::root(), AttributeFilter::for_stat())
+                .await;
+        }
+    }
+
+    /// Waits until `edit` may be sent directly.
+    pub(crate) async fn begin_edit(&self, edit: &Edit) -> Result<DirectChange<'_>, Error> {
+        // The masters would recall a delegation whose directory, or one above it, is changed, moved or removed.
+        let in_the_way = {
+            let state = &mut *self.state.lock();
+            let entries = entries_of(edit).flat_map(|(directory, name)| state.tree.roots_through(directory, name));
+            let mut roots: Vec<_> = entries.collect();
+            if edit.action == EditAction::Update {
+                roots.extend(state.tree.roots_below(edit.base));
+            }
+            roots.iter().for_each(|root| state.give_back(*root));
+            roots
+        };
+        if !in_the_way.is_empty() {
+            self.until(|state| in_the_way.iter().all(|root| !state.returning.contains_key(root)))
+                .await?;
+        }
+        self.begin(|tree| tree.concerned_by(edit)).await
+    }
+
+    /// Waits until a write to `file` may be sent directly.
+    pub(crate) async fn begin_write(&self, file: Ino) -> Result<DirectChange<'_>, Error> {
+        self.begin(|_| Concerned::content_of(file)).await
+    }
+
+    async fn begin(&self, concerned: impl FnOnce(&Tree) -> Concerned) -> Result<DirectChange<'_>, Error> {
+        let mut direct = {
+            let tree = &mut self.state.lock().tree;
+            let concerned = concerned(tree);
+            tree.begin_direct(&concerned);
+            DirectChange {
+                write_back: self,
+                concerned,
+                is_in_doubt: false,
+            }
+        };
+        self.sync().await?;
+        direct.is_in_doubt = true;
+        Ok(direct)
+    }
+}
+
+impl DirectChange<'_> {
+    /// Records the `result` of `edit`.
+    pub(crate) fn end_edit(self, edit: &Edit, result: &Result<Mutated, Error>) {
+        self.end(result.as_ref().ok().map(|answer| (edit, answer)), result.as_ref().err());
+    }
+
+    /// Records that a write has ended, perhaps with an `error`.
+    pub(crate) fn end_write(self, error: Option<&Error>) {
+        self.end(None, error);
+    }
+
+    fn end(mut self, succeeded: Option<(&Edit, &Mutated)>, error: Option<&Error>) {
+        self.is_in_doubt = error.is_some_and(Error::is_outcome_unknown);
+        self.write_back
+            .state
+            .lock()
+            .tree
+            .forget_direct(&self.concerned, succeeded);
+    }
+}
+
+impl Drop for DirectChange<'_> {
+    fn drop(&mut self) {
+        let state = &mut *self.write_back.state.lock();
+        state.tree.end_direct(&self.concerned);
+        state.rooms.retain(|_, room| !room.is_limited());
+        if self.is_in_doubt {
+            state.paused_until = state.paused_until.max(Some(Instant::now() + DOUBT));
+            state.give_back_all();
+            self.write_back.work.notify_one();
+        }
+    }
+}

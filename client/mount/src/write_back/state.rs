@@ -1,0 +1,197 @@
+//! The tree, the queue and the delegations under one mutex, and the ways to wait for them.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gabion_client::{Client, Error, ErrorCode, Ino};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::policy::Policy;
+use super::queue::{BYTES_MAX, Queue};
+use super::tree::Tree;
+use crate::locks::{Locks, Registration};
+
+/// The write-back of a mount.
+#[derive(Debug)]
+pub(crate) struct WriteBack {
+    /// The client for queries.
+    pub(super) client: Client,
+    pub(super) locks: Arc<Locks>,
+    /// How long a call waits for the queue.
+    wait: Duration,
+    /// The bytes of memory for the tree, and the same for the content in the queue.
+    memory: usize,
+    pub(super) state: Mutex<State>,
+    /// Wakes the sender.
+    pub(super) work: Notify,
+    /// Announces that the sender has completed a step.
+    pub(super) progress: Notify,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) tree: Tree,
+    pub(super) queue: Queue,
+    pub(super) policy: Policy,
+    /// The holder of the delegations.
+    pub(super) registration: Option<Arc<Registration>>,
+    /// When a change was last queued in each delegation that still takes changes.
+    pub(super) in_use: HashMap<Ino, Instant>,
+    /// The directories that the masters may have delegated and must get back, each with the last change to store before that.
+    pub(super) returning: HashMap<Ino, u64>,
+    /// The path of the directory to ask for.
+    pub(super) wanted: Option<Vec<Ino>>,
+    /// Until when no directory is asked for.
+    pub(super) paused_until: Option<Instant>,
+    /// The reserved inode numbers that are left.
+    pub(super) numbers: Range<u64>,
+    /// The room under the quotas of anchors.
+    pub(super) rooms: HashMap<Ino, Room>,
+    /// The bytes and the entries that all queued changes so far have added.
+    pub(super) added: [u64; 2],
+    /// When the last delegation was granted.
+    pub(super) granted: Option<Instant>,
+    /// Whether the mount is about to end, and must ask for no further directory.
+    is_ending: bool,
+    /// Whether changes have been lost.
+    pub(super) has_failed: bool,
+}
+
+/// How far [`State::added`] may rise under the quotas of a directory.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Room {
+    pub(super) limits: [u64; 2],
+    pub(super) until: Instant,
+}
+
+impl Room {
+    /// Returns whether a quota applies. Direct changes are not counted, so each of them then makes the room unknown.
+    pub(super) fn is_limited(&self) -> bool {
+        self.limits != [u64::MAX; 2]
+    }
+}
+
+impl State {
+    /// Fails if changes have been lost. Whatever the mount showed from then on could contradict what it has shown before.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        let message = "this mount has lost changes that it had queued; unmount it and mount it again";
+        match self.has_failed {
+            true => Err(Error::new(ErrorCode::Internal, message)),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether the masters cannot have given the delegated directories to others.
+    pub(super) fn is_trusted(&self) -> bool {
+        self.registration.as_ref().is_some_and(|current| current.is_trusted())
+    }
+
+    /// Returns whether the mount may take a new delegation.
+    pub(super) fn may_delegate(&self, now: Instant) -> bool {
+        !self.has_failed && !self.is_ending && self.paused_until <= Some(now)
+    }
+
+    /// Stops queueing changes in `directory`, and has the sender return it.
+    pub(super) fn give_back(&mut self, directory: Ino) {
+        let last = self.queue.last();
+        self.in_use.remove(&directory);
+        self.returning.entry(directory).or_insert(last);
+        self.queue.hurry(last);
+    }
+
+    pub(super) fn give_back_all(&mut self) {
+        for root in Vec::from_iter(self.tree.roots.keys().copied()) {
+            self.give_back(root);
+        }
+    }
+}
+
+impl WriteBack {
+    /// Returns a write-back that takes up to `memory` bytes. It delegates nothing until [`Self::send`] runs.
+    pub(crate) fn new(client: Client, locks: Arc<Locks>, wait: Duration, memory: usize) -> Self {
+        Self {
+            client,
+            locks,
+            wait,
+            memory: memory / 2,
+            state: Mutex::default(),
+            work: Notify::new(),
+            progress: Notify::new(),
+        }
+    }
+
+    /// Returns whether the tree has used up its memory. It then takes nothing more until the sender has emptied it.
+    pub(super) fn is_tree_full(&self, state: &State) -> bool {
+        state.tree.bytes > self.memory
+    }
+
+    pub(super) fn is_queue_full(&self, state: &State) -> bool {
+        state.queue.is_full(BYTES_MAX.min(self.memory as u64), Instant::now())
+    }
+
+    /// Returns the bytes of content that are queued.
+    pub(crate) fn queued_bytes(&self) -> u64 {
+        self.state.lock().queue.bytes()
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.state.lock().has_failed
+    }
+
+    /// Waits until all changes that have been queued so far are stored.
+    pub(crate) async fn sync(&self) -> Result<(), Error> {
+        let last = self.state.lock().queue.last();
+        self.store_up_to(last).await
+    }
+
+    /// Waits until the queued changes of `ino` are stored.
+    pub(crate) async fn sync_inode(&self, ino: Ino) -> Result<(), Error> {
+        let last = self.state.lock().queue.last_of(ino);
+        self.store_up_to(last).await
+    }
+
+    /// Stores the queue and returns all delegations, because the mount ends.
+    pub(crate) async fn finish(&self) -> Result<(), Error> {
+        {
+            let state = &mut *self.state.lock();
+            state.is_ending = true;
+            state.give_back_all();
+        }
+        self.work.notify_one();
+        self.sync().await
+    }
+
+    pub(super) async fn store_up_to(&self, number: u64) -> Result<(), Error> {
+        {
+            let state = &mut *self.state.lock();
+            if state.queue.has_stored(number) {
+                return state.check();
+            }
+            state.queue.hurry(number);
+        }
+        self.until(|state| state.queue.has_stored(number)).await
+    }
+
+    /// Waits until the sender has made `is_done` true. Fails if that takes too long, or if changes have been lost.
+    pub(super) async fn until(&self, is_done: impl Fn(&State) -> bool) -> Result<(), Error> {
+        self.work.notify_one();
+        let waiting = async {
+            loop {
+                let progress = self.progress.notified();
+                {
+                    let state = self.state.lock();
+                    if state.has_failed || is_done(&state) {
+                        return state.check();
+                    }
+                }
+                progress.await;
+            }
+        };
+        let message = "the queued changes are not stored yet; the mount keeps trying";
+        let done = tokio::time::timeout(self.wait, waiting).await;
+        done.unwrap_or_else(|_| Err(Error::new(ErrorCode::Timeout, message)))
+    }
+}

@@ -1,0 +1,272 @@
+//! The mounts that want notices, and the directories about which the leader has recently answered them. None of this is logged.
+//!
+//! A mount is known by the incarnation with which it connects, so its queries need not say that they fill a cache.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use gabion_protocol::ids::{Incarnation, Ino, SessionId};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, HOLDERS_MAX, NOTICE_POLL_MS};
+use gabion_protocol::messages::master::Notices;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::state::key::{DentryKey, Inode, InodeKey, Key as _, Kind, ReplyKey, Value as _};
+use crate::state::rows::{Changes, changes_of_kind};
+
+/// The silence after which a watcher is forgotten.
+const SILENCE_MAX: Duration = Duration::from_millis(3 * NOTICE_POLL_MS);
+/// The interval at which expired interests are forgotten.
+const SWEEP_PERIOD: Duration = Duration::from_secs(5);
+/// The most pairs of a directory and a watcher. Beyond that, mounts rely on their cache time.
+const INTERESTS_MAX: usize = 200_000;
+/// The number of recent commands that are kept, to find those that were applied while a query was being answered.
+const RECENT_MAX: usize = 1024;
+/// The number of a watcher's sessions that are remembered. A mount uses about three at a time.
+const SESSIONS_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(crate) struct Watchers {
+    /// Whether there are any. If not, commands and queries skip the mutex.
+    is_active: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    watchers: HashMap<Incarnation, Watcher>,
+    /// Until when each watcher may have cached something in a directory.
+    interests: BTreeMap<(Ino, Incarnation), Duration>,
+    recent: VecDeque<Change>,
+    next_sweep: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Watcher {
+    cache_time: Duration,
+    polled: Duration,
+    /// The sessions of its own commands, about which it needs no notices.
+    sessions: VecDeque<SessionId>,
+    pending: BTreeSet<Ino>,
+    is_incomplete: bool,
+    news: Arc<Notify>,
+}
+
+/// What one command of a client has changed.
+#[derive(Debug)]
+struct Change {
+    index: u64,
+    session: SessionId,
+    inodes: Vec<Ino>,
+    /// The directories in which those have or had a name.
+    directories: BTreeSet<Ino>,
+}
+
+impl Change {
+    /// Returns `None` unless `changes` are those of a client's command, and concern the namespace.
+    fn of(changes: &Changes, index: u64) -> Option<Self> {
+        let of_kind = |kind: Kind| changes_of_kind(changes, kind as u8);
+        let session = ReplyKey::decode(of_kind(Kind::Reply).next()?.0)?.session;
+        let entries = of_kind(Kind::Dentry).filter_map(|(key, _)| DentryKey::decode(key));
+        let mut directories: BTreeSet<_> = entries.map(|entry| entry.parent).collect();
+        let mut inodes = Vec::from_iter(directories.iter().copied());
+        for (key, value) in of_kind(Kind::Inode) {
+            if let Some(Ok(inode)) = value.as_deref().map(Inode::decode) {
+                inodes.extend(InodeKey::decode(key).map(|key| key.0));
+                directories.extend(inode.names().map(|name| name.ino));
+            }
+        }
+        (!directories.is_empty()).then_some(Self {
+            index,
+            session,
+            inodes,
+            directories,
+        })
+    }
+}
+
+impl Watcher {
+    fn tell(&mut self, change: &Change) {
+        if self.sessions.contains(&change.session) {
+            return;
+        }
+        if !self.is_incomplete {
+            self.pending.extend(&change.inodes);
+        }
+        if self.pending.len() > BATCH_ROWS_MAX {
+            (self.pending, self.is_incomplete) = (BTreeSet::new(), true);
+        }
+        self.news.notify_one();
+    }
+}
+
+impl Watchers {
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
+    }
+
+    /// Records that `process` waits for notices, and returns what announces them. Returns `None` if there are too many watchers.
+    pub(crate) fn poll(&self, process: Incarnation, cache_time: Duration, now: Duration) -> Option<Arc<Notify>> {
+        let state = &mut *self.state.lock();
+        self.sweep(state, now);
+        if state.watchers.len() >= HOLDERS_MAX && !state.watchers.contains_key(&process) {
+            return None;
+        }
+        let watcher = state.watchers.entry(process).or_insert_with(|| {
+            // Nobody knows what it has been told before.
+            let new = Watcher {
+                is_incomplete: true,
+                ..Watcher::default()
+            };
+            new.news.notify_one();
+            new
+        });
+        (watcher.cache_time, watcher.polled) = (cache_time, now);
+        self.is_active.store(true, Ordering::Relaxed);
+        Some(Arc::clone(&watcher.news))
+    }
+
+    /// Returns and forgets the notices for `process`.
+    pub(crate) fn take(&self, process: Incarnation) -> Notices {
+        let take = |watcher: &mut Watcher| Notices {
+            inodes: std::mem::take(&mut watcher.pending).into_iter().collect(),
+            is_incomplete: std::mem::take(&mut watcher.is_incomplete),
+        };
+        self.state
+            .lock()
+            .watchers
+            .get_mut(&process)
+            .map(take)
+            .unwrap_or_default()
+    }
+
+    /// Records that `process` is about to send a command in `session`, if there is one. Returns whether it is a watcher.
+    pub(crate) fn expect(&self, process: Incarnation, session: Option<SessionId>) -> bool {
+        let mut state = self.state.lock();
+        let Some(watcher) = state.watchers.get_mut(&process) else {
+            return false;
+        };
+        if let Some(session) = session.filter(|session| !watcher.sessions.contains(session)) {
+            watcher.sessions.push_front(session);
+            watcher.sessions.truncate(SESSIONS_MAX);
+        }
+        true
+    }
+
+    /// Records that `process` has got an answer about `directories`, which includes the log up to `index` at least.
+    pub(crate) fn answered(&self, process: Incarnation, directories: &BTreeSet<Ino>, index: u64, now: Duration) {
+        let state = &mut *self.state.lock();
+        let Some(watcher) = state.watchers.get_mut(&process) else {
+            return;
+        };
+        for directory in directories {
+            let key = (*directory, process);
+            if state.interests.len() < INTERESTS_MAX || state.interests.contains_key(&key) {
+                state.interests.insert(key, now.saturating_add(watcher.cache_time));
+            }
+        }
+        let missed = state.recent.iter().take_while(|change| change.index > index);
+        missed
+            .filter(|change| !change.directories.is_disjoint(directories))
+            .for_each(|change| watcher.tell(change));
+    }
+
+    /// Passes the changes of the log entry `index` on to the watchers that they concern.
+    pub(crate) fn observe(&self, changes: &Changes, index: u64, now: Duration) {
+        let Some(change) = Change::of(changes, index) else {
+            return;
+        };
+        let state = &mut *self.state.lock();
+        self.sweep(state, now);
+        for directory in &change.directories {
+            let interested = state.interests.range((*directory, Incarnation([0; 16]))..);
+            for ((_, process), until) in interested.take_while(|((other, _), _)| other == directory) {
+                if let Some(watcher) = state.watchers.get_mut(process).filter(|_| now < *until) {
+                    watcher.tell(&change);
+                }
+            }
+        }
+        state.recent.push_front(change);
+        state.recent.truncate(RECENT_MAX);
+    }
+
+    fn sweep(&self, state: &mut State, now: Duration) {
+        if now < state.next_sweep {
+            return;
+        }
+        state.next_sweep = now + SWEEP_PERIOD;
+        state.watchers.retain(|_, watcher| now < watcher.polled + SILENCE_MAX);
+        state
+            .interests
+            .retain(|(_, process), until| now < *until && state.watchers.contains_key(process));
+        self.is_active.store(!state.watchers.is_empty(), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ids::StateTime;
+
+    use super::*;
+
+    const MOUNT: Incarnation = Incarnation([1; 16]);
+    const CACHE_TIME: Duration = Duration::from_secs(1);
+
+    fn session(random: u64) -> SessionId {
+        let opened = StateTime(0);
+        SessionId { opened, random }
+    }
+
+    /// Returns the changes of a command in the session `sender` that removes an entry from each of `directories`.
+    fn removal(sender: u64, directories: impl IntoIterator<Item = u64>) -> Changes {
+        let entries = directories
+            .into_iter()
+            .map(|parent| DentryKey::new(Ino(parent), "f").row_key());
+        let keys = entries.chain([ReplyKey::of(session(sender), 1).row_key()]);
+        keys.map(|key| (key, None)).collect()
+    }
+
+    /// Returns watchers with one mount, which has asked about the directory 5 after the log entry 10.
+    fn watching() -> Watchers {
+        let watchers = Watchers::default();
+        watchers.poll(MOUNT, CACHE_TIME, Duration::ZERO).unwrap();
+        assert!(watchers.take(MOUNT).is_incomplete);
+        watchers.answered(MOUNT, &[Ino(5)].into(), 10, Duration::ZERO);
+        watchers
+    }
+
+    #[test]
+    fn a_mount_hears_only_of_what_others_change_in_its_caches() {
+        let watchers = watching();
+        assert!(watchers.expect(MOUNT, Some(session(1))));
+        let told = |changes, now| {
+            watchers.observe(&changes, 11, now);
+            watchers.take(MOUNT).inodes
+        };
+        assert_eq!(told(removal(2, [5]), Duration::ZERO), [Ino(5)]);
+        assert_eq!(told(removal(1, [5]), Duration::ZERO), [], "its own change");
+        assert_eq!(told(removal(2, [6]), Duration::ZERO), [], "another directory");
+        assert_eq!(told(removal(2, [5]), CACHE_TIME), [], "an answer that has expired");
+        told(removal(2, [5]), SILENCE_MAX);
+        assert!(!watchers.is_active());
+    }
+
+    #[test]
+    fn a_change_that_overtakes_an_answer_is_not_missed() {
+        let watchers = watching();
+        watchers.observe(&removal(2, [6]), 11, Duration::ZERO);
+        watchers.observe(&removal(2, [7]), 12, Duration::ZERO);
+        watchers.answered(MOUNT, &[Ino(6), Ino(7)].into(), 11, Duration::ZERO);
+        assert_eq!(watchers.take(MOUNT).inodes, [Ino(7)]);
+    }
+
+    #[test]
+    fn notices_that_nobody_fetches_do_not_accumulate() {
+        let watchers = watching();
+        watchers.observe(&removal(2, 0..=BATCH_ROWS_MAX as u64), 11, Duration::ZERO);
+        let notices = watchers.take(MOUNT);
+        assert!(notices.is_incomplete && notices.inodes.is_empty());
+    }
+}

@@ -1,0 +1,119 @@
+//! The leader's part of write-back: it holds a request that conflicts with a delegation, recalls the delegation, and tries again.
+//! `docs/design/write-back.md` explains the protocol.
+
+use std::time::Duration;
+
+use gabion_protocol::FsPath;
+use gabion_protocol::error::WireError;
+use gabion_protocol::ids::{Incarnation, Ino};
+use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
+use gabion_protocol::messages::master::{Op, Query, WriteBack};
+use tokio::time::{Instant, timeout_at};
+
+use crate::server::shared::{Master, read_many, read_view};
+use crate::state::write_back::{conflicts, delegations};
+use crate::state::{Command, Outcome, Refusal, Reply, read};
+use crate::store::state_db::View;
+
+/// How long the leader holds a request. After that it answers `Busy`, and the client sends the request again.
+const HOLD: Duration = Duration::from_millis(LOCK_POLL_MS);
+const SILENCE: Duration = Duration::from_millis(HOLDER_SILENCE_MS);
+
+impl Master {
+    /// Does what [`Self::propose`] does, and recalls the delegations that are in the way.
+    pub(in crate::server) async fn propose_after_recalls(&self, command: &Command) -> Result<Outcome, WireError> {
+        let mut deadline = None;
+        loop {
+            let reply = self.log(command, None).await?;
+            if let Reply(Err(Refusal::Delegated { directory })) = reply {
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + HOLD);
+                if Box::pin(self.recall(directory, deadline)).await? {
+                    continue;
+                }
+            }
+            return reply.into_wire(|| command.cannot());
+        }
+    }
+
+    /// Returns what `answer` makes of a view, once that no longer depends on a directory that is delegated to another process.
+    ///
+    /// The check needs a view of its own, because `answer` consumes one. That view is `earlier`, but it was also taken after the
+    /// query arrived. It therefore has every delegation under which a change could have been queued before the query.
+    pub(in crate::server) async fn answer_after_recalls<T, F: Future<Output = Result<T, WireError>>>(
+        &self,
+        process: Option<Incarnation>,
+        query: &Query,
+        mut earlier: View,
+        answer: impl Fn(View) -> F,
+    ) -> Result<T, WireError> {
+        let deadline = Instant::now() + HOLD;
+        loop {
+            let mut view = self.view().await?;
+            let footprint = view.observe();
+            let answered = answer(view).await;
+            let (query, footprint) = (query.clone(), std::mem::take(&mut *footprint.lock()));
+            let check = move |view: &View| Ok(conflicts::of_query(view, &query, footprint.clone(), process)?);
+            let Some(directory) = read_view(earlier, check).await? else {
+                return answered;
+            };
+            if !self.recall(directory, deadline).await? {
+                return Err(Refusal::Delegated { directory }.to_wire("cannot read the metadata yet"));
+            }
+            earlier = self.view().await?;
+        }
+    }
+
+    /// Recalls the delegation that `path` leads into, if there is one. An operator's request calls this before it resolves a path.
+    pub(in crate::server) async fn recall_path(&self, path: &FsPath) -> Result<(), WireError> {
+        let walk = |view| {
+            let path = path.clone();
+            // Only the rows that it reads matter here. The request itself reports a path that leads nowhere.
+            read_view(view, move |view| {
+                drop(read::follow(view, &path));
+                Ok(())
+            })
+        };
+        let query = Query::Resolve { path: path.clone() };
+        Box::pin(self.answer_after_recalls(None, &query, self.view().await?, walk)).await
+    }
+
+    /// Recalls the delegations at or below `directory`, and evicts their holders if they have fallen silent. Returns whether all
+    /// have ended before `deadline`.
+    pub(in crate::server) async fn recall(&self, directory: Ino, deadline: Instant) -> Result<bool, WireError> {
+        let term = self.leading()?.term;
+        let mut ends = self.with_holders(term, |memory| memory.await_directory(directory))?;
+        'recalling: loop {
+            ends.mark_unchanged();
+            let find = move |view: &View| Ok(delegations::at_or_below(view, directory)?);
+            let found = read_many(self.view().await?, find).await?;
+            if found.is_empty() {
+                return Ok(Instant::now() < deadline);
+            }
+            for (delegated, holder) in found {
+                if self.with_holders(term, |memory| memory.condemn(holder, SILENCE))? {
+                    self.evict(term, holder, None).await?;
+                    continue 'recalling;
+                }
+                self.with_holders(term, |memory| memory.recall_directory(holder, delegated))?;
+            }
+            // If the sender is gone, a later term has begun, and the next pass fails.
+            if timeout_at(deadline, ends.changed()).await.is_err() {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Refuses to delegate a directory that a request is waiting for. Busy mounts could otherwise keep it waiting for ever.
+    pub(in crate::server) async fn check_not_awaited(&self, op: &Op) -> Result<(), WireError> {
+        let Op::WriteBack(WriteBack::Delegate { directory, .. }) = *op else {
+            return Ok(());
+        };
+        let term = self.leading()?.term;
+        let mut path = read_view(self.view().await?, move |view| Ok(delegations::above(view, directory)?)).await?;
+        path.push(directory);
+        match self.with_holders(term, |memory| memory.is_awaited(&path))? {
+            true => Err(Refusal::NotDelegable.to_wire("cannot delegate the directory")),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Delegated directories, and the mutations that their holders have queued. `docs/design/write-back.md` explains the protocol.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`delegations`] | grants and ends delegations |
+//! | [`footprint`] | records which files and directories a request reads |
+//! | [`conflicts`] | decides whether a request must wait for a delegation |
+//!
+//! Invariants: delegations never nest; a delegated directory keeps its path and contains no snapshot; no other client's request
+//! is answered from rows that a holder's queue may change; each queued mutation runs once, after all earlier ones.
+
+pub mod conflicts;
+pub mod delegations;
+pub mod footprint;
+
+use gabion_protocol::ids::{HolderId, SessionId};
+use gabion_protocol::limits::{HOLDER_DELEGATIONS_MAX, RESERVED_INODES};
+use gabion_protocol::messages::master::{QueuedMutation, WriteBack};
+
+use super::commands::reply::{Outcome, Refusal};
+use super::key::{LockHolderKey, SessionHolder, SessionHolderKey, WriteBackState};
+use super::posix::mutations;
+use super::tx::{ApplyError, Tx, at_most};
+
+/// Carries out a command of the holder that `session` has joined.
+pub(super) fn run(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    command: &WriteBack,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    let SessionHolder(id) = tx.get(&SessionHolderKey(session))?.ok_or(Refusal::HolderEnded)?;
+    let mut holder = tx.get(&LockHolderKey(id))?.ok_or(Refusal::HolderEnded)?;
+    let outcome = step(tx, (session, id), &mut holder.write_back, command, wall_ms)?;
+    tx.put(&LockHolderKey(id), &holder);
+    Ok(outcome)
+}
+
+fn step(
+    tx: &mut Tx<'_>,
+    (session, holder): (SessionId, HolderId),
+    state: &mut WriteBackState,
+    command: &WriteBack,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    Ok(match *command {
+        WriteBack::Delegate {
+            version,
+            directory,
+            process,
+        } => {
+            advance(state, version)?;
+            if !delegations::is_held(tx.rows(), directory, holder)? {
+                state.delegations += 1;
+                at_most(state.delegations as usize, HOLDER_DELEGATIONS_MAX)?;
+                delegations::grant(tx, directory, holder, process)?;
+            }
+            Outcome::Delegated(Box::new(delegations::describe(tx, directory)?))
+        }
+        WriteBack::Return {
+            version,
+            ref directories,
+        } => {
+            advance(state, version)?;
+            at_most(directories.len(), HOLDER_DELEGATIONS_MAX)?;
+            for directory in directories {
+                if delegations::is_held(tx.rows(), *directory, holder)? {
+                    delegations::end(tx, *directory)?;
+                    state.delegations -= 1;
+                }
+            }
+            Outcome::Returned
+        }
+        WriteBack::Reserve { version } => {
+            if advance(state, version)? {
+                state.inodes = tx.reserve_inos(RESERVED_INODES)?;
+            }
+            Outcome::Inodes(state.inodes.clone())
+        }
+        WriteBack::Store { first, ref mutations } => {
+            let known = state.stored.checked_sub(first).ok_or(Refusal::OutOfOrder)?;
+            let new = usize::try_from(known).ok().and_then(|known| mutations.get(known..));
+            store(tx, session, state, new.unwrap_or_default(), wall_ms)?;
+            Outcome::Done
+        }
+    })
+}
+
+/// Records the version of a step, and returns whether the step is new. Refuses one that a later step has overtaken.
+fn advance(state: &mut WriteBackState, version: u64) -> Result<bool, Refusal> {
+    if version < state.version {
+        return Err(Refusal::OutOfOrder);
+    }
+    Ok(std::mem::replace(&mut state.version, version) < version)
+}
+
+fn store(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    state: &mut WriteBackState,
+    queued: &[QueuedMutation],
+    wall_ms: i64,
+) -> Result<(), ApplyError> {
+    for ino in queued.iter().filter_map(|queued| queued.new) {
+        if !state.inodes.contains(&ino.0) {
+            return Err(Refusal::OutOfOrder.into());
+        }
+        state.inodes.start = ino.0 + 1;
+    }
+    state.stored += queued.len() as u64;
+    let numbered = queued.iter().map(|queued| (&queued.mutation, queued.new));
+    mutations::apply_all(tx, session, numbered, wall_ms).map(drop)
+}
