@@ -42,7 +42,7 @@ const CAP_SYS_PTRACE: u64 = 1 << 19;
 const ATTEMPTS: usize = 4;
 
 /// The threads that send requests.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Callers {
     are_visible: bool,
 }
@@ -56,7 +56,7 @@ impl Callers {
     }
 
     /// Returns whether `thread`, which waits for an answer, is known to do nothing but read attributes.
-    pub(crate) async fn only_reads_attributes(&self, thread: u32) -> bool {
+    pub(crate) async fn only_reads_attributes(self, thread: u32) -> bool {
         if !self.are_visible {
             return false;
         }

@@ -1,6 +1,6 @@
-//! The FUSE session: mounting, and the translation between the kernel's types and those of [`Filesystem`]. Each request runs as
-//! a task of its own.
+//! The FUSE session: mounting, and the translation between the kernel's types and those of [`Filesystem`].
 
+mod dispatch;
 mod operations;
 
 use std::borrow::Cow;
@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use fuser::asynchronous::{AsyncAdapter, EntryResponse, LockResponse, OpenResponse, RequestContext as Request, Result};
+use fuser::asynchronous::{EntryResponse, LockResponse, OpenResponse, RequestContext as Request, Result};
 use fuser::{
     Config, Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, LockType, MountOption, OpenFlags,
     Owner, Session, SessionACL,
@@ -33,6 +33,7 @@ use crate::locks::{LockCall, Locker};
 use crate::nodes::Node;
 use crate::times::to_system_time;
 use crate::{errors, name_encoding, waiting};
+use dispatch::{Dispatcher, IN_PLACE_MAX};
 
 /// The unit in which free space is shown, and the size of a directory.
 const BLOCK_BYTES: u64 = 4096;
@@ -75,13 +76,13 @@ pub(crate) fn mount(
     } else {
         SessionACL::Owner
     };
-    config.n_threads = Some(gabion_protocol::process::byte_threads().min(4));
+    config.n_threads = Some(gabion_protocol::process::byte_threads().min(4) + IN_PLACE_MAX);
     let requests = Requests {
         fs: Arc::clone(filesystem),
         callers: Callers::new(),
         is_sync: arguments.flags.contains(&KernelFlag::Sync),
     };
-    let adapter = AsyncAdapter::with_runtime(requests, runtime.clone());
+    let adapter = Dispatcher::new(requests, runtime);
     let session = match device {
         Some(device) => Session::from_fd(adapter, device, config.acl, config)?,
         None => Session::new(adapter, mountpoint, &config)?,
@@ -91,6 +92,7 @@ pub(crate) fn mount(
     Ok((move || session.run(), device))
 }
 
+#[derive(Clone)]
 struct Requests {
     fs: Arc<Filesystem>,
     callers: Callers,

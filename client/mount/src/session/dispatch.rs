@@ -1,0 +1,148 @@
+//! Chooses the thread on which a request runs.
+//!
+//! Many requests are answered from memory, and handing one to another thread takes longer than answering it. So a request runs on
+//! the thread that has read it, unless [`IN_PLACE_MAX`] threads are doing that already. It then becomes a task. At least one
+//! thread is thus always free to read further requests and interrupts, however long the others wait.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::Path;
+use std::time::SystemTime;
+
+use fuser::asynchronous::AsyncAdapter;
+use fuser::{
+    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, Forget, INodeNo, IoctlFlags,
+    KernelConfig, LockOwner, OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, ReplyAttr, ReplyBmap,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock,
+    ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request, RequestId, StatxMask,
+    TimeOrNow, WriteFlags,
+};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use super::Requests;
+
+/// One program needs two threads, because its next request often arrives before the previous one has returned.
+pub(super) const IN_PLACE_MAX: usize = 2;
+
+pub(super) struct Dispatcher {
+    in_place: AsyncAdapter<Requests>,
+    tasks: AsyncAdapter<Requests>,
+    places: Semaphore,
+    runtime: Handle,
+}
+
+impl Dispatcher {
+    pub(super) fn new(requests: Requests, runtime: &Handle) -> Self {
+        Self {
+            in_place: AsyncAdapter::on_session_threads(requests.clone()),
+            tasks: AsyncAdapter::with_runtime(requests, runtime.clone()),
+            places: Semaphore::new(IN_PLACE_MAX),
+            runtime: runtime.clone(),
+        }
+    }
+
+    fn anywhere(&self, run: impl FnOnce(&AsyncAdapter<Requests>)) {
+        let (place, _entered) = (self.places.try_acquire(), self.runtime.enter());
+        run(if place.is_ok() { &self.in_place } else { &self.tasks });
+    }
+
+    fn as_task(&self, run: impl FnOnce(&AsyncAdapter<Requests>)) {
+        run(&self.tasks);
+    }
+}
+
+/// Defines methods of [`Filesystem`] that pass their arguments to the adapter that `$choose` picks.
+macro_rules! forward {
+    ($choose:ident: $($method:ident($($name:ident: $type:ty),*);)*) => {$(
+        fn $method(&self, request: &Request, $($name: $type),*) {
+            self.$choose(|adapter| adapter.$method(request, $($name),*));
+        }
+    )*};
+}
+
+impl Filesystem for Dispatcher {
+    fn init(&mut self, request: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        self.tasks.init(request, config)
+    }
+
+    fn destroy(&self) {
+        self.tasks.destroy();
+    }
+
+    /// If the request does not run in place, or not yet, this fails with `EAGAIN`, and `fuser` repeats the call until it has ended.
+    fn interrupt(&self, request: &Request, id: RequestId) -> Result<(), Errno> {
+        self.tasks.interrupt(request, id)?;
+        self.in_place.interrupt(request, id)
+    }
+
+    forward! { anywhere:
+        lookup(parent: INodeNo, name: &OsStr, reply: ReplyEntry);
+        forget(node: INodeNo, lookups: u64);
+        batch_forget(nodes: &[Forget]);
+        getattr(node: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr);
+        statx(node: INodeNo, handle: Option<FileHandle>, flags: u32, mask: StatxMask, reply: ReplyStatx);
+        setattr(
+            node: INodeNo, mode: Option<u32>, uid: Option<u32>, gid: Option<u32>, size: Option<u64>,
+            atime: Option<TimeOrNow>, mtime: Option<TimeOrNow>, ctime: Option<SystemTime>, handle: Option<FileHandle>,
+            crtime: Option<SystemTime>, chgtime: Option<SystemTime>, bkuptime: Option<SystemTime>,
+            flags: Option<BsdFileFlags>, drops_privileges: bool, reply: ReplyAttr
+        );
+        access(node: INodeNo, mask: AccessFlags, reply: ReplyEmpty);
+        readlink(node: INodeNo, reply: ReplyData);
+        mknod(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, device: u32, owner: Owner, reply: ReplyEntry);
+        mkdir(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, owner: Owner, reply: ReplyEntry);
+        symlink(parent: INodeNo, name: &OsStr, target: &Path, owner: Owner, reply: ReplyEntry);
+        link(node: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry);
+        create(
+            parent: INodeNo, name: &OsStr, mode: u32, umask: u32, flags: i32, drops_privileges: bool, owner: Owner,
+            reply: ReplyCreate
+        );
+        tmpfile(parent: INodeNo, mode: u32, umask: u32, flags: i32, drops_privileges: bool, owner: Owner, reply: ReplyCreate);
+        unlink(parent: INodeNo, name: &OsStr, reply: ReplyEmpty);
+        rmdir(parent: INodeNo, name: &OsStr, reply: ReplyEmpty);
+        rename(
+            parent: INodeNo, name: &OsStr, new_parent: INodeNo, new_name: &OsStr, flags: RenameFlags, owner: Option<Owner>,
+            reply: ReplyEmpty
+        );
+        open(node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen);
+        read(node: INodeNo, handle: FileHandle, offset: u64, size: u32, flags: OpenFlags, owner: Option<LockOwner>, reply: ReplyData);
+        write(
+            node: INodeNo, handle: FileHandle, offset: u64, data: &[u8], how: WriteFlags, flags: OpenFlags,
+            owner: Option<LockOwner>, reply: ReplyWrite
+        );
+        flush(node: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty);
+        release(node: INodeNo, handle: FileHandle, flags: OpenFlags, owner: Option<LockOwner>, flush: bool, reply: ReplyEmpty);
+        lseek(node: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek);
+        poll(node: INodeNo, handle: FileHandle, notifier: PollNotifier, events: PollEvents, flags: PollFlags, reply: ReplyPoll);
+        ioctl(node: INodeNo, handle: FileHandle, flags: IoctlFlags, command: u32, data: &[u8], size: u32, reply: ReplyIoctl);
+        bmap(node: INodeNo, block_size: u32, index: u64, reply: ReplyBmap);
+        opendir(node: INodeNo, flags: OpenFlags, reply: ReplyOpen);
+        readdir(node: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory);
+        readdirplus(node: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus);
+        releasedir(node: INodeNo, handle: FileHandle, flags: OpenFlags, reply: ReplyEmpty);
+        statfs(node: INodeNo, reply: ReplyStatfs);
+        getxattr(node: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr);
+        listxattr(node: INodeNo, size: u32, reply: ReplyXattr);
+        setxattr(node: INodeNo, name: &OsStr, value: &[u8], flags: i32, position: u32, reply: ReplyEmpty);
+        removexattr(node: INodeNo, name: &OsStr, reply: ReplyEmpty);
+    }
+
+    // These usually wait. A wait for a lock may even last for ever, and only a task is interrupted when the mount ends.
+    forward! { as_task:
+        getlk(node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, reply: ReplyLock);
+        setlk(
+            node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, waits: bool,
+            reply: ReplyEmpty
+        );
+        flock(node: INodeNo, handle: FileHandle, owner: LockOwner, kind: i32, pid: u32, waits: bool, reply: ReplyEmpty);
+        fsync(node: INodeNo, handle: FileHandle, only_data: bool, reply: ReplyEmpty);
+        fsyncdir(node: INodeNo, handle: FileHandle, only_data: bool, reply: ReplyEmpty);
+        syncfs(node: INodeNo, reply: ReplyEmpty);
+        fallocate(node: INodeNo, handle: FileHandle, offset: u64, length: u64, mode: i32, reply: ReplyEmpty);
+        copy_file_range(
+            source: INodeNo, source_handle: FileHandle, source_offset: u64, target: INodeNo, handle: FileHandle, offset: u64,
+            length: u64, flags: CopyFileRangeFlags, reply: ReplyWrite
+        );
+    }
+}
