@@ -33,23 +33,6 @@ s3_python_packages=('boto3[crt]==1.45.8' 'deltalake==1.7.0' 'django==5.2.20' 'dj
   'duckdb-extension-httpfs==1.5.5' 'polars==2.2.0')
 s3_node_packages=(@aws-sdk/client-s3@3.1194.0 @aws-sdk/lib-storage@3.1193.0 @aws-sdk/s3-request-presigner@3.1184.0)
 
-# install_once DIRECTORY conda|python|node PACKAGE…: installs them in DIRECTORY/conda and so on, unless that holds just these.
-install_once() {
-  local dir=$1/$2 kind=$2
-  shift 2
-  [ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || return 0
-  say "installing $* in $dir"
-  rm -rf "$dir"
-  if case "$kind" in
-    conda) micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" ;;
-    python) python3 -m venv "$dir" && "$dir/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: "$@" ;;
-    node) npm install --prefix "$dir" --loglevel error --no-audit --no-fund --no-update-notifier --ignore-scripts "$@" ;;
-  esac >&2
-  then printf '%s\n' "$*" >"$dir/installed"
-  else rm -rf "$dir"; say "note: these packages could not be installed; the tests that need them will be skipped"
-  fi
-}
-
 recent_s3_clients() {
   local dir=$target_dir-s3-clients
   mkdir -p "$dir"

@@ -3,7 +3,7 @@
 # need_build_tools: a C++ compiler and libclang, which the bindings of RocksDB are made with.
 # need_check_tools: shellcheck, which reads the scripts.
 # need_https_tools: openssl, which creates certificates, and curl.
-# need_mount_tools DIR: the programs that tests run in a mount; for the full sizes, fsx and pjdfstest are built into DIR.
+# need_mount_tools DIR: the programs that tests run in a mount; for the full sizes, it installs fsx, pjdfstest and uv in DIR.
 # need_fault_tools: what the fault tests use (network namespaces, packet filter, small file systems, failing system
 # calls, wrong clocks); they skip loudly without it.
 
@@ -65,13 +65,31 @@ need_https_tools() {
     || say "note: curl or openssl is missing; the tests that need them will be skipped"
 }
 
+# install_once DIRECTORY conda|python|node PACKAGE…: installs them in DIRECTORY/conda and so on, unless that holds just these.
+install_once() {
+  local dir=$1/$2 kind=$2
+  shift 2
+  [ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || return 0
+  say "installing $* in $dir"
+  rm -rf "$dir"
+  if case "$kind" in
+    conda) micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" ;;
+    python) python3 -m venv "$dir" && "$dir/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: "$@" ;;
+    node) npm install --prefix "$dir" --loglevel error --no-audit --no-fund --no-update-notifier --ignore-scripts "$@" ;;
+  esac >&2
+  then printf '%s\n' "$*" >"$dir/installed"
+  else rm -rf "$dir"; say "note: these packages could not be installed; the tests that need them will be skipped"
+  fi
+}
+
 need_mount_tools() {
   { have python3 && have rsync && have sqlite3 && have vim && have make; } || install_packages 'for the mount tests' \
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' 'python rsync sqlite vim make' \
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' \
     || say "note: python3, rsync, sqlite3, vim or make is missing; the tests that need them will be skipped"
   [ -n "${GABION_TEST_LONG:-}" ] || return 0
-  export PATH=$PATH:$1/bin
+  install_once "$1/uv" python uv==0.13.15
+  export PATH=$PATH:$1/bin:$1/uv/python/bin
   if have fsx && have pjdfstest; then return; fi
   {
     install_packages 'to build pjdfstest' libacl1-dev libacl-devel acl libacl-devel acl-dev \

@@ -127,9 +127,22 @@ impl Mount {
     /// # Panics
     /// If it does not run, or does not end.
     pub fn end(&mut self, signal: Signal) -> Outcome {
-        let mut process = self.process.take().expect("it runs");
-        process.signal(signal);
-        process.wait()
+        self.signal(signal);
+        self.wait()
+    }
+
+    /// Waits for the process of the mount, and returns how it has ended.
+    ///
+    /// # Panics
+    /// If it does not run, or does not end.
+    pub fn wait(&mut self) -> Outcome {
+        self.process.take().expect("it runs").wait()
+    }
+
+    /// Returns what the mount has logged.
+    #[must_use]
+    pub fn log(&self) -> String {
+        crate::process::read_log(&self.top.path().join("log"))
     }
 
     /// Returns the most memory that the process of the mount has had, in bytes.
@@ -198,7 +211,7 @@ impl Drop for Mount {
             let _ = watchdog.join();
         }
         if std::thread::panicking() {
-            eprintln!("--- mount\n{}", crate::process::read_log(&self.top.path().join("log")));
+            eprintln!("--- mount\n{}", self.log());
         }
     }
 }

@@ -106,6 +106,13 @@ fn what_saves_a_request_hides_no_change() {
     program.run("write(f, b'y'); fchmod(f, 0o640)");
     assert_eq!(cluster.stat("/e").unwrap().mode, 0o640);
 
+    // A file that has been fetched ahead is still checked when it is opened.
+    mount.run("mkdir many; for f in many/{10..49}; do echo old > $f; done");
+    Mount::start(&cluster, &["--cache", "1h"]).run(
+        "ls many; cat many/{10..29}; echo new | gabion append - /many/31; gabion truncate 1 /many/32
+        [ $(cat many/{30..33} | tr -d '\\n') = oldoldnewoold ]",
+    );
+
     // A name that a listing lacks is still looked up.
     let cold = Mount::start(&cluster, &["--cache", "1h"]);
     cold.run("stat a b c d > /dev/null; gabion touch /f; stat f > /dev/null; gabion rm /e; fails 'No such' cat e");

@@ -3,7 +3,8 @@
 Every result must be the same. The test relies only on what the manual promises: it syncs a writer before another client
 acts, and it closes a descriptor for reading once another client has changed the file's content.
 
-Usage: differential.py MOUNT MOUNT LOCAL FIRST_SEED SEEDS STEPS
+Usage: differential.py MOUNT MOUNT LOCAL FIRST_SEED SEEDS STEPS [OPENING]
+With OPENING, one mount first makes up to that many calls alone.
 Both mounts show the root of the cluster. The environment names the cluster and the gateway, whose bucket is `shared`.
 """
 
@@ -432,7 +433,9 @@ class Run:
                 if not pair.calls:
                     self.close(pair)
 
-    def run(self, steps):
+    def run(self, steps, opening):
+        if opening:
+            self.turn(self.random.choice("AB"), self.random.randint(10, opening))
         while len(self.history) < steps:
             self.turn(self.random.choices(["A", "B", "gabion", "S3"], [4, 4, 1, 1])[0], self.random.randint(1, 4))
         expected = tree(self.model)
@@ -446,11 +449,11 @@ class Run:
         shutil.rmtree(self.model)
 
 
-def main(one, other, local, first_seed, seeds, steps):
+def main(one, other, local, first_seed, seeds, steps, opening=0):
     for seed in range(int(first_seed), int(first_seed) + int(seeds)):
         run = Run([one, other], local, seed)
         try:
-            run.run(int(steps))
+            run.run(int(steps), int(opening))
         except BaseException:
             print(f"seed {seed}, after {len(run.history)} calls:", *run.history[-25:], sep="\n", file=sys.stderr)
             raise

@@ -5,7 +5,7 @@ use std::time::Instant;
 use gabion_tests::command::Tool;
 use gabion_tests::mount::Mount;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, DEADLINE, Detect, long, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, long, scaled, seconds, until};
 
 /// The clients of one cluster.
 struct Clients {
@@ -14,15 +14,17 @@ struct Clients {
 }
 
 impl Clients {
-    fn start(cluster: &Cluster) -> Self {
+    fn start(cluster: &Cluster, options: &[&str]) -> Self {
         let gateway = Gateway::start(cluster, &[]);
-        gateway.create_bucket("shared");
+        if cluster.stat("/s3/shared").is_none() {
+            gateway.create_bucket("shared");
+        }
         // No cache of the first mount ever expires, so a call that wrongly relies on one is always caught.
-        let mounts = [Mount::start(cluster, &["--cache", "1h"]), Mount::start(cluster, &[])];
+        let mounts = [&[&["--cache", "1h"], options].concat(), options].map(|options| Mount::start(cluster, options));
         Self { mounts, gateway }
     }
 
-    /// Returns a shell for `script`, in which `calls FIRST_SEED SEEDS STEPS` runs the comparison.
+    /// Returns a shell for `script`, in which `calls FIRST_SEED SEEDS STEPS [OPENING]` runs the comparison.
     fn shell(&self, script: &str) -> Tool {
         let calls = r#"calls() { python3 -I "$SCRIPT" "$M" "$OTHER" "$L" "$@"; }"#;
         self.mounts[0]
@@ -42,7 +44,16 @@ impl Clients {
 fn all_clients_agree_with_a_local_file_system() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster).shell("calls 1 5 300").run().ok();
+    Clients::start(&cluster, &[]).shell("calls 1 5 300").run().ok();
+}
+
+/// A directory is not delegated again soon after a recall, so each seed opens with many calls of one mount.
+#[test]
+fn all_clients_agree_with_write_back() {
+    needs!();
+    let cluster = Cluster::plan().start();
+    let script = format!("calls 1 {} 300 250", scaled(8, 300));
+    Clients::start(&cluster, &["--write-back"]).shell(&script).run().ok();
 }
 
 /// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.
@@ -54,11 +65,14 @@ fn all_clients_agree_while_leaders_are_killed() {
     needs!();
     let span = std::env::var("GABION_TEST_DIFFERENTIAL_SECONDS").map_or(3600, |text| text.parse().unwrap());
     let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
-    let (clients, began) = (Clients::start(&cluster), Instant::now());
+    let variants = [(&[][..], 0), (&["--write-back"], 400)];
+    let began = Instant::now();
     for round in (1..).take_while(|_| began.elapsed() < seconds(span)) {
         // The calls continue until the test says that another master leads.
-        let seed = round * 1000;
-        let script = format!("s={seed}; until calls $((s++)) 1 500 || exit; [ -e $L/killed-{round} ]; do :; done");
+        let (seed, (options, opening)) = (round * 1000, variants[round % 2]);
+        let clients = Clients::start(&cluster, options);
+        let script =
+            format!("s={seed}; until calls $((s++)) 1 500 {opening} || exit; [ -e $L/killed-{round} ]; do :; done");
         let mut calls = clients.shell(&script).start();
         until("the calls have begun", DEADLINE, || {
             let has_begun = cluster.stat("/s3/shared").is_some_and(|bucket| bucket.children > 0);

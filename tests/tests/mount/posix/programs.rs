@@ -1,7 +1,7 @@
 //! Programs that need hard links, special files or exact times.
 
-use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
+use gabion_tests::{Cluster, long};
 
 /// Creates the tree `$L/tree`, and defines `same A B`, which compares all that `stat` shows of two trees, and their content.
 const TREE: &str = r#"mkdir -p $L/tree/{bin,share/empty}; pushd $L/tree
@@ -60,6 +60,28 @@ fn git_clones_with_hard_links() {
         git clone -q --local origin clone; [ -z "$(find clone/.git/objects -type f -links 1)" ]; rm -rf origin"#,
         "cd clone; git fsck --full; git status --porcelain | cmp - /dev/null; diff -r -x empty share $L/tree/share",
     );
+}
+
+#[test]
+fn uv_installs_a_package_with_hard_links_from_its_cache() {
+    if !long() {
+        return gabion_tests::skip::skip("uv in a mount", "part of ops/test --long");
+    }
+    needs!("uv");
+    let cluster = Cluster::borrowed();
+    for options in [&[][..], &["--write-back"]] {
+        Mount::start(&cluster, options).run(
+            r"pushd $L; mkdir sample sample-1.dist-info; echo 'print(42)' > sample/__main__.py; : > sample-1.dist-info/RECORD
+            printf 'Metadata-Version: 2.1\nName: sample\nVersion: 1\n' > sample-1.dist-info/METADATA
+            printf 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n' > sample-1.dist-info/WHEEL
+            python3 -m zipfile -c sample-1-py3-none-any.whl sample sample-1.dist-info; popd
+            export UV_CACHE_DIR=$M/cache UV_OFFLINE=1 UV_NO_CONFIG=1 UV_LINK_MODE=hardlink
+            install() { uv venv $1; uv pip install -p $1 $L/*.whl; }
+            install one & install two; wait $!
+            [ one/lib/*/*/sample/__main__.py -ef two/lib/*/*/sample/__main__.py ]
+            uv cache clean; [ $(two/bin/python -m sample) = 42 ]; rm -r one two",
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,110 @@
+//! What other clients see of a delegated directory.
+
+use gabion_tests::mount::Mount;
+use gabion_tests::released::FBA1805;
+
+use super::{mount, program_in_delegation, small_cluster};
+
+#[test]
+fn the_cluster_stores_exactly_what_the_mount_has_shown() {
+    needs!("tar", "git");
+    let cluster = small_cluster();
+    let (mount, other) = (mount(&cluster), Mount::start(&cluster, &["--cache", "0s"]));
+    program_in_delegation(&cluster, &mount, "d");
+    // Other machines see the time of the flush as a file's change time, as they do without write-back.
+    let describe = r"find d -printf '%p %y %i %m %u %g %n %s %b %A@ %T@ %l\n' ! -type f -printf '%p %C@\n' | sort
+        find d -type f | sort | xargs md5sum";
+    let shown = mount.run(&format!(
+        r"pushd d > /dev/null; mkdir -p a/b/c gone; seq 1000 > a/f; ln a/f a/b/link; ln -s ../f a/b/symlink; mkfifo fifo; mknod null c 1 3
+        chown 7:8 a/f; chmod 2750 a/b; : > a/b/empty; mkdir a/b/inherits; touch -d 2020-02-02 a/b/c; rmdir gone
+        echo old > a/replaced; echo new > new; mv new a/replaced; echo more >> a/replaced; seq 99999 > large
+        tar -c a | tar -xC a/b/c; rm a/b/c/a/f
+        git init -q; git add a; git -c user.name=test -c user.email=test@example.invalid commit -qm one; git clone -q . clone
+        popd > /dev/null; {describe}"
+    ));
+    let stored = other.run(describe);
+    for (shown, stored) in shown.lines().zip(stored.lines()) {
+        assert_eq!(shown, stored);
+    }
+    assert_eq!(shown.len(), stored.len());
+}
+
+#[test]
+fn every_kind_of_request_sees_what_was_closed() {
+    needs!();
+    let cluster = small_cluster();
+    let mount = mount(&cluster);
+    let checks = [
+        "[ $(gabion cat $d/f) = closed ]",
+        "fails exists gabion mkdir $d/f",
+        "echo -n ! | gabion append - $d/f; [ $(gabion cat $d/f) = 'closed!' ]",
+        "gabion cp -r $d /copy; [ $(gabion cat /copy/f) = closed ]",
+        "gabion mv $d /moved; [ $(gabion cat /moved/f) = closed ]",
+        "gabion snapshot create $d@s; [ $(gabion cat $d/.snapshot/s/f) = closed ]",
+        "gabion rm -r $d; gabion trash restore $d; [ $(gabion cat $d/f) = closed ]",
+    ];
+    for (number, check) in checks.iter().enumerate() {
+        program_in_delegation(&cluster, &mount, &number.to_string());
+        mount.run(&format!("d=/{number}; echo -n closed > .$d/f; {check}"));
+    }
+}
+
+#[test]
+fn a_released_client_waits_for_the_queue() {
+    needs!();
+    let Some(programs) = FBA1805.programs() else { return };
+    let mut cluster = small_cluster();
+    let mount = mount(&cluster);
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    cluster.pause("c1");
+    program.run("Path('f').write_text('closed')");
+    let reader = cluster
+        .access()
+        .tool(&programs.join("gabion"))
+        .args(["cat", "/d/f"])
+        .start();
+    // The masters hold a request for a second, and then tell the client to try again.
+    let impatient = cluster.gabion().args(["--wait", "2s", "stat", "/d/f"]).run();
+    assert!(impatient.stderr.contains("write-back"), "{impatient}");
+    cluster.resume("c1");
+    assert_eq!(reader.wait().ok().text(), "closed");
+}
+
+#[test]
+fn an_operator_is_not_told_that_a_queued_directory_is_missing() {
+    needs!();
+    let mut cluster = small_cluster();
+    let mount = mount(&cluster);
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    cluster.pause("c1");
+    program.run("Path('f').write_text('holds up the queue'); mkdir('new')");
+    for request in [
+        "admin key grant ann /d/new --read",
+        "ec clear /d/new",
+        "ec status /d/new",
+    ] {
+        let outcome = cluster.operator().args(["--wait", "2s"]).args(request.split(' ')).run();
+        assert!(outcome.stderr.contains("write-back"), "{outcome}");
+    }
+}
+
+#[test]
+fn two_mounts_that_recall_each_other_create_each_name_once() {
+    needs!();
+    let cluster = small_cluster();
+    let mounts = [mount(&cluster), mount(&cluster)];
+    let race =
+        "def create(name):\n try: close(open(name, O_CREAT | O_EXCL)); return 1\n except FileExistsError: return 0";
+    for round in 0..3 {
+        let mut programs = [0, 1].map(|own| program_in_delegation(&cluster, &mounts[own], &format!("{round}-{own}")));
+        for (own, program) in programs.iter_mut().enumerate() {
+            program.run(&format!("exec({race:?})"));
+            // Each has queued changes in its own directory when it reaches for the other's.
+            program.begin(&format!(
+                "sum(create(f'../{round}-{{d}}/{{n}}') for d in ({own}, 1 - {own}) for n in range(200))"
+            ));
+        }
+        let created = programs.map(|mut program| program.finish().unwrap().parse::<u32>().unwrap());
+        assert_eq!(created[0] + created[1], 400);
+    }
+}
