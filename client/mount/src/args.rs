@@ -132,6 +132,11 @@ impl Arguments {
         self.write_back && !self.flags.contains(&KernelFlag::Sync)
     }
 
+    /// Returns how long unmounting waits for the queue of `--write-back`.
+    pub(crate) fn wait_for_queue(&self) -> Duration {
+        self.wait.map_or(WAIT, |wait| wait.0)
+    }
+
     /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.
     pub(crate) fn config(&self) -> Result<Config, Failure> {
         let is_unset = std::env::var_os("GABION_WAIT").is_none_or(|value| value.is_empty());

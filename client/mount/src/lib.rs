@@ -79,7 +79,7 @@ pub fn command() -> clap::Command {
 fn run(words: &[OsString]) -> Result<u8, Failure> {
     let arguments = Arguments::parse_from(words);
     if arguments.unmount {
-        mount_table::unmount(arguments.mountpoint(), arguments.lazy).map(|()| 0)
+        mount_table::unmount(arguments.mountpoint(), arguments.lazy, arguments.wait_for_queue()).map(|()| 0)
     } else if arguments.remount {
         mount_table::remount(arguments.mountpoint(), arguments.read_only, &arguments.flags).map(|()| 0)
     } else if arguments.foreground || background::is_child() {

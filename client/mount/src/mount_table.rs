@@ -182,8 +182,8 @@ pub(crate) fn remount(mountpoint: &Path, is_read_only: bool, flags: &[KernelFlag
 }
 
 /// Unmounts Gabion from `mountpoint`, and any dead mounts beneath it. Fails if it is not mounted there, or if it is in
-/// use and `is_lazy` is false. Unless `is_lazy`, it also waits for the queue of `--write-back`, and fails if that is lost.
-pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool) -> Result<(), Failure> {
+/// use and `is_lazy` is false. Unless `is_lazy`, it also gives `--write-back` the time `wait` to store its queue.
+pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool, wait: Duration) -> Result<(), Failure> {
     let shown = mountpoint.display();
     let path = resolve(mountpoint).map_err(|error| Failure::local("unmount", &shown, &error))?;
     let lock = lock(&path);
@@ -200,14 +200,19 @@ pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool) -> Result<(), Failure> {
         remove_top(&path, true)?;
     }
     drop(lock);
-    if outcome.is_none_or(Outcome::wait) {
-        return Ok(());
-    }
-    Err(Failure::code(
-        ErrorCode::OutcomeUnknown,
-        format!("unmounted {shown}, but its last changes may have been lost"),
-        "the mount's log names the files",
-    ))
+    let stored = outcome.map_or(Ok(()), |outcome| outcome.wait(wait));
+    stored.map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => Failure::code(
+            ErrorCode::Timeout,
+            format!("unmounted {shown}, but its last changes are not stored yet"),
+            "the mount process keeps trying; do not stop it or this machine until it has ended",
+        ),
+        _ => Failure::code(
+            ErrorCode::OutcomeUnknown,
+            format!("unmounted {shown}, but its last changes may have been lost"),
+            "if the mount had a log, that names the files",
+        ),
+    })
 }
 
 /// Unmounts the topmost file system at `path`, whatever it is.

@@ -96,7 +96,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         service::notify_ready();
         let announcing = announcer
             .as_mut()
-            .map(|announcer| announcer.serve(async || filesystem.store_queue().await.is_ok()));
+            .zip(context.write_back.as_ref())
+            .map(|(announcer, write_back)| announcer.serve(async || write_back.sync_patiently().await));
         let (served, is_restart) = tokio::select! {
             Some(never) = OptionFuture::from(announcing) => match never {},
             served = served => (served.unwrap_or_else(|error| Err(error.into())), false),
@@ -104,7 +105,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             _ = interrupt.recv() => (Ok(()), std::env::var_os(RESTART_ON_SIGINT).is_some()),
         };
         // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
-        let stored = filesystem.finish().await;
+        let stopped_again = async {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+        };
+        let stored = filesystem.finish(stopped_again).await;
         // A failure leaves a dead mount, as a crash does: a supervisor restarts the mount after both.
         stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
         if let Some(announcer) = announcer {

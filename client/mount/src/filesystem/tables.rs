@@ -113,14 +113,15 @@ impl Filesystem {
         }
     }
 
-    /// Refuses further writes, stores those that are buffered, and releases all locks. Fails if any write is lost.
-    pub(crate) async fn finish(&self) -> Result<()> {
+    /// Refuses further writes, stores those that are buffered, and releases all locks. Fails if any write is lost. `give_up` ends a
+    /// long wait for the queue of `--write-back`.
+    pub(crate) async fn finish(&self, give_up: impl Future<Output = ()>) -> Result<()> {
         self.context.write_memory.close();
         let files = self.files.all();
         let stored = join_all(files.iter().map(OpenFile::flush)).await;
         join_all(files.iter().map(|file| file.settle())).await;
         let queued = match &self.context.write_back {
-            Some(write_back) => write_back.finish().await.map_err(by_inode),
+            Some(write_back) => write_back.finish(give_up).await.map_err(by_inode),
             None => Ok(()),
         };
         self.context.locks.finish().await;

@@ -92,10 +92,11 @@ impl Outcome {
         (Some(socket_peercred(&stream).ok()?.uid.as_raw()) == entry.owner).then_some(Self(stream))
     }
 
-    /// Waits for the process, and returns whether it has stored everything.
-    pub(super) fn wait(mut self) -> bool {
+    /// Waits until the process has stored everything. Fails with [`io::ErrorKind::WouldBlock`] if it is still trying after `limit`.
+    pub(super) fn wait(mut self, limit: Duration) -> io::Result<()> {
+        self.0.set_read_timeout(Some(limit.max(Duration::from_millis(1))))?;
         // The process may have answered and ended already.
         let _ = rustix::net::send(&self.0, b"\n", rustix::net::SendFlags::NOSIGNAL);
-        self.0.read_exact(&mut [0]).is_ok()
+        self.0.read_exact(&mut [0])
     }
 }

@@ -76,12 +76,16 @@ impl Filesystem for Dispatcher {
         self.in_place.interrupt(request, id)
     }
 
+    /// The kernel then uses `getattr` instead. The default would log a warning.
+    fn statx(&self, _: &Request, _: INodeNo, _: Option<FileHandle>, _: u32, _: StatxMask, reply: ReplyStatx) {
+        reply.error(Errno::ENOSYS);
+    }
+
     forward! { anywhere:
         lookup(parent: INodeNo, name: &OsStr, reply: ReplyEntry);
         forget(node: INodeNo, lookups: u64);
         batch_forget(nodes: &[Forget]);
         getattr(node: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr);
-        statx(node: INodeNo, handle: Option<FileHandle>, flags: u32, mask: StatxMask, reply: ReplyStatx);
         setattr(
             node: INodeNo, mode: Option<u32>, uid: Option<u32>, gid: Option<u32>, size: Option<u64>,
             atime: Option<TimeOrNow>, mtime: Option<TimeOrNow>, ctime: Option<SystemTime>, handle: Option<FileHandle>,

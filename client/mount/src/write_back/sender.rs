@@ -106,7 +106,7 @@ impl State {
     }
 
     /// Gives up the queued changes, if there are any.
-    fn lose_queue(&mut self, why: &str) {
+    pub(super) fn lose_queue(&mut self, why: &str) {
         let lost = self.queue.discard();
         if lost.is_empty() {
             return;
@@ -217,6 +217,8 @@ impl Sender<'_> {
         };
         let state = &mut *self.write_back.state.lock();
         match stored {
+            // The queue has been given up meanwhile.
+            _ if state.has_failed => {}
             Ok(()) => {
                 state.queue.pop(batch.len());
                 (self.limit, self.refusals) = (self.limit.saturating_mul(2), 0);

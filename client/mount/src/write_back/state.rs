@@ -153,15 +153,31 @@ impl WriteBack {
         self.store_up_to(last).await
     }
 
-    /// Stores the queue and returns all delegations, because the mount ends.
-    pub(crate) async fn finish(&self) -> Result<(), Error> {
+    /// Stores the queue and returns all delegations, because the mount ends. Even an outage does not discard the queue, unless it
+    /// has lasted longer than a call waits and `give_up` has completed.
+    pub(crate) async fn finish(&self, give_up: impl Future<Output = ()>) -> Result<(), Error> {
         {
             let state = &mut *self.state.lock();
             state.is_ending = true;
             state.give_back_all();
         }
         self.work.notify_one();
-        self.sync().await
+        if self.sync().await.is_err() && !self.has_failed() {
+            tracing::warn!(
+                "the queued changes are not stored yet; the mount keeps trying until it gets another SIGTERM"
+            );
+            tokio::select! {
+                _ = self.sync_patiently() => {}
+                () = give_up => self.state.lock().lose_queue("the mount was stopped before it could store them"),
+            }
+        }
+        self.state.lock().check()
+    }
+
+    /// Does what [`Self::sync`] does, however long it takes. Returns whether the changes are stored.
+    pub(crate) async fn sync_patiently(&self) -> bool {
+        while self.sync().await.is_err() && !self.has_failed() {}
+        !self.has_failed()
     }
 
     pub(super) async fn store_up_to(&self, number: u64) -> Result<(), Error> {

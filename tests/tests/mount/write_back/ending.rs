@@ -34,6 +34,33 @@ fn umount_waits_for_the_queue() {
 }
 
 #[test]
+fn an_outage_at_the_end_loses_the_queue_only_on_request() {
+    needs!();
+    for gives_up in [false, true] {
+        let mut cluster = small_cluster();
+        let mut mount = Mount::start(&cluster, &["--write-back", "--wait", "5s"]);
+        queue_a_file(&mut cluster, &mount).run("chdir('/')");
+        let umount = cluster
+            .gabion()
+            .args(["--wait", "1s", "umount"])
+            .arg(mount.path())
+            .run();
+        assert!(umount.stderr.contains("not stored yet"), "{umount}");
+        until("the mount's own wait has expired", DEADLINE, || {
+            mount.log().contains("keeps trying").then_some(())
+        });
+        if gives_up {
+            mount.end(Signal::TERM).fails(1, &[]);
+            assert!(mount.log().contains("was stopped before") && mount.log().contains("/d/f"));
+        } else {
+            cluster.resume("c1");
+            mount.wait().ok();
+            assert_eq!(stored(&cluster), "queued");
+        }
+    }
+}
+
+#[test]
 fn umount_returns_although_a_bind_mount_remains() {
     needs!("mount");
     let cluster = small_cluster();
