@@ -173,6 +173,10 @@ fn queue(machine: &Machine, holder: HolderId, mut next: u64, wishes: &[(u8, &str
     let (mut trial, mut queue) = (machine.fork(), Vec::new());
     let (mut peer, _) = Peer::joining(&mut trial, "ann", Some(holder));
     for (kind, at, from) in wishes {
+        // A mount never queues a change of a file that has a name elsewhere, which a snapshot there could not notice.
+        if *kind == 3 && read::stat(&trial.rows, &path(at)).is_ok_and(|found| found.ino == ino(machine, "/out/g")) {
+            continue;
+        }
         let (from_base, from, replace) = (Ino::ROOT, path(from), true);
         let (parents, mode) = (false, 0o755);
         let action = match kind {
