@@ -134,7 +134,9 @@ impl Arguments {
 
     /// Returns how long unmounting waits for the queue of `--write-back`.
     pub(crate) fn wait_for_queue(&self) -> Duration {
-        self.wait.map_or(WAIT, |wait| wait.0)
+        // `Config` would also ask for the masters and a key, which unmounting does not need.
+        let from_variable = || std::env::var("GABION_WAIT").ok()?.parse().ok();
+        self.wait.or_else(from_variable).map_or(WAIT, |wait| wait.0)
     }
 
     /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.

@@ -127,10 +127,7 @@ impl OwnMount {
 
     /// Makes [`unmount`] wait until this process has stored its queue or has ended.
     pub(crate) fn announcer(&self) -> Option<Announcer> {
-        let announcer = Announcer::new(self.entry.as_ref()?);
-        announcer
-            .inspect_err(|error| tracing::warn!(%error, "`gabion umount` will not wait for the queued changes"))
-            .ok()
+        self.entry.as_ref().map(Announcer::new)
     }
 
     /// Unmounts it, unless it has been unmounted or covered: the kernel would then unmount whatever has taken its place.

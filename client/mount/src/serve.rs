@@ -9,6 +9,7 @@ use gabion_client::terminal::{Failure, text};
 use gabion_protocol::output::note;
 use gabion_protocol::{process, service};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use crate::args::Arguments;
 use crate::context::Context;
@@ -91,27 +92,37 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
     process::init_logging();
 
-    let ended = runtime.block_on(async {
-        let served = tokio::task::spawn_blocking(serve);
+    let unmounted = CancellationToken::new();
+    let serving = async {
+        let at_end = unmounted.clone().drop_guard();
+        let served = tokio::task::spawn_blocking(move || {
+            let _at_end = at_end;
+            serve()
+        });
         service::notify_ready();
-        let announcing = announcer
-            .as_mut()
-            .zip(context.write_back.as_ref())
-            .map(|(announcer, write_back)| announcer.serve(async || write_back.sync_patiently().await));
         let (served, is_restart) = tokio::select! {
-            Some(never) = OptionFuture::from(announcing) => match never {},
             served = served => (served.unwrap_or_else(|error| Err(error.into())), false),
             _ = terminate.recv() => (Ok(()), false),
             _ = interrupt.recv() => (Ok(()), std::env::var_os(RESTART_ON_SIGINT).is_some()),
         };
-        // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
         let stopped_again = async {
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
         };
-        let stored = filesystem.finish(stopped_again).await;
+        // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
+        (served, is_restart, filesystem.finish(stopped_again).await)
+    };
+    let ended = runtime.block_on(async {
+        let announcing = announcer
+            .as_mut()
+            .zip(context.write_back.as_ref())
+            .map(|(announcer, write_back)| announcer.serve(async || write_back.sync_patiently().await, &unmounted));
+        let (served, is_restart, stored) = tokio::select! {
+            Some(never) = OptionFuture::from(announcing) => match never {},
+            ended = serving => ended,
+        };
         // A failure leaves a dead mount, as a crash does: a supervisor restarts the mount after both.
         stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
         if let Some(announcer) = announcer {

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use rustix::net::sockopt::socket_peercred;
 use tokio::io::AsyncReadExt as _;
+use tokio_util::sync::CancellationToken;
 
 use super::entries::Entry;
 
-/// The pause after a connection could not be accepted.
+/// The pause after the name was still taken, or a connection could not be accepted.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 fn address(entry: &Entry) -> io::Result<SocketAddr> {
@@ -27,58 +28,74 @@ fn address(entry: &Entry) -> io::Result<SocketAddr> {
 /// The mount's end of the socket.
 #[derive(Debug)]
 pub(crate) struct Announcer {
-    listener: tokio::net::UnixListener,
-    owner: Option<u32>,
-    /// The connection that is being served.
-    waiting: Option<tokio::net::UnixStream>,
+    entry: Entry,
+    listener: Option<tokio::net::UnixListener>,
+    /// The connections that have not been answered.
+    waiting: Vec<tokio::net::UnixStream>,
+}
+
+fn listen(entry: &Entry) -> io::Result<tokio::net::UnixListener> {
+    let listener = UnixListener::bind_addr(&address(entry)?)?;
+    listener.set_nonblocking(true)?;
+    listener.try_into()
 }
 
 impl Announcer {
-    pub(super) fn new(entry: &Entry) -> io::Result<Self> {
-        let listener = UnixListener::bind_addr(&address(entry)?)?;
-        listener.set_nonblocking(true)?;
-        Ok(Self {
-            listener: listener.try_into()?,
-            owner: entry.owner,
-            waiting: None,
-        })
+    pub(super) fn new(entry: &Entry) -> Self {
+        Self {
+            entry: entry.clone(),
+            listener: listen(entry).ok(),
+            waiting: Vec::new(),
+        }
     }
 
-    /// Answers while the mount runs. `store` stores the queue, and returns whether that has succeeded.
-    pub(crate) async fn serve(&mut self, store: impl AsyncFn() -> bool) -> Infallible {
-        loop {
-            let Ok((stream, _)) = self.listener.accept().await else {
-                tokio::time::sleep(RETRY_DELAY).await;
-                continue;
-            };
-            // Only these users can unmount.
-            if !stream
-                .peer_cred()
-                .is_ok_and(|peer| peer.uid() == 0 || Some(peer.uid()) == self.owner)
-            {
-                continue;
+    /// Answers until the mount is `unmounted`. `store` stores the queue, and returns whether that has succeeded.
+    pub(crate) async fn serve(&mut self, store: impl AsyncFn() -> bool, unmounted: &CancellationToken) -> Infallible {
+        let answering = async {
+            loop {
+                if let Err(error) = self.answer_next(&store).await {
+                    tracing::warn!(%error, "`gabion umount` cannot wait for the queued changes at the moment");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
             }
-            let is_stored = self.waiting.insert(stream).read_u8().await.is_ok() && store().await;
-            if let Some(stream) = self.waiting.take().filter(|_| is_stored) {
-                confirm(stream.into_std());
-            }
+        };
+        unmounted.run_until_cancelled(answering).await;
+        // The kernel gives the numbers in the socket's name to the next mount, while this process may still be storing.
+        self.stop_listening();
+        std::future::pending().await
+    }
+
+    async fn answer_next(&mut self, store: impl AsyncFn() -> bool) -> io::Result<()> {
+        let listener = self.listener.take().map_or_else(|| listen(&self.entry), Ok)?;
+        let (stream, _) = self.listener.insert(listener).accept().await?;
+        // Only these users can unmount.
+        if [Some(0), self.entry.owner].contains(&Some(stream.peer_cred()?.uid())) {
+            self.waiting = vec![stream];
+            let is_stored = self.waiting[0].read_u8().await.is_ok() && store().await;
+            self.waiting.drain(..).filter(|_| is_stored).for_each(confirm);
         }
+        Ok(())
+    }
+
+    fn stop_listening(&mut self) {
+        let Some(Ok(listener)) = self.listener.take().map(tokio::net::UnixListener::into_std) else {
+            return;
+        };
+        let register = |stream: UnixStream| stream.set_nonblocking(true).and_then(|()| stream.try_into()).ok();
+        self.waiting
+            .extend(listener.incoming().map_while(Result::ok).filter_map(register));
     }
 
     /// Tells all who wait that everything is stored, because the mount ends.
-    pub(crate) fn announce_success(self) {
-        if let Some(stream) = self.waiting {
-            confirm(stream.into_std());
-        }
-        if let Ok(listener) = self.listener.into_std() {
-            listener.incoming().take_while(Result::is_ok).for_each(confirm);
-        }
+    pub(crate) fn announce_success(mut self) {
+        self.stop_listening();
+        self.waiting.into_iter().for_each(confirm);
     }
 }
 
-fn confirm(stream: io::Result<UnixStream>) {
+fn confirm(stream: tokio::net::UnixStream) {
     // The command may have given up.
-    let _ = stream.and_then(|mut stream| stream.write_all(b"\n"));
+    let _ = stream.into_std().and_then(|mut stream| stream.write_all(b"\n"));
 }
 
 /// The command's end of the socket.

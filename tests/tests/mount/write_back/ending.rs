@@ -49,6 +49,8 @@ fn an_outage_at_the_end_loses_the_queue_only_on_request() {
         until("the mount's own wait has expired", DEADLINE, || {
             mount.log().contains("keeps trying").then_some(())
         });
+        // The next mount probably gets the same numbers from the kernel, and must not be taken for this one.
+        super::mount(&cluster).run("cd /; gabion umount $M");
         if gives_up {
             mount.end(Signal::TERM).fails(1, &[]);
             assert!(mount.log().contains("was stopped before") && mount.log().contains("/d/f"));
