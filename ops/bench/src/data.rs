@@ -7,11 +7,12 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use gabion_client::{Client, CreateOptions, DownloadOptions, FsPath};
+use gabion_protocol::buffer::Pool;
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::PACKET_BYTES;
 
 use crate::machine;
-use crate::report::Row;
+use crate::report::{Row, rotation};
 use crate::roofline::{self, Crc};
 
 /// How much is written or read, and where.
@@ -83,6 +84,8 @@ pub(crate) struct Bench<'a> {
     scratch: Scratch,
     source: PathBuf,
     sizes: &'a Sizes,
+    /// The buffers of the roofline. They are kept between steps, as those of a server are.
+    pool: Pool,
 }
 
 /// The duration and CPU time of one step.
@@ -106,16 +109,21 @@ impl<'a> Bench<'a> {
         );
         let scratch = Scratch::new(&sizes.dir)?;
         let source = scratch.make_source(bytes)?;
-        Ok(Self { scratch, source, sizes })
+        Ok(Self {
+            scratch,
+            source,
+            sizes,
+            pool: Pool::new(usize::MAX),
+        })
     }
 
     pub(crate) fn total(&self) -> u64 {
         self.sizes.size.0 * self.sizes.streams as u64
     }
 
-    /// Prepares a timed step: touches free memory, and reads the source into the page cache.
-    fn prepare(&self) -> Result<()> {
-        machine::touch_free_memory(usize::try_from(self.total().min(2 << 30)).unwrap_or(1 << 30));
+    /// Prepares a timed write: waits for what earlier steps have left for the disk, and reads the source into the page cache.
+    fn prepare_write(&self) -> Result<()> {
+        rustix::fs::syncfs(std::fs::File::open(self.scratch.path())?)?;
         machine::warm(&self.source)
     }
 
@@ -143,35 +151,35 @@ impl<'a> Bench<'a> {
     }
 
     fn relay(&self, crc: Crc) -> Result<Step> {
-        self.prepare()?;
-        self.threads(|stream| roofline::write(&self.source, self.scratch.path(), stream, crc))
+        for stream in 0..self.sizes.streams {
+            (0..roofline::HOPS).try_for_each(|hop| remove(&roofline::stored(self.scratch.path(), stream, hop)))?;
+        }
+        self.prepare_write()?;
+        self.threads(|stream| roofline::write(&self.source, self.scratch.path(), stream, &self.pool, crc))
     }
 
     fn send_back(&self, crc: Crc) -> Result<Step> {
-        self.prepare()?;
-        for stream in 0..self.sizes.streams {
-            let stored = roofline::stored(self.scratch.path(), stream, 0);
-            if self.sizes.cold {
-                roofline::make_cold(&stored)?
-            } else {
-                machine::warm(&stored)?
-            }
+        let stored = |stream| roofline::stored(self.scratch.path(), stream, 0);
+        if self.sizes.cold {
+            (0..self.sizes.streams).try_for_each(|stream| roofline::make_cold(&stored(stream)))?;
         }
-        let step = self.threads(|stream| roofline::read(self.scratch.path(), stream, &self.local(stream), crc))?;
-        self.forget_local()?;
-        Ok(step)
+        self.remove_downloads()?;
+        let has_spare_core = self.sizes.streams < std::thread::available_parallelism()?.get();
+        self.threads(|stream| roofline::read(&stored(stream), &self.local(stream), &self.pool, crc, has_spare_core))
     }
 
     fn local(&self, stream: usize) -> PathBuf {
         self.scratch.path().join(format!("back-{stream}"))
     }
 
-    fn forget_local(&self) -> Result<()> {
-        (0..self.sizes.streams).try_for_each(|stream| Ok(std::fs::remove_file(self.local(stream))?))
+    /// Removes the files of the previous download. Call it right before the next one, which then reuses their memory before a
+    /// virtual machine can return it to its host. See [`machine::touch_free_memory`].
+    fn remove_downloads(&self) -> Result<()> {
+        (0..self.sizes.streams).try_for_each(|stream| remove(&self.local(stream)))
     }
 
     pub(crate) async fn upload(&self, client: &Client) -> Result<Step> {
-        self.prepare()?;
+        self.prepare_write()?;
         let uploads = self.tasks(|stream| {
             let (client, source) = (client.clone(), self.source.clone());
             let options = CreateOptions {
@@ -197,11 +205,11 @@ impl<'a> Bench<'a> {
     }
 
     pub(crate) async fn download(&self, client: &Client) -> Result<Step> {
-        self.prepare()?;
         if self.sizes.cold {
             let cluster = self.sizes.cluster.as_ref().context(COLD_NEEDS_CLUSTER)?;
             machine::make_cluster_cold(cluster)?;
         }
+        self.remove_downloads()?;
         let downloads = self.tasks(|stream| {
             let (client, to) = (client.clone(), self.local(stream));
             async move {
@@ -210,9 +218,7 @@ impl<'a> Bench<'a> {
                 Ok(())
             }
         });
-        let step = downloads.await?;
-        self.forget_local()?;
-        Ok(step)
+        downloads.await
     }
 
     pub(crate) async fn remove_remote(&self, client: &Client) -> Result<()> {
@@ -220,6 +226,14 @@ impl<'a> Bench<'a> {
             client.delete(&remote(stream)?).await?;
         }
         Ok(())
+    }
+}
+
+/// Removes the local file at `path`, if there is one.
+fn remove(path: &Path) -> Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(()),
     }
 }
 
@@ -238,6 +252,8 @@ pub(crate) fn row(what: &str, bytes: u64, steps: &[Step], base: Option<&Row>) ->
     Row::new(what, bytes, seconds, base).with_cpu(cpu.as_deref(), base)
 }
 
+/// The two variants of each roofline. Gabion is the third competitor.
+const CRCS: [Crc; 2] = [Crc::Off, Crc::PerHop];
 /// The names of the roofline of writes, without and with CRCs.
 const RELAYS: [&str; 2] = ["relay ×3, O_DIRECT + fdatasync", "relay ×3 +crc"];
 /// The names of the roofline of reads, without and with CRCs.
@@ -296,6 +312,10 @@ pub(crate) async fn roofline(sizes: &Sizes) -> Result<Vec<Row>> {
     for _ in 0..sizes.rounds {
         seconds[0].push(bench.relay(Crc::Off)?);
         seconds[1].push(bench.relay(Crc::PerHop)?);
+    }
+    // This is not timed: it loads the stored files into the page cache.
+    bench.send_back(Crc::Off)?;
+    for _ in 0..sizes.rounds {
         seconds[2].push(bench.send_back(Crc::Off)?);
         seconds[3].push(bench.send_back(Crc::PerHop)?);
     }
@@ -309,10 +329,13 @@ pub(crate) async fn roofline(sizes: &Sizes) -> Result<Vec<Row>> {
 pub(crate) async fn write(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
     let bench = Bench::new(sizes)?;
     let mut seconds: [Vec<Step>; 3] = Default::default();
-    for _ in 0..sizes.rounds {
-        seconds[0].push(bench.relay(Crc::Off)?);
-        seconds[1].push(bench.relay(Crc::PerHop)?);
-        seconds[2].push(bench.upload(client).await?);
+    for round in 0..sizes.rounds {
+        for turn in rotation(round, seconds.len()) {
+            seconds[turn].push(match CRCS.get(turn) {
+                Some(crc) => bench.relay(*crc)?,
+                None => bench.upload(client).await?,
+            });
+        }
         bench.remove_remote(client).await?;
     }
     Ok(compared(RELAYS, "gabion upload, to relay", bench.total(), seconds))
@@ -324,13 +347,17 @@ pub(crate) async fn read(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
     let bench = Bench::new(sizes)?;
     bench.relay(Crc::Off)?;
     bench.upload(client).await?;
-    // One download is not timed, so that the first timed one is as warm as the last.
+    // One round is not timed, so that the first timed one is as warm as the last.
+    bench.send_back(Crc::Off)?;
     bench.download(client).await?;
     let mut seconds: [Vec<Step>; 3] = Default::default();
-    for _ in 0..sizes.rounds {
-        seconds[0].push(bench.send_back(Crc::Off)?);
-        seconds[1].push(bench.send_back(Crc::PerHop)?);
-        seconds[2].push(bench.download(client).await?);
+    for round in 0..sizes.rounds {
+        for turn in rotation(round, seconds.len()) {
+            seconds[turn].push(match CRCS.get(turn) {
+                Some(crc) => bench.send_back(*crc)?,
+                None => bench.download(client).await?,
+            });
+        }
     }
     bench.remove_remote(client).await?;
     Ok(compared(

@@ -1,7 +1,7 @@
 //! `gabion-bench`: measures a running cluster, and compares it with the roofline of the machine it runs on.
 //!
 //! Every throughput figure is printed with its ratio to the roofline of the same run: the steps of both are interleaved
-//! and their medians compared, so that a noisy machine disturbs both alike.
+//! and compared within each round, so that a noisy machine disturbs both alike.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -134,7 +134,7 @@ Examples:
     Small(small::Small),
     /// Measure how many records per second concurrent writers can append to one file (three replicas, synced)
     Append(append::Append),
-    /// Measure random reads from one file against a baseline of pread and loopback TCP
+    /// Measure random reads from one file against a baseline of sendfile and loopback TCP
     Random(random::Random),
     /// Measure metadata operations per second: create, stat, list, rename and delete
     #[command(after_help = "\

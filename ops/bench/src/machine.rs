@@ -1,8 +1,10 @@
 //! Reads from `/proc` what processes use of the machine, and prepares its memory and page cache for a measurement.
 
+use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use rustix::fs::{Mode, OFlags};
 
 /// CPU time and memory that one process uses.
 #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize)]
@@ -49,14 +51,17 @@ pub(crate) fn node_pid(dir: &Path, node: &str) -> Result<u32> {
         .with_context(|| format!("the pid file of {node} is invalid"))
 }
 
-/// Touches `bytes` of new memory and frees it: the first touch of a page after boot is slow on virtual machines, and
-/// must not be part of what is measured.
+/// Fills `bytes` of the page cache with a file in the current directory, and frees them. A virtual machine may return memory to its host seconds after it was freed. The
+/// next use of that memory is then several times slower, which must not be part of what is measured.
+///
+/// This does nothing where no such file can be written.
 pub(crate) fn touch_free_memory(bytes: usize) {
-    let mut memory = vec![0u8; bytes];
-    for page in memory.chunks_mut(4096) {
-        page[0] = 1;
-    }
-    std::hint::black_box(&memory);
+    let Ok(unnamed) = rustix::fs::open(".", OFlags::TMPFILE | OFlags::WRONLY, Mode::WUSR) else {
+        return;
+    };
+    // The kernel takes memory in pieces as large as the writes, and small pieces would leave the large ones untouched.
+    let (mut file, piece) = (std::fs::File::from(unnamed), vec![1; 2 << 20]);
+    let _ = (0..bytes.div_ceil(piece.len())).try_for_each(|_| file.write_all(&piece));
 }
 
 /// Drops the chunkservers' data files from the page cache, so that the next read of them comes from the disk.
@@ -76,6 +81,7 @@ pub(crate) fn make_cluster_cold(dir: &Path) -> Result<()> {
 
 /// Reads the file at `path` once, so that it is in the page cache.
 pub(crate) fn warm(path: &Path) -> Result<()> {
-    std::io::copy(&mut std::fs::File::open(path)?, &mut std::io::sink())?;
+    let mut file = std::io::BufReader::with_capacity(1 << 20, std::fs::File::open(path)?);
+    std::io::copy(&mut file, &mut std::io::sink())?;
     Ok(())
 }

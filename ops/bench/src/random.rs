@@ -1,12 +1,11 @@
-//! Measures reads of ranges at random offsets of a file, compared with `pread` and loopback TCP alone.
+//! Measures reads of ranges at random offsets of a file, compared with `sendfile` and loopback TCP alone.
 //!
-//! The roofline has a thread and a connection for each read in flight: it requests a range, and the other end reads it
-//! with `pread` from a file in the page cache and sends it. Both measurements read the same ranges in the same order.
+//! The roofline has a thread and a connection for each read in flight: it requests a range, and the other end sends it
+//! from a file in the page cache, and the reader computes its CRCs. Both measurements read the same ranges in the same order.
 
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,7 +17,8 @@ use gabion_protocol::config::Size;
 
 use crate::data;
 use crate::machine;
-use crate::report::Row;
+use crate::report::{Row, rotation};
+use crate::roofline::{Crc, send_range};
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -74,12 +74,14 @@ async fn rounds(client: &Client, arguments: &Random, source: &Path, path: &FsPat
     machine::warm(source)?;
     let offsets: Arc<[u64]> = offsets(arguments).into();
     let (mut bare, mut ours) = (Vec::new(), Vec::new());
-    for _ in 0..arguments.rounds {
-        bare.push(roofline(source, &offsets, arguments)?);
-        ours.push(gabion(&file, &offsets, arguments).await?);
+    for turn in (0..arguments.rounds).flat_map(|round| rotation(round, 2)) {
+        match turn {
+            0 => bare.push(roofline(source, &offsets, arguments)?),
+            _ => ours.push(gabion(&file, &offsets, arguments).await?),
+        }
     }
     let total = arguments.range.0 * arguments.count as u64;
-    let bare = Row::new("pread + loopback TCP", total, bare, None);
+    let bare = Row::new("sendfile + loopback TCP +crc", total, bare, None);
     let ours = Row::new("gabion range reads, verified", total, ours, Some(&bare));
     Ok(vec![bare, ours])
 }
@@ -120,15 +122,14 @@ fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
 fn serve(mut socket: TcpStream, source: &Path, range: usize) -> Result<()> {
     socket.set_nodelay(true)?;
     let file = File::open(source)?;
-    let (mut offset, mut buffer) = ([0; 8], vec![0; range]);
+    let mut offset = [0; 8];
     loop {
         match socket.read_exact(&mut offset) {
             Ok(()) => {}
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(error) => return Err(error.into()),
         }
-        file.read_exact_at(&mut buffer, u64::from_be_bytes(offset))?;
-        socket.write_all(&buffer)?;
+        send_range(&socket, &file, u64::from_be_bytes(offset), range as u64)?;
     }
 }
 
@@ -138,7 +139,7 @@ fn ask(mut socket: TcpStream, next: &AtomicUsize, offsets: &[u64], range: usize)
     while let Some(offset) = offsets.get(next.fetch_add(1, Ordering::Relaxed)) {
         socket.write_all(&offset.to_be_bytes())?;
         socket.read_exact(&mut buffer)?;
-        std::hint::black_box(&buffer);
+        Crc::PerHop.pass(&buffer);
     }
     Ok(())
 }

@@ -15,24 +15,55 @@ pub(crate) struct Row {
     pub(crate) seconds: Vec<f64>,
     /// Median seconds.
     pub(crate) median: f64,
-    /// Median throughput over that of the step it is compared with: 1 is equal, less is slower.
+    /// Throughput over that of the step it is compared with, as the median of the rounds: 1 is equal, less is slower.
     pub(crate) ratio: Option<f64>,
+    /// The range of `ratio` in the middle half of the rounds.
+    pub(crate) spread: Option<Spread>,
     /// Median CPU seconds for each GiB, of all processes that took part.
     pub(crate) cpu_per_gib: Option<f64>,
     /// `cpu_per_gib` over that of the step it is compared with: 1 is equal, more uses more CPU.
     pub(crate) cpu_ratio: Option<f64>,
 }
 
+/// The lower and upper quartile of a ratio.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Spread {
+    low: f64,
+    high: f64,
+}
+
+impl std::fmt::Display for Spread {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:.2} to {:.2}", self.low, self.high)
+    }
+}
+
+/// Returns the speed of a step relative to its base, from the `seconds` that each took in the same rounds.
+///
+/// The two are compared within each round, because the machine's speed drifts from one round to the next.
+pub(crate) fn speed_ratio(seconds: &[f64], base_seconds: &[f64]) -> (f64, Spread) {
+    let ratios: Vec<f64> = base_seconds.iter().zip(seconds).map(|(base, own)| base / own).collect();
+    let [low, middle, high] = [0.25, 0.5, 0.75].map(|share| percentile(&ratios, share));
+    (middle, Spread { low, high })
+}
+
+/// Returns the order in which `count` competitors run in `round`. Each round begins with another one, because every step
+/// leaves some work behind for the next.
+pub(crate) fn rotation(round: usize, count: usize) -> impl Iterator<Item = usize> {
+    (0..count).map(move |turn| (turn + round) % count)
+}
+
 impl Row {
-    /// Returns the row of a step whose rounds took `seconds`, compared with the median of `base`, if given.
+    /// Returns the row of a step whose rounds took `seconds`, compared with the same rounds of `base`, if given.
     pub(crate) fn new(what: impl Into<String>, bytes: u64, seconds: Vec<f64>, base: Option<&Self>) -> Self {
-        let median = median(&seconds);
+        let (ratio, spread) = base.map(|base| speed_ratio(&seconds, &base.seconds)).unzip();
         Self {
             what: what.into(),
             bytes,
+            median: median(&seconds),
             seconds,
-            median,
-            ratio: base.map(|base| base.median / median),
+            ratio,
+            spread,
             cpu_per_gib: None,
             cpu_ratio: None,
         }
@@ -76,6 +107,9 @@ pub(crate) fn throughput(format: Format, rows: &[Row]) -> String {
         .rounded("MiB/s", 0, |row| mib(row.bytes) / row.median)
         .rounded("seconds", 3, |row| row.median)
         .numbers("ratio", |row| optional(row.ratio))
+        .numbers("spread", |row| {
+            row.spread.map_or_else(String::new, |spread| spread.to_string())
+        })
         .numbers("cpu s/GiB", |row| optional(row.cpu_per_gib))
         .numbers("cpu ratio", |row| optional(row.cpu_ratio))
         .text()
@@ -113,5 +147,14 @@ mod tests {
         assert_eq!(percentile(&[1.0, 2.0, 3.0], 1.0), 3.0);
         let base = Row::new("base", 1, vec![1.0], None);
         assert_eq!(Row::new("half as fast", 1, vec![2.0], Some(&base)).ratio, Some(0.5));
+    }
+
+    #[test]
+    fn a_drift_of_the_machine_cancels_out() {
+        // The machine slows down in the middle of the third round. The medians are 4 and 1, but the two are equally fast.
+        let (ratio, spread) = speed_ratio(&[1.0, 1.0, 4.0, 4.0, 4.0], &[1.0, 1.0, 1.0, 4.0, 4.0]);
+        assert_eq!((ratio, spread.to_string().as_str()), (1.0, "1.00 to 1.00"));
+        let (ratio, spread) = speed_ratio(&[1.0; 5], &[0.5, 0.9, 0.7, 0.6, 0.8]);
+        assert_eq!((ratio, spread.to_string().as_str()), (0.7, "0.60 to 0.80"));
     }
 }

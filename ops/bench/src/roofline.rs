@@ -4,22 +4,30 @@
 //! receives with `O_DIRECT` while it receives and forwards, syncs it (`fdatasync`), and acknowledges when those after
 //! it have. *Read*: `sendfile` from a stored file over loopback TCP into a local file (page cache, not synced). Both
 //! can compute CRCs on each hop. They use threads and blocking calls only.
+//!
+//! A roofline must be the fastest way to do its work. If Gabion is clearly faster, the roofline needs to be improved.
 
 use std::fs::{File, OpenOptions};
-use std::io::{Read, Write};
+use std::io::{IoSlice, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
-use gabion_protocol::buffer::{Buffer, Pool};
+use bytes::Bytes;
+use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum;
 use gabion_protocol::limits::PACKET_BYTES;
+use rustix::fs::{Advice, FallocateFlags};
 
 /// Buffers in flight within one relay.
 const WINDOW: usize = 8;
+/// Number of relays.
+pub(crate) const HOPS: usize = 3;
+/// Bytes that are copied at a time. They stay in the processor's cache from the read to the write.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// Whether each hop computes CRCs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +39,7 @@ pub(crate) enum Crc {
 }
 
 impl Crc {
-    fn pass(self, bytes: &[u8]) {
+    pub(crate) fn pass(self, bytes: &[u8]) {
         if self == Self::PerHop {
             std::hint::black_box(checksum::block_crcs(bytes));
         }
@@ -39,19 +47,21 @@ impl Crc {
 }
 
 /// Sends `source` through three relays that store it in `dir`. The files stay there for [`read`].
-pub(crate) fn write(source: &Path, dir: &Path, stream: usize, crc: Crc) -> Result<()> {
-    let pool = Pool::new(3 * WINDOW * 2 * PACKET_BYTES);
+pub(crate) fn write(source: &Path, dir: &Path, stream: usize, pool: &Pool, crc: Crc) -> Result<()> {
+    let length = std::fs::metadata(source)?.len();
     let mut next = None;
     let mut relays = Vec::new();
-    for hop in (0..3).rev() {
+    for hop in (0..HOPS).rev() {
         let listener = TcpListener::bind("127.0.0.1:0").context("cannot open a loopback port for a relay")?;
         let address = listener.local_addr()?;
         let (path, pool) = (stored(dir, stream, hop), pool.clone());
-        relays.push(thread::spawn(move || relay(&listener, next, &path, &pool, crc)));
+        relays.push(thread::spawn(move || {
+            relay(&listener, next, (&path, length), &pool, crc)
+        }));
         next = Some(address);
     }
     let mut socket = TcpStream::connect(next.expect("three relays have a first"))?;
-    copy(&mut File::open(source)?, &mut socket, &pool, crc)?;
+    copy(&mut File::open(source)?, &mut socket, pool, crc)?;
     socket.shutdown(std::net::Shutdown::Write)?;
     acknowledged(&mut socket)?;
     for relay in relays {
@@ -65,26 +75,24 @@ pub(crate) fn stored(dir: &Path, stream: usize, hop: usize) -> PathBuf {
     dir.join(format!("roofline-{stream}-{hop}"))
 }
 
-fn relay(listener: &TcpListener, next: Option<std::net::SocketAddr>, path: &Path, pool: &Pool, crc: Crc) -> Result<()> {
+fn relay(
+    listener: &TcpListener,
+    next: Option<std::net::SocketAddr>,
+    (path, length): (&Path, u64),
+    pool: &Pool,
+    crc: Crc,
+) -> Result<()> {
     let (mut from, _) = listener.accept()?;
     let mut to = next.map(TcpStream::connect).transpose()?;
-    let (send, packets) = mpsc::sync_channel::<std::sync::Arc<(Buffer, usize)>>(WINDOW);
+    let (send, packets) = mpsc::sync_channel::<Bytes>(WINDOW);
     let path = path.to_owned();
-    let disk = thread::spawn(move || store(&path, &packets));
-    loop {
-        let mut buffer = pool.take(PACKET_BYTES);
-        let read = fill(&mut from, buffer.as_mut())?;
-        if read == 0 {
-            break;
-        }
-        crc.pass(&buffer.as_ref()[..read]);
-        let packet = std::sync::Arc::new((buffer, read));
-        // A closed channel means that the disk failed; the join below returns its error.
-        if send.send(std::sync::Arc::clone(&packet)).is_err() {
-            break;
-        }
+    let disk = thread::spawn(move || store(&path, length, &packets));
+    // A closed channel means that the disk failed; the join below returns its error.
+    while let Some(packet) = receive(&mut from, pool, PACKET_BYTES, crc)?
+        && send.send(packet.clone()).is_ok()
+    {
         if let Some(to) = &mut to {
-            to.write_all(&packet.0.as_ref()[..read])?;
+            to.write_all(&packet)?;
         }
     }
     drop(send);
@@ -99,62 +107,92 @@ fn relay(listener: &TcpListener, next: Option<std::net::SocketAddr>, path: &Path
     Ok(())
 }
 
-fn store(path: &Path, packets: &mpsc::Receiver<std::sync::Arc<(Buffer, usize)>>) -> Result<()> {
+/// Stores `length` bytes of `packets`. Those that arrive during a write are written together.
+fn store(path: &Path, length: u64, packets: &mpsc::Receiver<Bytes>) -> Result<()> {
     const O_DIRECT: i32 = rustix::fs::OFlags::DIRECT.bits() as i32;
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    let file = options
+    options.write(true).create(true);
+    let mut file = options
         .clone()
         .custom_flags(O_DIRECT)
         .open(path)
         .or_else(|_| options.open(path))
         .with_context(|| format!("cannot create {}", path.display()))?;
-    let mut at = 0;
-    for packet in packets {
+    // A file system that cannot preallocate does so with each write.
+    let _ = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, length);
+    for first in packets {
         // The source is a whole number of packets, so each is aligned.
-        file.write_all_at(&packet.0.as_ref()[..packet.1], at)?;
-        at += packet.1 as u64;
+        let batch: Vec<Bytes> = [first].into_iter().chain(packets.try_iter().take(WINDOW)).collect();
+        let mut slices: Vec<IoSlice<'_>> = batch.iter().map(|packet| IoSlice::new(packet)).collect();
+        let mut left = &mut slices[..];
+        while !left.is_empty() {
+            let written = file.write_vectored(left)?;
+            IoSlice::advance_slices(&mut left, written);
+        }
     }
     file.sync_data()?;
     Ok(())
 }
 
-/// Sends the file that hop 0 stored for `stream` by `sendfile` into a new local file `to`.
-pub(crate) fn read(dir: &Path, stream: usize, to: &Path, crc: Crc) -> Result<()> {
+/// Sends the file `stored` by `sendfile` into a new local file `to`.
+///
+/// With a spare core, a second thread writes while the first one receives. Without one, that would only add thread switches.
+pub(crate) fn read(stored: &Path, to: &Path, pool: &Pool, crc: Crc, has_spare_core: bool) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let address = listener.local_addr()?;
-    let path = stored(dir, stream, 0);
-    let sender = thread::spawn(move || -> Result<()> {
-        let (socket, _) = listener.accept()?;
-        let file = File::open(&path)?;
-        let (mut at, len) = (0, file.metadata()?.len());
-        while at < len {
-            let sent = rustix::fs::sendfile(&socket, &file, Some(&mut at), PACKET_BYTES)?;
-            ensure!(sent > 0, "the baseline test's file is shorter than expected");
-        }
-        Ok(())
+    let mut socket = TcpStream::connect(listener.local_addr()?)?;
+    let (sending, file, mut to) = (listener.accept()?.0, File::open(stored)?, File::create(to)?);
+    let sender = thread::spawn(move || {
+        rustix::fs::fadvise(&file, 0, None, Advice::Sequential)?;
+        send_range(&sending, &file, 0, file.metadata()?.len())
     });
-    let mut socket = TcpStream::connect(address)?;
-    copy(&mut socket, &mut File::create(to)?, &Pool::new(0), crc)?;
+    if has_spare_core {
+        let (send, pieces) = mpsc::sync_channel::<Bytes>(4);
+        let writer = thread::spawn(move || pieces.iter().try_for_each(|piece| to.write_all(&piece)));
+        // A closed channel means that the write failed; the join below returns its error.
+        while let Some(piece) = receive(&mut socket, pool, PIECE_BYTES, crc)?
+            && send.send(piece).is_ok()
+        {}
+        drop(send);
+        writer.join().expect("a writer thread does not panic")?;
+    } else {
+        copy(&mut socket, &mut to, pool, crc)?;
+    }
     sender.join().expect("a sender thread does not panic")
+}
+
+/// Sends `length` bytes from `offset` of `file` without copying them.
+pub(crate) fn send_range(socket: &TcpStream, file: &File, mut offset: u64, length: u64) -> Result<()> {
+    let end = offset + length;
+    while offset < end {
+        let left = usize::try_from(end - offset).unwrap_or(usize::MAX);
+        let sent = rustix::fs::sendfile(socket, file, Some(&mut offset), left)?;
+        ensure!(sent > 0, "the baseline test's file is shorter than expected");
+    }
+    Ok(())
 }
 
 /// Drops the file at `path` from the page cache, so that the next read comes from the disk.
 pub(crate) fn make_cold(path: &Path) -> Result<()> {
     let file = File::open(path)?;
     file.sync_data()?;
-    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;
     Ok(())
 }
 
-/// Copies all of `from`, a packet at a time.
+/// Copies all of `from`, a piece at a time.
 fn copy(from: &mut dyn Read, to: &mut dyn Write, pool: &Pool, crc: Crc) -> Result<()> {
-    let mut buffer = pool.take(PACKET_BYTES);
-    while let read @ 1.. = fill(from, buffer.as_mut())? {
-        crc.pass(&buffer.as_ref()[..read]);
-        to.write_all(&buffer.as_ref()[..read])?;
+    while let Some(piece) = receive(from, pool, PIECE_BYTES, crc)? {
+        to.write_all(&piece)?;
     }
     Ok(())
+}
+
+/// Returns the next `length` bytes of `from`, or fewer at its end; `None` after that.
+fn receive(from: &mut dyn Read, pool: &Pool, length: usize, crc: Crc) -> Result<Option<Bytes>> {
+    let mut buffer = pool.take(length);
+    let read = fill(from, buffer.as_mut())?;
+    crc.pass(&buffer.as_ref()[..read]);
+    Ok((read > 0).then(|| buffer.freeze().slice(..read)))
 }
 
 fn fill(from: &mut dyn Read, buffer: &mut [u8]) -> Result<usize> {

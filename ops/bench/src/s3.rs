@@ -1,6 +1,6 @@
 //! Measures the S3 gateway beside the client library, and beside another S3 server if one is named.
 //!
-//! All take each step in turn, in every round, and their medians are compared. Bytes come from memory and go nowhere.
+//! All take each step in turn, in every round, and are compared within each round. Bytes come from memory and go nowhere.
 
 mod endpoint;
 mod target;
@@ -20,7 +20,8 @@ use self::endpoint::{AccessKey, Bucket, Payload};
 use self::target::{Operation, Target};
 use crate::local::Measurement;
 use crate::rates::{self, Rates};
-use crate::{data, report};
+use crate::report::Spread;
+use crate::{data, machine, report};
 
 /// Bytes of a small object.
 const SMALL_BYTES: u64 = 4 << 10;
@@ -61,8 +62,10 @@ pub(crate) struct Row {
     per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
-    /// `per_second` over that of the native client: 1 is equal, less is slower.
+    /// The speed over that of the native client, as the median of the rounds: 1 is equal, less is slower.
     ratio: f64,
+    /// The range of `ratio` in the middle half of the rounds.
+    spread: Spread,
 }
 
 /// One operation on `count` keys, by up to as many clients.
@@ -213,26 +216,33 @@ async fn measure(steps: &[Step], ways: &[Way], rounds: u16) -> Result<Vec<Row>> 
     let mut figures = vec![vec![Vec::new(); ways.len()]; steps.len()];
     for round in 0..usize::from(rounds) {
         for (step, figures) in steps.iter().zip(&mut figures) {
-            // Whoever goes first meets the reclaim of what was just deleted, so each round begins with another.
-            for way in (0..ways.len()).map(|turn| (turn + round) % ways.len()) {
+            for way in report::rotation(round, ways.len()) {
+                if step.count == 1 {
+                    // Either side may need this much for its buffers and the page cache.
+                    machine::touch_free_memory(2 * step.payload.bytes.len());
+                }
                 figures[way].push(take(step, &ways[way].1).await?);
             }
         }
     }
     let median = |rounds: &[Rates], of: fn(&Rates) -> f64| report::median(&rounds.iter().map(of).collect::<Vec<_>>());
-    let per_second = |rounds| median(rounds, |rates| rates.per_second);
+    let seconds = |rounds: &[Rates]| rounds.iter().map(|rates| rates.seconds).collect::<Vec<_>>();
     let mut rows = Vec::new();
     for (step, figures) in steps.iter().zip(&figures) {
         let Some(what) = &step.what else { continue };
-        rows.extend(ways.iter().zip(figures).map(|((through, _), rounds)| Row {
-            what: what.clone(),
-            through: through.clone(),
-            bytes: step.payload.bytes.len() as u64,
-            per_second: per_second(rounds),
-            p50_ms: median(rounds, |rates| rates.p50_ms),
-            p99_ms: median(rounds, |rates| rates.p99_ms),
-            ratio: per_second(rounds) / per_second(&figures[0]),
-        }));
+        for ((through, _), rounds) in ways.iter().zip(figures) {
+            let (ratio, spread) = report::speed_ratio(&seconds(rounds), &seconds(&figures[0]));
+            rows.push(Row {
+                what: what.clone(),
+                through: through.clone(),
+                bytes: step.payload.bytes.len() as u64,
+                per_second: median(rounds, |rates| rates.per_second),
+                p50_ms: median(rounds, |rates| rates.p50_ms),
+                p99_ms: median(rounds, |rates| rates.p99_ms),
+                ratio,
+                spread,
+            });
+        }
     }
     Ok(rows)
 }
@@ -274,5 +284,6 @@ pub(crate) fn show(format: Format, rows: &[Row]) -> String {
         .rounded("p50 ms", 2, |row| row.p50_ms)
         .rounded("p99 ms", 2, |row| row.p99_ms)
         .rounded("ratio", 2, |row| row.ratio)
+        .numbers("spread", |row| row.spread)
         .text()
 }

@@ -47,6 +47,8 @@ pub(super) struct Bucket {
     address: String,
     name: String,
     key: AccessKey,
+    /// The credential scope of the last request, and its signing key. SDKs keep it too, because it changes once a day.
+    signer: Mutex<Option<(String, Hmac<Sha256>)>>,
     idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
 }
 
@@ -59,6 +61,7 @@ impl Bucket {
             address: address.to_owned(),
             name: name.to_owned(),
             key,
+            signer: Mutex::default(),
             idle: Mutex::default(),
         };
         bucket.call(Method::PUT, "", Payload::default(), |_| ()).await?;
@@ -108,6 +111,19 @@ impl Bucket {
         Ok(connection)
     }
 
+    /// Returns the signing key for `scope`.
+    fn signer(&self, scope: &str) -> Result<Hmac<Sha256>> {
+        let mut last = self.signer.lock();
+        if let Some((_, signer)) = last.as_ref().filter(|(known, _)| known == scope) {
+            return Ok(signer.clone());
+        }
+        let mut signer = Hmac::<Sha256>::new_from_slice(format!("AWS4{}", self.key.secret_access_key).as_bytes())?;
+        for part in scope.split('/') {
+            signer = Hmac::new_from_slice(&signer.chain_update(part).finalize().into_bytes())?;
+        }
+        Ok(last.insert((scope.to_owned(), signer)).1.clone())
+    }
+
     /// Returns the request with a signature of version 4.
     fn signed(&self, method: &Method, uri: &str, payload: Payload) -> Result<Request<Full<Bytes>>> {
         const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
@@ -118,11 +134,7 @@ impl Bucket {
         let canonical = format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{hash}");
         let scope = format!("{}/{REGION}/s3/aws4_request", &time[..8]);
         let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex(&Sha256::digest(canonical)));
-        let mut signature = format!("AWS4{}", self.key.secret_access_key).into_bytes();
-        for part in scope.split('/').chain([text.as_str()]) {
-            let mac = Hmac::<Sha256>::new_from_slice(&signature)?.chain_update(part);
-            signature = mac.finalize().into_bytes().to_vec();
-        }
+        let signature = self.signer(&scope)?.chain_update(text).finalize().into_bytes();
         let (id, signature) = (&self.key.access_key_id, hex(&signature));
         let authorization =
             format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={SIGNED}, Signature={signature}");
