@@ -40,8 +40,8 @@ pub(crate) async fn serve(
     let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
     let mut session = ConnectionHandler {
         share: pipeline.share(),
-        proxy: Proxy::new(pipeline.stripes.clone()),
-        pipeline,
+        proxy: Arc::new(Proxy::new(pipeline.stripes.clone())),
+        pipeline: Arc::new(pipeline),
         connection: connection.clone(),
         streams: HashMap::new(),
         room: Arc::new(Semaphore::new(STREAMS_PER_CONNECTION_MAX)),
@@ -70,9 +70,9 @@ pub(crate) async fn serve(
 
 /// One connection with its open streams.
 struct ConnectionHandler {
-    pipeline: Pipeline,
+    pipeline: Arc<Pipeline>,
     share: MemoryShare,
-    proxy: Proxy,
+    proxy: Arc<Proxy>,
     connection: Connection,
     streams: HashMap<u64, Inbox>,
     room: Arc<Semaphore>,
@@ -154,7 +154,7 @@ impl ConnectionHandler {
                 };
                 self.tasks.spawn(async move {
                     let _room = room;
-                    pipeline.write(spec, writer, reader).await;
+                    Arc::unwrap_or_clone(pipeline).write(spec, writer, reader).await;
                 });
             }
             Request::PutSmall { spec, crcs } => {

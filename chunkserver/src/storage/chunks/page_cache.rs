@@ -13,29 +13,35 @@ use rustix::fs::Advice;
 use rustix::io::ReadWriteFlags;
 
 /// Ranges up to this length are copied from the page cache at once if they are there: one call to read and one to send, against
-/// two to check and two to send. For longer ones, sending without a copy is cheaper.
-const COPY_BYTES_MAX: usize = 128 << 10;
+/// one to check and two to send. For longer ones, sending without a copy is cheaper.
+const COPY_BYTES_MAX: usize = 16 << 10;
 /// Bytes loaded into the page cache beyond a cold read: the rest of a sequential reader's next requests.
 pub(super) const READ_AHEAD_BYTES: u64 = 4 << 20;
+/// The least read-ahead with which a rotating disk does not mostly seek. For a file that is read in order, the kernel keeps up to
+/// two requests of twice this size in flight.
+const ROTATING_READ_AHEAD_KIB: u64 = 512;
+/// The same for a device that does not seek. This is the kernel's default.
+const SOLID_STATE_READ_AHEAD_KIB: u64 = 128;
 
-/// Returns whether the kernel reads at least [`READ_AHEAD_BYTES`] ahead on the device that holds `dir`.
+/// Returns whether the kernel's own read-ahead is enough on the device that holds `dir`.
 pub(in crate::storage) fn kernel_reads_ahead(dir: &Path) -> bool {
     let Ok(meta) = std::fs::metadata(dir) else {
         return false;
     };
     let (major, minor) = (rustix::fs::major(meta.dev()), rustix::fs::minor(meta.dev()));
     let device = Path::new("/sys/dev/block").join(format!("{major}:{minor}"));
-    // A partition has the queue of its disk.
-    let mut queues = ["queue/read_ahead_kb", "../queue/read_ahead_kb"].into_iter();
-    let kib = queues.find_map(|queue| {
-        std::fs::read_to_string(device.join(queue))
-            .ok()?
-            .trim()
-            .parse::<u64>()
-            .ok()
-    });
-    // For files that are read in order it is twice that.
-    kib.is_some_and(|kib| 2 * kib >= READ_AHEAD_BYTES >> 10)
+    let setting = |name: &str| {
+        // A partition has the queue of its disk.
+        ["queue", "../queue"].into_iter().find_map(|queue| {
+            let text = std::fs::read_to_string(device.join(queue).join(name)).ok()?;
+            text.trim().parse::<u64>().ok()
+        })
+    };
+    let enough_kib = match setting("rotational") {
+        Some(0) => SOLID_STATE_READ_AHEAD_KIB,
+        _ => ROTATING_READ_AHEAD_KIB,
+    };
+    setting("read_ahead_kb").is_some_and(|kib| kib >= enough_kib)
 }
 
 /// Returns a short range if all of it is in the page cache; `None` otherwise.
@@ -51,11 +57,12 @@ pub(super) fn cached(file: &File, from: u64, len: usize, pool: &Pool) -> Option<
     matches!(read, Ok(read) if read == len).then(|| buffer.freeze())
 }
 
-/// Returns whether every block between `from` and `to` is in the page cache, judged by one byte of each.
+/// Returns whether every block between `from` and `to` is in the page cache, judged by the last byte of each. This also notices
+/// a file that was cut within its last block, which must not get as far as the socket.
 pub(super) fn is_warm(file: &File, from: u64, to: u64) -> bool {
     let mut byte = [0];
-    // The last byte too: a file cut within its last block must not get as far as the socket.
-    (from..to).step_by(BLOCK_BYTES).chain([to - 1]).all(|at| {
+    (from..to).step_by(BLOCK_BYTES).all(|start| {
+        let at = to.min(start + BLOCK_BYTES as u64) - 1;
         let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut byte)], at, ReadWriteFlags::NOWAIT);
         matches!(read, Ok(1))
     })

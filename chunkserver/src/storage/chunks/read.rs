@@ -5,10 +5,13 @@
 //! cache on a disk thread first. Whether a range is warm is asked with `RWF_NOWAIT`, one byte per block: 16 calls of
 //! well under a microsecond each for a packet, against a thread switch and back of some 20 µs.
 //!
-//! What a sequential reader asks for next is read ahead by the kernel where it is set to read far ahead: it takes memory in large
-//! pieces then, which costs half the CPU time of pages that are requested explicitly ([`Advice::WillNeed`]). Where it reads a few
-//! KiB ahead, as most systems are set up, a disk that serves several readers would do little but seek: there this module requests
-//! the pages.
+//! The kernel reads ahead of a sequential reader. It takes memory in large pieces then, which costs far less CPU time than pages
+//! that are requested explicitly ([`Advice::WillNeed`]), both to load and to send. But it does so only if a file is read strictly
+//! in order, whereas a download has several requests in flight. So the long reads of a file are loaded one at a time, and a read
+//! that has overtaken others loads their ranges too.
+//!
+//! With the kernel's default of 128 KiB, a rotating disk that serves several readers would do little but seek. There this module
+//! requests the pages explicitly.
 
 use std::fs::File;
 use std::num::NonZeroU64;
@@ -31,6 +34,11 @@ use crate::storage::disks::disk::Disk;
 use crate::storage::error::{DiskError, is_lack};
 use crate::storage::index::record::{Place, Record, State};
 use crate::storage::store::Store;
+
+/// A read of at least this length is taken for a part of a stream.
+const LONG_BYTES: u64 = 512 << 10;
+/// How far a read may have overtaken others of its stream. A client has 8 MiB in flight by default.
+const OVERTAKEN_BYTES_MAX: u64 = 8 << 20;
 
 /// Whole blocks of a chunk, with their checksums.
 #[derive(Debug, Clone)]
@@ -96,7 +104,7 @@ impl Store {
             Some(file) => match copied(file, from, len, &entry.found.disk.pool) {
                 Some(bytes) => Data::Bytes(bytes),
                 None => {
-                    self.warm_up(chunk, &entry, file, from, to).await?;
+                    self.warm_up_in_order(chunk, &entry, file, from, to).await?;
                     Data::File {
                         file: Arc::clone(file),
                         len,
@@ -165,7 +173,12 @@ impl Store {
                 Some(file)
             }
         };
-        Ok(Entry { found, file, used: 0 })
+        Ok(Entry {
+            found,
+            file,
+            streamed_to: Arc::default(),
+            used: 0,
+        })
     }
 
     /// Returns the bytes of a small chunk, from memory or the disk.
@@ -203,6 +216,25 @@ impl Store {
             self.set_aside(chunk, record.replica, what).await;
         }
         result
+    }
+
+    /// As [`Self::warm_up`], but so that the kernel sees the reads of a stream in the order of their offsets.
+    async fn warm_up_in_order(
+        &self,
+        chunk: ChunkId,
+        entry: &Entry,
+        file: &Arc<File>,
+        from: u64,
+        to: u64,
+    ) -> Result<(), DiskError> {
+        if to - from < LONG_BYTES {
+            return self.warm_up(chunk, entry, file, from, to).await;
+        }
+        let mut streamed_to = entry.streamed_to.lock().await;
+        let (start, end) = next_load(*streamed_to, from..to);
+        self.warm_up(chunk, entry, file, start, to).await?;
+        *streamed_to = end;
+        Ok(())
     }
 
     /// Loads a range of a chunk's file into the page cache, unless it is there.
@@ -279,6 +311,16 @@ impl Store {
     }
 }
 
+/// Returns where to begin loading for the long read `wanted` if the stream has reached `streamed_to`, and how far the stream has
+/// got after that.
+fn next_load(streamed_to: u64, wanted: Range<u64>) -> (u64, u64) {
+    if wanted.start.abs_diff(streamed_to) > OVERTAKEN_BYTES_MAX {
+        // This is another stream, or a random read.
+        return (wanted.start, wanted.end);
+    }
+    (wanted.start.min(streamed_to), wanted.end.max(streamed_to))
+}
+
 /// Opens the file of a sealed chunk and checks its length.
 fn open_sealed(disk: &Disk, chunk: ChunkId, record: &Record) -> Result<Arc<File>, DiskError> {
     let damaged = |what: String| DiskError::Damaged { chunk, what };
@@ -304,4 +346,20 @@ fn cannot_read(chunk: ChunkId, path: &Path, at: u64, error: std::io::Error) -> D
     }
     let what = format!("cannot read the chunk file at offset {at}: {error}");
     DiskError::SetAside { chunk, what }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_that_overtake_each_other_are_loaded_in_order() {
+        let (mut streamed_to, mut starts) = (0, Vec::new());
+        for mib in [7, 0, 1, 8, 2, 10, 9, 11, 40, 41, 0] {
+            let (start, end) = next_load(streamed_to, mib << 20..(mib + 1) << 20);
+            starts.push(start >> 20);
+            streamed_to = end;
+        }
+        assert_eq!(starts, [0, 0, 1, 8, 2, 9, 9, 11, 40, 41, 0]);
+    }
 }
