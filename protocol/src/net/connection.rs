@@ -1,8 +1,10 @@
 //! A connection after its handshake: calls with one answer, and streams of many frames.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::link::Link;
-use super::reader::FrameReader;
+use super::reader::{FrameReader, LARGE_BYTES};
 use super::tls::{ReadHalf, TlsPolicy, Verdict};
 use super::writer::{self, Outgoing};
 use crate::error::{ErrorCode, WireError};
@@ -468,6 +470,19 @@ impl Stream {
     }
 }
 
+/// Puts the current task behind those that are ready. Unlike `yield_now`, this does not wait for the runtime to poll its sockets.
+async fn let_ready_tasks_run() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 /// Distributes the frames that the reader receives.
 struct Routes {
     shared: Weak<Shared>,
@@ -481,6 +496,7 @@ struct Routes {
 impl Routes {
     async fn read_all(&self, mut reader: FrameReader<ReadHalf>) -> Result<(), crate::frame::FrameError> {
         while let Some(frame) = reader.next(FrameLimits::FULL).await? {
+            let is_large = frame.payload.len() >= LARGE_BYTES;
             if matches!(frame.kind, Kind::KeepAlive | Kind::Retire | Kind::TlsSetting) {
                 self.take_notice(&frame);
             } else if frame.stream % 2 == self.ours {
@@ -491,6 +507,10 @@ impl Routes {
                 }
             } else {
                 return Err(crate::frame::FrameError::Kind(frame.kind as u8));
+            }
+            if is_large {
+                // Its receiver verifies it while it is still in the processor's cache. Another thread may continue to read.
+                let_ready_tasks_run().await;
             }
         }
         Ok(())

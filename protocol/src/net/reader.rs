@@ -18,9 +18,9 @@ const READ_BYTES: usize = 64 << 10;
 const READ_BYTES_FIRST: usize = 1 << 10;
 /// The most bytes to request after a frame with a large payload: the next is likely to have one too, and the part of it
 /// that is read into the buffer must be copied once more.
-const READ_BYTES_HEAD: usize = 4 << 10;
+const READ_BYTES_HEAD: usize = 512;
 /// Length from which on a payload is large, bytes.
-const LARGE_BYTES: usize = 32 << 10;
+pub(super) const LARGE_BYTES: usize = 32 << 10;
 
 pub(super) struct FrameReader<R> {
     half: R,
@@ -93,7 +93,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if len == 0 {
             return Ok(Bytes::new());
         }
-        let mut payload = self.pool.take(len);
+        // If the buffer has room for it, the head of the next frame is read together with the payload, which saves a system call.
+        let mut payload = self.pool.take(Pool::capacity_for(len).min(len + READ_BYTES_HEAD));
         let memory = payload.as_mut();
         let mut filled = len.min(self.buffer.len());
         memory[..filled].copy_from_slice(&self.buffer.split_to(filled));
@@ -104,7 +105,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             filled += read;
         }
-        Ok(payload.freeze())
+        self.buffer.extend_from_slice(&memory[len..filled]);
+        let mut payload = payload.freeze();
+        payload.truncate(len);
+        Ok(payload)
     }
 
     async fn fill(&mut self, most: usize) -> Result<bool, FrameError> {
@@ -171,6 +175,40 @@ mod tests {
                 }
             }
             assert_eq!(reader.size, size);
+        }
+    }
+
+    #[tokio::test]
+    async fn what_is_read_behind_a_payload_begins_the_next_frame() {
+        let lengths = [
+            64 << 10,
+            0,
+            1,
+            64 << 10,
+            100,
+            128 << 10,
+            (128 << 10) - 1,
+            LARGE_BYTES,
+            5,
+        ];
+        let payload = |stream: usize| Vec::from_iter((0..lengths[stream]).map(|at| (at % 251 + stream) as u8));
+        let mut sent = BytesMut::new();
+        for (stream, length) in lengths.into_iter().enumerate() {
+            Head::write(Kind::DataResponse, 0, stream as u64, &[7; 30], length, &mut sent);
+            sent.extend_from_slice(&payload(stream));
+        }
+        // The capacity of the pipe decides where the reads end.
+        for capacity in [7, 500, 4096, (64 << 10) + 100, sent.len()] {
+            let (mut peer, half) = tokio::io::duplex(capacity);
+            let (sent, mut received) = (&sent, Vec::new());
+            let writing = async move { peer.write_all(sent).await };
+            let reading = read_frames(half, FrameLimits::FULL, |frame| received.push(frame.payload));
+            let (written, read) = tokio::join!(writing, reading);
+            assert!(written.is_ok() && read.is_ok(), "{read:?}");
+            assert!(
+                received == Vec::from_iter((0..lengths.len()).map(payload)),
+                "{capacity}"
+            );
         }
     }
 }
