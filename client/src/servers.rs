@@ -1,6 +1,6 @@
 //! The chunkservers: connections to them, and statistics about how they have answered.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,7 @@ const IDLE_CHECKS: u32 = 4;
 pub(crate) struct Servers {
     /// Identity and key of this client towards a master. Key and ticket are replaced for each chunkserver.
     dialer: Dialer,
-    known: Mutex<HashMap<ServerId, Arc<Server>>>,
+    known: Mutex<BTreeMap<ServerId, Arc<Server>>>,
     complaints: Mutex<CorruptionReports>,
     /// How long chains have taken to answer a request. Those of a writer change too often to be told apart.
     chains: Mutex<Latency>,
@@ -98,7 +98,7 @@ impl Servers {
 
     /// Calls `access` with the statistics of a chunkserver and returns its result, or `None` if the server is not known.
     fn with_stats<T>(&self, id: ServerId, access: impl FnOnce(&mut ServerStats) -> T) -> Option<T> {
-        Some(access(&mut self.get(id)?.record.lock()))
+        Some(access(&mut self.known.lock().get(&id)?.record.lock()))
     }
 
     /// Returns a name for messages: `c1 127.0.0.1:7101`.

@@ -14,6 +14,9 @@ use super::options::DownloadOptions;
 use super::place::is_taken;
 use super::stream::FilePart;
 
+/// Bytes of one write. The kernel may take memory for all of a write and clear it before it copies anything, and this much stays in
+/// the processor's cache meanwhile.
+const WRITE_BYTES: usize = 256 << 10;
 /// Bytes after which the next sync begins: enough to keep a disk busy, and soon done when the last ones have come.
 const WRITE_OUT_BYTES: u64 = 16 << 20;
 
@@ -67,7 +70,9 @@ pub(super) fn write_pieces(file: &File, mut queue: mpsc::Receiver<FilePart>, wri
         if is_hole && offset >= length_before {
             continue;
         }
-        file.write_all_at(&bytes, offset)?;
+        for (number, slice) in bytes.chunks(WRITE_BYTES).enumerate() {
+            file.write_all_at(slice, offset + (number * WRITE_BYTES) as u64)?;
+        }
         if let Some(behind) = &mut behind {
             behind.add(bytes.len() as u64);
         }

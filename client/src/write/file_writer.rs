@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Buffer;
 use gabion_protocol::hint::{FileName, Origin, Position};
-use gabion_protocol::limits::SMALL_CHUNK_BYTES;
+use gabion_protocol::limits::{PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::master::{
     ChangeOptions, Entry, Metadata, Op, Response, Seal, SizeHint, SpliceAt, UploadOptions,
 };
@@ -364,7 +364,12 @@ impl FileWriter {
         while let Some(done) = self.jobs.try_join_next() {
             self.collect(done).await?;
         }
-        let (pieces, live) = mpsc::channel(QUEUE_PACKETS);
+        // Packets that are kept until the seal need no more memory while they wait. So the program can produce a whole chunk while
+        // the disks sync the previous one.
+        let (pieces, live) = mpsc::channel(match self.source {
+            Some(_) => QUEUE_PACKETS,
+            None => chunk_bytes.div_ceil(PACKET_BYTES as u64) as usize + QUEUE_PACKETS,
+        });
         let (feed, kept) = match &self.source {
             Some(file) => {
                 let replay = Replay::File {
