@@ -73,6 +73,43 @@ impl Gatekeeper {
         })
     }
 
+    /// Authorises `operation` on a `bucket` and a `key`, waits for the request's turn, and returns the handler of the operation.
+    pub(crate) async fn admit(
+        &self,
+        request: &Verified,
+        operation: &str,
+        bucket: Option<&str>,
+        key: Option<&str>,
+    ) -> S3Result<Handler> {
+        let Some((action, handler)) = operations::find(operation) else {
+            return Err(s3_error!(NotImplemented, "{operation} is not supported by Gabion."));
+        };
+        let admission = Admission {
+            handler,
+            operation: operation.to_owned(),
+            subject: bucket.map(str::to_owned).zip(action),
+            key: key.map(str::to_owned),
+        };
+        request.authorize(&admission).await?;
+        let weight = match handler {
+            Handler::ServiceWithDocument => document_weight(&request.headers)?,
+            Handler::Service | Handler::Configuration(_) => 1,
+        };
+        let began = Instant::now();
+        let reserved = request.reserved.lock().take();
+        let place = match reserved {
+            Some(place) => place,
+            None => self.turn(request.requester.key.as_ref(), weight).await?,
+        };
+        // The settings may have changed while the request was waiting.
+        if began.elapsed() > RECHECK_TIME {
+            request.authorize(&admission).await?;
+        }
+        request.state.place.get_or_init(|| place);
+        request.admission.get_or_init(|| admission);
+        Ok(handler)
+    }
+
     /// Waits for the place in which the fields of a form are read. It counts as anonymous, because the signature is among
     /// those fields. Fails with `SlowDown` if that takes too long.
     pub(crate) async fn place_for_form(&self) -> S3Result<Place> {
@@ -115,33 +152,10 @@ impl S3Access for Gatekeeper {
             return Ok(());
         }
         let (operation, path) = (context.s3_op().name(), context.s3_path());
-        let Some((action, handler)) = operations::find(operation) else {
-            return Err(s3_error!(NotImplemented, "{operation} is not supported by Gabion."));
-        };
         check_parameters(operation, context.uri())?;
-        let admission = Admission {
-            handler,
-            operation: operation.to_owned(),
-            subject: path.get_bucket_name().map(str::to_owned).zip(action),
-            key: path.get_object_key().map(str::to_owned),
-        };
-        request.authorize(&admission).await?;
-        let weight = match handler {
-            Handler::ServiceWithDocument => document_weight(&request.headers)?,
-            Handler::Service | Handler::Configuration(_) => 1,
-        };
-        let began = Instant::now();
-        let reserved = request.reserved.lock().take();
-        let place = match reserved {
-            Some(place) => place,
-            None => self.turn(request.requester.key.as_ref(), weight).await?,
-        };
-        // The settings may have changed while the request was waiting.
-        if began.elapsed() > RECHECK_TIME {
-            request.authorize(&admission).await?;
-        }
-        request.state.place.get_or_init(|| place);
-        request.admission.get_or_init(|| admission);
+        let handler = self
+            .admit(&request, operation, path.get_bucket_name(), path.get_object_key())
+            .await?;
         match handler {
             Handler::Service => Ok(()),
             // This stops s3s. The dispatcher discards the error, and continues with the handler.

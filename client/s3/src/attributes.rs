@@ -258,18 +258,19 @@ pub(crate) fn headers(file: &Metadata) -> HeaderMap {
     headers
 }
 
-/// Returns the user metadata of `file` whose names are fit for headers. `s3s` encodes the values.
-pub(crate) fn user_metadata(file: &Metadata) -> dto::Metadata {
+/// Returns the headers for the user metadata of `file`. An attribute whose name cannot be that of a header is left out.
+pub(crate) fn user_headers(file: &Metadata) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
     let current = file
         .attributes
         .extended
         .iter()
         .filter(|(name, _)| !is_outdated(file, name));
-    let pairs = current.filter_map(|(name, value)| {
-        let name = HeaderName::try_from(name.strip_prefix(USER_PREFIX)?).ok()?;
-        Some((name.to_string(), String::from_utf8_lossy(value).into_owned()))
-    });
-    pairs.collect()
+    current.filter_map(|(name, value)| {
+        let name = name.strip_prefix(USER_PREFIX).filter(|name| !name.is_empty())?;
+        let name = HeaderName::try_from(format!("{USER_HEADER_PREFIX}{name}")).ok()?;
+        let value = encoded_words::printable(&String::from_utf8_lossy(value));
+        Some((name, HeaderValue::try_from(value).ok()?))
+    })
 }
 
 #[cfg(test)]

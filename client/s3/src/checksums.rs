@@ -3,15 +3,19 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
+use hyper::header::HeaderName;
 use hyper::{HeaderMap, StatusCode};
+use ring::digest;
 use s3s::checksum::ChecksumHasher;
-use s3s::crypto::{Checksum as _, Md5, Sha256};
+use s3s::crypto::{Checksum as _, Md5};
 use s3s::dto::{self, ChecksumType};
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
 use crate::errors;
-use crate::headers::{header, is_aws_chunked};
+use crate::hashing::Digest;
+use crate::headers::{header, is_aws_chunked, value};
 
 const HEADER_PREFIX: &str = "x-amz-checksum-";
 
@@ -138,6 +142,14 @@ impl Checksum {
         }
     }
 
+    /// Adds this checksum and its type to the headers of a response.
+    pub(crate) fn add_to(&self, headers: &mut HeaderMap) -> S3Result {
+        let name = HeaderName::try_from(self.algorithm.header_name()).map_err(S3Error::internal_error)?;
+        headers.insert("x-amz-checksum-type", value(self.kind().as_str())?);
+        headers.insert(name, value(&self.value)?);
+        Ok(())
+    }
+
     /// Returns whether this is a checksum of the bytes or of the parts' checksums.
     pub(crate) fn kind(&self) -> ChecksumType {
         ChecksumType::from_static(if self.value.contains('-') {
@@ -190,10 +202,11 @@ pub(crate) struct Digests {
 
 /// Computes the digests of a body, and compares them with those that come before or after it.
 pub(crate) struct Verifier {
-    md5: Md5,
-    hasher: Option<(Algorithm, Box<ChecksumHasher>)>,
-    /// The hash that the signature covers, in hexadecimal, and its hasher.
-    signed: Option<(String, Box<Sha256>)>,
+    md5: Digest<Md5>,
+    hasher: Option<(Algorithm, Digest<ChecksumHasher>)>,
+    /// The hash that the signature covers, in hexadecimal, and its hasher. On processors without SHA instructions, `ring` is
+    /// faster than the hasher of `s3s`.
+    signed: Option<(String, Digest<digest::Context>)>,
     sent_md5: Option<Vec<u8>>,
     sent: Option<Checksum>,
     needs_trailer: bool,
@@ -228,30 +241,34 @@ impl Verifier {
         let signed = header(headers, "x-amz-content-sha256")
             .filter(|hash| *hash != "UNSIGNED-PAYLOAD" && !is_aws_chunked(headers));
         Ok(Self {
-            signed: signed.map(|hash| (hash.to_ascii_lowercase(), Box::new(Sha256::new()))),
-            md5: Md5::new(),
-            hasher: algorithm.map(|algorithm| (algorithm, Box::new(algorithm.hasher()))),
+            signed: signed.map(|hash| {
+                (
+                    hash.to_ascii_lowercase(),
+                    Digest::new(digest::Context::new(&digest::SHA256)),
+                )
+            }),
+            md5: Digest::new(Md5::new()),
+            hasher: algorithm.map(|algorithm| (algorithm, Digest::new(algorithm.hasher()))),
             sent_md5: sent_md5.transpose()?,
             sent,
             needs_trailer: trailer.is_some(),
         })
     }
 
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
-        self.md5.update(bytes);
+    pub(crate) async fn update(&mut self, bytes: &Bytes) {
+        self.md5.add(bytes).await;
         if let Some((_, hasher)) = &mut self.signed {
-            hasher.update(bytes);
+            hasher.add(bytes).await;
         }
         if let Some((_, hasher)) = &mut self.hasher {
-            hasher.update(bytes);
+            hasher.add(bytes).await;
         }
     }
 
     /// Returns the digests. Fails if one differs from the client's, or an announced trailer is missing.
-    pub(crate) fn finish(self, trailers: Option<HeaderMap>) -> S3Result<Digests> {
-        if self
-            .signed
-            .is_some_and(|(signed, hasher)| signed != hex(&hasher.finalize()))
+    pub(crate) async fn finish(self, trailers: Option<HeaderMap>) -> S3Result<Digests> {
+        if let Some((signed, hasher)) = self.signed
+            && signed != hex(hasher.finish().await?.finish().as_ref())
         {
             return Err(errors::custom(
                 "XAmzContentSHA256Mismatch",
@@ -259,7 +276,7 @@ impl Verifier {
                 "The body does not match x-amz-content-sha256.",
             ));
         }
-        let md5 = self.md5.finalize();
+        let md5 = self.md5.finish().await?.finalize();
         if self.sent_md5.is_some_and(|sent| sent != md5) {
             return Err(s3_error!(BadDigest, "The body does not match Content-MD5."));
         }
@@ -270,7 +287,10 @@ impl Verifier {
                 "A trailing checksum was declared in x-amz-trailer but not sent, or was sent without being declared."
             ));
         }
-        let checksum = self.hasher.map(|(algorithm, hasher)| algorithm.finish(*hasher));
+        let checksum = match self.hasher {
+            Some((algorithm, hasher)) => Some(algorithm.finish(hasher.finish().await?)),
+            None => None,
+        };
         if let Some(checksum) = &checksum {
             self.sent
                 .iter()
@@ -374,10 +394,15 @@ mod tests {
     use super::*;
     use crate::headers;
 
+    /// Returns the output of a step of a verifier, which never waits if the body is short.
+    fn at_once<T>(step: impl Future<Output = T>) -> T {
+        futures_util::FutureExt::now_or_never(step).unwrap()
+    }
+
     fn part(algorithm: Algorithm, bytes: &[u8]) -> (Digests, u64) {
         let mut verifier = Verifier::new(&HeaderMap::new(), Some(algorithm)).unwrap();
-        verifier.update(bytes);
-        (verifier.finish(None).unwrap(), bytes.len() as u64)
+        at_once(verifier.update(&Bytes::copy_from_slice(bytes)));
+        (at_once(verifier.finish(None)).unwrap(), bytes.len() as u64)
     }
 
     #[test]
@@ -408,8 +433,9 @@ mod tests {
 
     #[test]
     fn no_checksum_goes_unchecked() {
-        let verify =
-            |before: &[_], after: &[_]| Verifier::new(&headers::of(before), None)?.finish(Some(headers::of(after)));
+        let verify = |before: &[_], after: &[_]| {
+            at_once(Verifier::new(&headers::of(before), None)?.finish(Some(headers::of(after))))
+        };
         let announced = ("x-amz-trailer", "x-amz-checksum-crc32");
         let [right, other] = ["x-amz-checksum-crc32", "x-amz-checksum-crc32c"].map(|name| (name, "AAAAAA=="));
         assert!(verify(&[announced], &[right]).is_ok());

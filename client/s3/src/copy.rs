@@ -103,7 +103,7 @@ async fn copy_to(
     let headers = &request.headers;
     let source = Source::open(store, source, request).await?;
     check_copied_tags(&source, target, request)?;
-    let destination = Destination::prepare(target, headers).await?;
+    let destination = Destination::prepare(target, headers, None).await?;
     let changes = new_attributes(&source.found, headers)?;
     let digests = attributes::digests(&source.found);
     let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());

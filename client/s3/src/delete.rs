@@ -6,9 +6,11 @@ use s3s::dto::{self, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETa
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use crate::errors::from_cluster;
+use crate::headers::header;
 use crate::policy::{Action, Target};
 use crate::rights::Rights;
 use crate::store::{self, Object, Store};
+use crate::verified::Verified;
 use crate::{attributes, conditions};
 
 /// The most keys in one request, as in S3.
@@ -33,9 +35,19 @@ impl Removal {
     }
 }
 
+/// Deletes the object that `request` is for, if its `If-Match` header allows that.
+pub(crate) async fn delete_object(
+    store: &Store,
+    (bucket, key): (&str, &str),
+    request: &Verified,
+    removal: Removal,
+) -> S3Result {
+    delete(store, bucket, key, header(&request.headers, "if-match"), removal).await
+}
+
 /// Deletes the object `key`, and the directories that become empty by that. With `etags` it must exist and match them;
 /// otherwise a missing key is no error.
-pub(crate) async fn delete(store: &Store, bucket: &str, key: &str, etags: Option<&str>, removal: Removal) -> S3Result {
+async fn delete(store: &Store, bucket: &str, key: &str, etags: Option<&str>, removal: Removal) -> S3Result {
     let etags = etags.filter(|etags| !etags.is_empty());
     let object = &match store.readable(bucket, key).await {
         Err(error) if etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(()),

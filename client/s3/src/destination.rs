@@ -37,20 +37,26 @@ pub(crate) struct Destination<'a> {
     /// What the masters check in the step that makes the object appear.
     pub(crate) precondition: Option<Precondition>,
     parent: FsPath,
-    /// Whether `parent` existed when the request began.
+    /// Whether `parent` existed when the request began, or shortly before.
     has_parent: bool,
 }
 
 impl<'a> Destination<'a> {
     /// Prepares to write `object` under the conditions in `headers`. Fails if the bucket is missing or a condition is
-    /// false already, so that the client need not send its bytes.
-    pub(crate) async fn prepare(object: &'a Object, headers: &HeaderMap) -> S3Result<Self> {
+    /// false already, so that the client need not send its bytes. If the `length` of the payload is known and short, a
+    /// missing bucket may be noticed only by the write.
+    pub(crate) async fn prepare(object: &'a Object, headers: &HeaderMap, length: Option<u64>) -> S3Result<Self> {
         let (parent, _) = object.path.parent_and_name().expect("an object is in a bucket");
         let has_parent = async {
-            match object.bucket.directory(&parent).await? {
-                Some(_) => Ok(true),
-                None => object.bucket.require().await.map(|_| false),
+            let known = &object.bucket.known_directories;
+            if length.is_some_and(|length| length <= SHORT_BYTES_MAX) && known.contains(&parent) {
+                return Ok(true);
             }
+            if object.bucket.directory(&parent).await?.is_none() {
+                return object.bucket.require().await.map(|_| false);
+            }
+            known.insert(&parent);
+            Ok(true)
         };
         let (has_parent, precondition) = tokio::try_join!(has_parent, precondition(object, headers))?;
         Ok(Self {
@@ -184,6 +190,7 @@ impl<'a> Destination<'a> {
                     Ok(file) => return Ok(file),
                     Err(error) => error,
                 };
+                bucket.known_directories.remove(&self.parent);
                 has_parent = !error.is_not_found();
                 if !self.may_be_about_directories(&error).await? {
                     return Err(from_cluster(error));

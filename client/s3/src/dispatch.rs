@@ -5,7 +5,8 @@
 //! the [`signature`]. The second pass routes an unsigned request that holds only what `s3s` needs for that. Operations
 //! read all headers and the body from [`Verified`].
 //!
-//! Only a signature of version 4 needs the first pass. The gateway verifies [`signature_v2`] and [`forms`] itself.
+//! Only a signature of version 4 needs the first pass, and only if the request is not [`ordinary`]. The gateway verifies
+//! [`signature_v2`] and [`forms`] itself. The most frequent operations are [`Direct`], and need no second pass.
 
 use std::sync::{Arc, OnceLock};
 
@@ -22,6 +23,7 @@ use s3s::{Body, HttpRequest, HttpResponse, S3Result, TrailingHeaders, s3_error};
 
 use crate::access::Gatekeeper;
 use crate::address::Domain;
+use crate::direct::Direct;
 use crate::headers::header;
 use crate::keys::AccessKey;
 use crate::payload::Payload;
@@ -31,7 +33,7 @@ use crate::rights::operations::Handler;
 use crate::screen::{Screen, Signing};
 use crate::service::Operations;
 use crate::settings::SettingsCache;
-use crate::store::Store;
+use crate::signature::ordinary::{self, SigningKeys};
 use crate::verified::Verified;
 use crate::{configuration, forms, normalize, screen, signature, signature_v2, xml_input};
 
@@ -43,8 +45,9 @@ pub(crate) struct Dispatcher {
     pub(crate) screen: Screen,
     service: S3Service,
     gatekeeper: Gatekeeper,
+    signing_keys: SigningKeys,
     domain: Domain,
-    store: Arc<Store>,
+    operations: Operations,
     settings: Arc<SettingsCache>,
 }
 
@@ -76,8 +79,7 @@ impl Dispatcher {
         domain: Domain,
         screen: Screen,
     ) -> Self {
-        let store = Arc::clone(&operations.store);
-        let mut service = S3ServiceBuilder::new(operations);
+        let mut service = S3ServiceBuilder::new(operations.clone());
         service.set_auth(gatekeeper.clone());
         service.set_access(gatekeeper.clone());
         service.set_host(domain.clone());
@@ -86,8 +88,9 @@ impl Dispatcher {
             screen,
             service: service.build(),
             gatekeeper,
+            signing_keys: SigningKeys::default(),
             domain,
-            store,
+            operations,
             settings,
         }
     }
@@ -121,6 +124,9 @@ impl Dispatcher {
                 Authenticated::new(Some(key), body)
             }
             Signing::Version4 => {
+                if let Some(key) = self.ordinary_signer(&head).await? {
+                    return Box::pin(self.run(head, Authenticated::new(Some(key), body), state)).await;
+                }
                 let (request, pending) = signature::request(&head, body);
                 let response = self.pass(request).await?;
                 let Some(signed) = pending.finish() else {
@@ -134,7 +140,16 @@ impl Dispatcher {
                 }
             }
         };
-        self.run(head, authenticated, state).await
+        Box::pin(self.run(head, authenticated, state)).await
+    }
+
+    /// Returns the key that has signed the request, if the request is ordinary and its signature is right.
+    async fn ordinary_signer(&self, head: &Parts) -> S3Result<Option<AccessKey>> {
+        let Some(claim) = ordinary::Claim::of(head, wall_ms()) else {
+            return Ok(None);
+        };
+        let key = self.gatekeeper.key(claim.access_key).await?;
+        Ok(self.signing_keys.verify(&claim, &key).then_some(key))
     }
 
     /// Verifies a form, and runs the PutObject request that it stands for.
@@ -185,6 +200,7 @@ impl Dispatcher {
     /// Runs a request on behalf of its `sender`, whom the audit trail then names for everything that it records.
     async fn run(&self, mut head: Parts, sender: Authenticated, state: Arc<RequestState>) -> S3Result<HttpResponse> {
         normalize::add_query_headers(&mut head.headers, &head.uri)?;
+        let direct = Direct::of(&head, &self.domain);
         let request = Arc::new(Verified {
             requester: Arc::new(Requester {
                 key: sender.key,
@@ -204,7 +220,12 @@ impl Dispatcher {
             body: Mutex::new(sender.body),
         });
         let user = request.requester.key.as_ref().map_or(ANONYMOUS, |key| &key.name);
-        on_behalf_of(user, self.route(&request)).await
+        let Some(direct) = direct else {
+            return on_behalf_of(user, Box::pin(self.route(&request))).await;
+        };
+        let (bucket, key) = (Some(&*direct.bucket), Some(&*direct.key));
+        self.gatekeeper.admit(&request, direct.operation, bucket, key).await?;
+        on_behalf_of(user, Box::pin(direct.run(&self.operations, &request))).await
     }
 
     /// Takes a request through the second pass, which authorises it, and then to its handler.
@@ -224,7 +245,7 @@ impl Dispatcher {
             }
             Handler::Configuration(task) => {
                 let (keys, key) = (&self.gatekeeper.keys, admission.key.as_deref().unwrap_or_default());
-                Box::pin(configuration::run(&self.store, keys, task, key, request)).await
+                Box::pin(configuration::run(&self.operations.store, keys, task, key, request)).await
             }
         }
     }

@@ -1,14 +1,20 @@
-//! Reading the headers and the query of a request.
+//! Reading the headers and the query of a request, and making the headers of a response.
 
 use std::borrow::Cow;
 
+use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Uri};
 use s3s::dto::{Timestamp, TimestampFormat};
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
 /// Returns the first header called `name`, if there is one and it is UTF-8.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     str::from_utf8(headers.get(name)?.as_bytes()).ok()
+}
+
+/// Returns `text` as the value of a header. Fails if it contains control characters.
+pub(crate) fn value(text: impl AsRef<[u8]>) -> S3Result<HeaderValue> {
+    HeaderValue::from_bytes(text.as_ref()).map_err(S3Error::internal_error)
 }
 
 /// Parses a date in any of the three formats of RFC 9110.

@@ -13,7 +13,8 @@
 //! | [`screen`] | what is refused before the signature is verified |
 //! | [`request`], [`chunked`] | the body: its pace and its framing |
 //! | [`dispatch`], [`signature`], [`verified`] | the two passes through `s3s` |
-//! | [`signature_v2`], [`forms`] | the requests that take no first pass |
+//! | [`signature::ordinary`], [`signature_v2`], [`forms`] | the requests that take no first pass |
+//! | [`direct`] | the requests that take no second pass |
 //! | [`access`], [`keys`], [`rights`] | who may do what; a place among the running requests |
 //! | [`settings`], [`configuration`] | how the settings of a bucket are stored, and the operations on them |
 //! | [`policy`], [`acl`], [`cors`], [`lifecycle`] | what those settings mean, without input or output |
@@ -21,8 +22,8 @@
 //! | [`xml_input`], [`xml_output`] | corrections of the XML that `s3s` reads and writes |
 //! | [`service`] | the table of operations |
 //! | [`buckets`], [`listing`], [`read`], [`object_attributes`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
-//! | [`store`], [`uploads`], [`payload`] | where objects and parts are in the cluster, and how bytes get there |
-//! | [`destination`], [`empty_directories`] | how a new object gets its key |
+//! | [`store`], [`uploads`], [`payload`], [`hashing`] | where objects and parts are in the cluster, and how bytes get there |
+//! | [`destination`], [`empty_directories`], [`known_directories`] | how a new object gets its key |
 //! | [`attributes`], [`checksums`], [`conditions`], [`encoded_words`], [`errors`], [`part_sizes`] | S3's rules, without input or output |
 //!
 //! Beside the requests, [`expiry`] applies the lifecycle rules.
@@ -50,6 +51,7 @@ mod copy;
 mod cors;
 mod delete;
 mod destination;
+mod direct;
 mod dispatch;
 mod empty_directories;
 mod encoded_words;
@@ -57,10 +59,12 @@ mod errors;
 mod expiry;
 mod forms;
 mod fuzzing;
+mod hashing;
 mod headers;
 mod json_input;
 mod keys;
 mod keys_command;
+mod known_directories;
 mod lifecycle;
 mod listing;
 mod memory;
@@ -107,7 +111,7 @@ pub fn command() -> clap::Command {
 /// Runs the command that the arguments of this process name, and returns the exit code of the process.
 pub fn main() -> ExitCode {
     let Arguments { command, serve, common } = Arguments::parse();
-    // A thread for each core: unlike other clients, a gateway computes the MD5 of every byte that it stores.
+    // A thread for each core: unlike other clients, a gateway parses HTTP and verifies a signature for every request.
     let ended = tokio::runtime::Runtime::new()
         .map_err(|error| Failure::local("start", "the async runtime", &error))
         .and_then(|runtime| match command {

@@ -229,7 +229,7 @@ async fn join(
     headers: &HeaderMap,
     part_bytes_min: u64,
 ) -> S3Result<(Metadata, Digests)> {
-    let destination = Destination::prepare(object, headers).await?;
+    let destination = Destination::prepare(object, headers, None).await?;
     let Parts {
         sources,
         contents,

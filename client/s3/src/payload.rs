@@ -23,7 +23,7 @@ const BYTES_MAX: u64 = 5 << 40;
 /// Bytes that have not been read yet.
 pub(crate) struct Payload {
     /// `None` for a body with `Transfer-Encoding: chunked`, whose length is known only at its end.
-    length: Option<u64>,
+    pub(crate) length: Option<u64>,
     bytes_max: u64,
     /// Returns the error for a payload that is longer than its argument.
     too_long: fn(u64) -> S3Error,
@@ -177,7 +177,7 @@ impl Payload {
                 file.write(bytes).await.map_err(from_cluster)?;
             }
         }
-        self.finish()
+        self.finish().await
     }
 
     /// Returns all bytes, with their digests and their CRC. The caller must have made sure that they are few.
@@ -190,7 +190,7 @@ impl Payload {
                 _ => all.extend_from_slice(&bytes),
             }
         }
-        let (digests, crc) = self.finish()?;
+        let (digests, crc) = self.finish().await?;
         Ok((all.freeze(), digests, crc))
     }
 
@@ -198,7 +198,7 @@ impl Payload {
         let bytes = self.bytes.try_next().await?;
         if let Some(bytes) = &bytes {
             self.bytes_read += bytes.len() as u64;
-            self.verifier.update(bytes);
+            self.verifier.update(bytes).await;
             self.crc.update(bytes);
         }
         match self.length {
@@ -213,9 +213,9 @@ impl Payload {
         }
     }
 
-    fn finish(self) -> S3Result<(Digests, u32)> {
+    async fn finish(self) -> S3Result<(Digests, u32)> {
         let trailers = self.trailers.and_then(|trailers| trailers.take());
-        Ok((self.verifier.finish(trailers)?, self.crc.finalize()))
+        Ok((self.verifier.finish(trailers).await?, self.crc.finalize()))
     }
 }
 

@@ -6,52 +6,46 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::{FileReader, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderName, HeaderValue, LAST_MODIFIED};
+use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, LAST_MODIFIED};
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{self, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, TimestampFormat};
-use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3s::dto::{self, TimestampFormat};
+use s3s::{Body, S3Error, S3Result, s3_error};
 
 use crate::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::conditions::{self, Decision};
 use crate::errors::{self, from_cluster};
-use crate::headers::{header, parameters};
+use crate::headers::{header, parameters, value};
 use crate::part_sizes;
 use crate::policy::{Action, Target};
 use crate::store::Store;
 use crate::verified::Verified;
 
+/// Returns the headers and the body of an object, or of its `part`.
 pub(crate) async fn get(
     store: &Store,
-    input: GetObjectInput,
+    (bucket, key): (&str, &str),
+    part: Option<i32>,
     request: &Verified,
-) -> S3Result<S3Response<GetObjectOutput>> {
-    let open = async { store.readable(&input.bucket, &input.key).await?.open().await };
-    let (reader, found) = request.rights().read(&input.key, open, |(_, found)| found).await?;
-    let (headers, range) = describe(&input.key, &found, request, input.part_number)?;
-    let output = GetObjectOutput {
-        body: match reader {
-            Some(reader) => Some(body(&reader, range).await?.into()),
-            None => None,
-        },
-        metadata: Some(attributes::user_metadata(&found)),
-        ..Default::default()
-    };
-    Ok(S3Response::with_headers(output, headers))
+) -> S3Result<(HeaderMap, Body)> {
+    let open = async { store.readable(bucket, key).await?.open().await };
+    let (reader, found) = request.rights().read(key, open, |(_, found)| found).await?;
+    let (headers, range) = describe(key, &found, request, part)?;
+    match reader {
+        Some(reader) => Ok((headers, body(&reader, range).await?)),
+        None => Ok((headers, Body::empty())),
+    }
 }
 
+/// Returns the headers of an object, or of its `part`.
 pub(crate) async fn head(
     store: &Store,
-    input: HeadObjectInput,
+    (bucket, key): (&str, &str),
+    part: Option<i32>,
     request: &Verified,
-) -> S3Result<S3Response<HeadObjectOutput>> {
-    let find = async { store.readable(&input.bucket, &input.key).await?.require().await };
-    let found = request.rights().read(&input.key, find, |found| found).await?;
-    let (headers, _) = describe(&input.key, &found, request, input.part_number)?;
-    let output = HeadObjectOutput {
-        metadata: Some(attributes::user_metadata(&found)),
-        ..Default::default()
-    };
-    Ok(S3Response::with_headers(output, headers))
+) -> S3Result<HeaderMap> {
+    let find = async { store.readable(bucket, key).await?.require().await };
+    let found = request.rights().read(key, find, |found| found).await?;
+    Ok(describe(key, &found, request, part)?.0)
 }
 
 /// Returns a `range` of a file as a body. Its first bytes are read here, while a failure can still be told by a status.
@@ -109,10 +103,9 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
         && selected == (0..length)
         && header(&request.headers, "x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED"))
     {
-        let name = HeaderName::try_from(checksum.algorithm.header_name());
-        headers.insert("x-amz-checksum-type", value(checksum.kind().as_str())?);
-        headers.insert(name.map_err(S3Error::internal_error)?, value(checksum.value)?);
+        checksum.add_to(&mut headers)?;
     }
+    headers.extend(attributes::user_headers(object));
     let rights = request.rights();
     if let tags @ 1.. = attributes::tags(object).len()
         && rights.check(Action::GetObjectTagging, Target::Object(key)).is_ok()
@@ -176,10 +169,6 @@ fn select_part(object: &Metadata, number: i32, headers: &mut HeaderMap) -> S3Res
     })?;
     let start = sizes[..index].iter().sum();
     Ok(start..start + size)
-}
-
-fn value(text: impl AsRef<[u8]>) -> S3Result<HeaderValue> {
-    HeaderValue::from_bytes(text.as_ref()).map_err(S3Error::internal_error)
 }
 
 fn with_headers(mut error: S3Error, headers: HeaderMap) -> S3Error {

@@ -7,7 +7,6 @@ use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::args::DEFAULT_REGION;
 use crate::delete::Removal;
-use crate::headers::header;
 use crate::store::Store;
 use crate::uploads::Upload;
 use crate::verified::Verified;
@@ -24,6 +23,7 @@ fn split<T>(request: S3Request<T>) -> (T, Arc<Verified>) {
 }
 
 /// Carries out the requests that were admitted.
+#[derive(Clone)]
 pub(crate) struct Operations {
     pub(crate) store: Arc<Store>,
     pub(crate) region: String,
@@ -120,12 +120,18 @@ impl S3 for Operations {
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> Answer<GetObjectOutput> {
         let (input, request) = split(request);
-        read::get(&self.store, input, &request).await
+        let (headers, body) = read::get(&self.store, (&input.bucket, &input.key), input.part_number, &request).await?;
+        let output = GetObjectOutput {
+            body: Some(body.into()),
+            ..Default::default()
+        };
+        Ok(S3Response::with_headers(output, headers))
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> Answer<HeadObjectOutput> {
         let (input, request) = split(request);
-        read::head(&self.store, input, &request).await
+        let headers = read::head(&self.store, (&input.bucket, &input.key), input.part_number, &request).await?;
+        Ok(S3Response::with_headers(Default::default(), headers))
     }
 
     async fn get_object_attributes(
@@ -140,7 +146,8 @@ impl S3 for Operations {
 
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> Answer<PutObjectOutput> {
         let (input, request) = split(request);
-        write::put(&self.store, input, &request).await
+        let headers = write::put(&self.store, (&input.bucket, &input.key), &request).await?;
+        Ok(S3Response::with_headers(Default::default(), headers))
     }
 
     async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> Answer<CopyObjectOutput> {
@@ -150,8 +157,7 @@ impl S3 for Operations {
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> Answer<DeleteObjectOutput> {
         let (input, request) = split(request);
-        let etags = header(&request.headers, "if-match");
-        delete::delete(&self.store, &input.bucket, &input.key, etags, self.removal).await?;
+        delete::delete_object(&self.store, (&input.bucket, &input.key), &request, self.removal).await?;
         Ok(S3Response::new(Default::default()))
     }
 

@@ -1,5 +1,6 @@
 //! Where buckets and objects are in the cluster, and how they are reached without following a symlink.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{Stream, TryStreamExt as _, stream};
@@ -12,6 +13,7 @@ use gabion_protocol::limits::LIST_PAGE_MAX;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::errors::from_cluster;
+use crate::known_directories::KnownDirectories;
 
 /// Begins the name of a file in the directory of uploads that is about to become an object. No bucket's name begins so.
 pub(crate) const STAGED_PREFIX: &str = ".staged-";
@@ -20,6 +22,7 @@ pub(crate) const STAGED_PREFIX: &str = ".staged-";
 pub(crate) struct Store {
     clients: Vec<Client>,
     next_client: AtomicUsize,
+    known_directories: Arc<KnownDirectories>,
     /// Its path, without symlinks.
     pub(crate) root: FsPath,
 }
@@ -32,6 +35,7 @@ pub(crate) struct Bucket {
     pub(crate) path: FsPath,
     /// The directory of its multipart uploads.
     pub(crate) uploads: FsPath,
+    pub(crate) known_directories: Arc<KnownDirectories>,
 }
 
 /// The place of an object, which need not exist.
@@ -52,6 +56,7 @@ impl Store {
         Ok(Self {
             clients,
             next_client: AtomicUsize::new(0),
+            known_directories: Arc::new(KnownDirectories::new()),
             root,
         })
     }
@@ -73,6 +78,7 @@ impl Store {
             name: name.to_owned(),
             path: child(&self.root, name)?,
             uploads: child(&self.uploads()?, name)?,
+            known_directories: Arc::clone(&self.known_directories),
         })
     }
 

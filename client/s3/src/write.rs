@@ -4,33 +4,31 @@ use std::sync::Arc;
 
 use gabion_client::{Metadata, Precondition};
 use hyper::HeaderMap;
-use s3s::dto::{ETag, PutObjectInput, PutObjectOutput, Tag};
+use hyper::header::ETAG;
+use s3s::dto::Tag;
 use s3s::{S3ErrorCode, S3Response, S3Result};
 
 use crate::acl::Acl;
 use crate::attributes::{self, ORIGIN};
-use crate::checksums::{Checksum, Digests, with_checksum};
+use crate::checksums::Digests;
 use crate::destination::Destination;
 use crate::errors::precondition_failed;
-use crate::headers::header;
+use crate::headers::{header, value};
 use crate::payload::Payload;
 use crate::store::{self, Object, Store};
 use crate::verified::Verified;
 
-pub(crate) async fn put(
-    store: &Store,
-    input: PutObjectInput,
-    request: &Arc<Verified>,
-) -> S3Result<S3Response<PutObjectOutput>> {
+/// Stores the body of `request` as an object, and returns the headers of the response.
+pub(crate) async fn put(store: &Store, (bucket, key): (&str, &str), request: &Arc<Verified>) -> S3Result<HeaderMap> {
     let (payload, headers) = (Payload::of_request(request, None)?, &request.headers);
-    let object = store.object(&input.bucket, &input.key)?;
+    let object = store.object(bucket, key)?;
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
     let origin = origin(headers);
     changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
 
-    let (made, digests) = match Destination::prepare(&object, headers).await {
+    let (made, digests) = match Destination::prepare(&object, headers, payload.length).await {
         Ok(destination) => match Box::pin(destination.write(payload, changes)).await {
             Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => {
                 made_by(&object, origin).await?.ok_or(error)?
@@ -45,17 +43,12 @@ pub(crate) async fn put(
             (made, digests)
         }
     };
-    let output = PutObjectOutput {
-        e_tag: Some(ETag::Strong(digests.etag)),
-        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
-        ..Default::default()
-    };
-    Ok(respond(
-        with_checksum!(output, digests.checksum),
-        request,
-        &object,
-        &made,
-    ))
+    let mut headers = respond((), request, &object, &made).headers;
+    headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
+    if let Some(checksum) = digests.checksum {
+        checksum.add_to(&mut headers)?;
+    }
+    Ok(headers)
 }
 
 /// Returns the response to a `request` that has stored `object` as `made`. Besides `output`, it says when the object expires.

@@ -19,6 +19,7 @@ mod objects;
 mod policies;
 mod public;
 mod settings;
+mod shortcuts;
 mod signatures;
 
 use gabion_client::{At, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};

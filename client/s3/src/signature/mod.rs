@@ -1,4 +1,8 @@
-//! Has `s3s` verify the signature of a request, and nothing else.
+//! Signatures of version 4. `s3s` verifies them in a pass that does nothing else, unless the request is [`ordinary`].
+
+pub(crate) mod ordinary;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
