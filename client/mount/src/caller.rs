@@ -5,10 +5,12 @@
 //! if `/proc` shows that the thread is in `stat` or a similar call. In any doubt, the masters are asked.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::libc::{self, c_long};
+use parking_lot::Mutex;
 
 use crate::kernel;
 
@@ -41,10 +43,14 @@ const CAP_SYS_PTRACE: u64 = 1 << 19;
 /// How often `/proc` is read for a thread that has sent its request and has not gone to sleep yet.
 const ATTEMPTS: usize = 4;
 
+/// The most threads whose file in `/proc` is kept open.
+const OPEN_FILES: usize = 32;
+
 /// The threads that send requests.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Callers {
     are_visible: bool,
+    files: Arc<ProcFiles>,
 }
 
 impl Callers {
@@ -52,27 +58,50 @@ impl Callers {
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
         Self {
             are_visible: are_visible(&read("/proc/sys/kernel/yama/ptrace_scope"), &read("/proc/self/status")),
+            files: Arc::default(),
         }
     }
 
     /// Returns whether `thread`, which waits for an answer, is known to do nothing but read attributes.
-    pub(crate) async fn only_reads_attributes(self, thread: u32) -> bool {
+    pub(crate) async fn only_reads_attributes(&self, thread: u32) -> bool {
         if !self.are_visible {
             return false;
         }
         // The oldest kernels block during `execve`, and the others if the thread sleeps in a throttled cgroup.
         if matches!(*kernel::VERSION, (..=4, _) | (5, ..=9) | (6, 12..=17)) {
-            let inspected = tokio::task::spawn_blocking(move || inspect(thread));
+            let files = Arc::clone(&self.files);
+            let inspected = tokio::task::spawn_blocking(move || inspect(&files, thread));
             return matches!(tokio::time::timeout(TIMEOUT, inspected).await, Ok(Ok(true)));
         }
-        inspect(thread)
+        inspect(&self.files, thread)
     }
 }
 
-fn inspect(thread: u32) -> bool {
+/// The open files `/proc/THREAD/syscall` of recent callers. Opening one costs more than reading it.
+#[derive(Debug, Default)]
+struct ProcFiles([Mutex<Option<(u32, File)>>; OPEN_FILES]);
+
+impl ProcFiles {
+    /// Reads the current line of `thread` into `buffer`, and returns its length.
+    fn read(&self, thread: u32, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let slot = &self.0[thread as usize % OPEN_FILES];
+        // The file is taken out, because the read may block. It belongs to a thread and not to its number: once the thread has
+        // ended, reading fails even if another one has the number.
+        let kept = slot.lock().take().filter(|(known, _)| *known == thread);
+        let read = |file: File, buffer: &mut [u8]| file.read_at(buffer, 0).map(|length| (file, length));
+        let (file, length) = match kept.map(|(_, file)| read(file, buffer)) {
+            Some(Ok(done)) => done,
+            Some(Err(_)) | None => read(File::open(format!("/proc/{thread}/syscall"))?, buffer)?,
+        };
+        *slot.lock() = Some((thread, file));
+        Ok(length)
+    }
+}
+
+fn inspect(files: &ProcFiles, thread: u32) -> bool {
     let mut buffer = [0; 256];
     for _ in 0..ATTEMPTS {
-        match File::open(format!("/proc/{thread}/syscall")).and_then(|mut file| file.read(&mut buffer)) {
+        match files.read(thread, &mut buffer) {
             Ok(_) if buffer.starts_with(b"running") => std::thread::yield_now(),
             Ok(length) => return str::from_utf8(&buffer[..length]).is_ok_and(reads_attributes),
             Err(_) => break,
@@ -131,6 +160,39 @@ mod tests {
             assert!(!reads_attributes(&line(other, "0x7ffd12345678")));
         }
         assert!(!reads_attributes("-1 0x7ffd 0x7f01\n") && !reads_attributes(""));
+    }
+
+    #[test]
+    fn a_kept_file_shows_the_current_call_and_ends_with_its_thread() {
+        let files = ProcFiles::default();
+        let own_thread = || -> u32 {
+            std::fs::read_link("/proc/thread-self")
+                .unwrap()
+                .file_name()
+                .unwrap()
+                .to_str()
+                .unwrap()
+                .parse()
+                .unwrap()
+        };
+        // A thread that reads its own line finds that very call in it, with the length of the buffer as its third argument.
+        let own_call = |length| {
+            let mut buffer = vec![0; length];
+            let read = files.read(own_thread(), &mut buffer).unwrap();
+            str::from_utf8(&buffer[..read])
+                .unwrap()
+                .split(' ')
+                .nth(3)
+                .unwrap()
+                .to_owned()
+        };
+        assert_eq!([own_call(0x100), own_call(0x200)], ["0x100", "0x200"]);
+        // The file of a process that has ended stands in for that of an earlier thread with this number.
+        let mut child = std::process::Command::new("true").spawn().unwrap();
+        let ended = File::open(format!("/proc/{}/stat", child.id())).unwrap();
+        child.wait().unwrap();
+        *files.0[own_thread() as usize % OPEN_FILES].lock() = Some((own_thread(), ended));
+        assert_eq!(own_call(0x300), "0x300");
     }
 
     #[test]
