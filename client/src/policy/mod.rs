@@ -9,3 +9,4 @@ pub(crate) mod replicas;
 pub(crate) mod route;
 pub(crate) mod token_bucket;
 pub(crate) mod window;
+pub(crate) mod write_ahead;

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Buffer;
@@ -29,6 +30,7 @@ use crate::edit::{self, publishing};
 use crate::error::{Context as _, retold};
 use crate::inner::Inner;
 use crate::memory::{GrowingChunk, OWN_BYTES, OpenFile};
+use crate::policy::write_ahead::bytes_ahead;
 
 /// Writes a new file, which appears when [`FileWriter::finish`] succeeds. If the writer is dropped without that, the
 /// file is given up.
@@ -56,6 +58,7 @@ pub struct FileWriter {
     pub(super) chunk: Option<OpenChunk>,
     /// Bytes that were sent to chunks.
     pub(super) handed: u64,
+    first_chunk_began: Option<Instant>,
     jobs: JoinSet<Result<Seal, Error>>,
     pub(super) seals: Seals,
     /// The file from which bytes are read when they must be sent again. If `None`, they are kept in memory.
@@ -110,6 +113,7 @@ impl FileWriter {
             first: None,
             chunk: None,
             handed: 0,
+            first_chunk_began: None,
             jobs: JoinSet::new(),
             seals: Seals::default(),
             source: None,
@@ -364,12 +368,7 @@ impl FileWriter {
         while let Some(done) = self.jobs.try_join_next() {
             self.collect(done).await?;
         }
-        // Packets that are kept until the seal need no more memory while they wait. So the program can produce a whole chunk while
-        // the disks sync the previous one.
-        let (pieces, live) = mpsc::channel(match self.source {
-            Some(_) => QUEUE_PACKETS,
-            None => chunk_bytes.div_ceil(PACKET_BYTES as u64) as usize + QUEUE_PACKETS,
-        });
+        let (pieces, live) = mpsc::channel(self.queue_packets());
         let (feed, kept) = match &self.source {
             Some(file) => {
                 let replay = Replay::File {
@@ -391,6 +390,16 @@ impl FileWriter {
             length: 0,
             kept,
         })
+    }
+
+    /// Returns how many packets of a chunk that begins now may wait to be sent.
+    fn queue_packets(&mut self) -> usize {
+        // A local file is read quickly, and its packets would take memory. Other packets are kept until the seal anyway.
+        if self.source.is_some() {
+            return QUEUE_PACKETS;
+        }
+        let elapsed = self.first_chunk_began.get_or_insert_with(Instant::now).elapsed();
+        QUEUE_PACKETS + (bytes_ahead(self.handed, elapsed, self.chunk_bytes) / PACKET_BYTES as u64) as usize
     }
 
     async fn collect_one(&mut self) -> Result<(), Error> {
