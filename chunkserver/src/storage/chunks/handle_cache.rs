@@ -19,7 +19,7 @@ pub(in crate::storage) struct Entry {
     /// `None` for blobs.
     pub(in crate::storage) file: Option<Arc<File>>,
     /// Where the last long read of the file has ended. It is locked while such a read is loaded into the page cache.
-    pub(in crate::storage) streamed_to: Arc<tokio::sync::Mutex<u64>>,
+    pub(in crate::storage) streamed_to: Arc<tokio::sync::Mutex<Option<u64>>>,
     pub(in crate::storage) used: u64,
 }
 

@@ -13,7 +13,7 @@ use rustix::fs::Advice;
 use rustix::io::ReadWriteFlags;
 
 /// Ranges up to this length are copied from the page cache at once if they are there: one call to read and one to send, against
-/// one to check and two to send. For longer ones, sending without a copy is cheaper.
+/// two to check and two to send. For longer ones, sending without a copy is cheaper.
 const COPY_BYTES_MAX: usize = 16 << 10;
 /// Bytes loaded into the page cache beyond a cold read: the rest of a sequential reader's next requests.
 pub(super) const READ_AHEAD_BYTES: u64 = 4 << 20;
@@ -57,12 +57,11 @@ pub(super) fn cached(file: &File, from: u64, len: usize, pool: &Pool) -> Option<
     matches!(read, Ok(read) if read == len).then(|| buffer.freeze())
 }
 
-/// Returns whether every block between `from` and `to` is in the page cache, judged by the last byte of each. This also notices
-/// a file that was cut within its last block, which must not get as far as the socket.
+/// Returns whether every block between `from` and `to` is in the page cache, judged by one byte of each.
 pub(super) fn is_warm(file: &File, from: u64, to: u64) -> bool {
     let mut byte = [0];
-    (from..to).step_by(BLOCK_BYTES).all(|start| {
-        let at = to.min(start + BLOCK_BYTES as u64) - 1;
+    // The last byte too: a file cut within its last block must not get as far as the socket.
+    (from..to).step_by(BLOCK_BYTES).chain([to - 1]).all(|at| {
         let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut byte)], at, ReadWriteFlags::NOWAIT);
         matches!(read, Ok(1))
     })

@@ -18,6 +18,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_protocol::limits::{BLOCK_BYTES, READ_BYTES_MAX};
@@ -37,8 +38,10 @@ use crate::storage::store::Store;
 
 /// A read of at least this length is taken for a part of a stream.
 const LONG_BYTES: u64 = 512 << 10;
-/// How far a read may have overtaken others of its stream. A client has 8 MiB in flight by default.
-const OVERTAKEN_BYTES_MAX: u64 = 8 << 20;
+/// How far a read may have overtaken others of its stream. A random read may load this much that nobody wants.
+const OVERTAKEN_BYTES_MAX: u64 = READ_AHEAD_BYTES;
+/// How long a read waits for the earlier reads of its file. Its own range may be in memory while the disk is slow or hangs.
+const TURN_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// Whole blocks of a chunk, with their checksums.
 #[derive(Debug, Clone)]
@@ -228,25 +231,27 @@ impl Store {
         to: u64,
     ) -> Result<(), DiskError> {
         if to - from < LONG_BYTES {
-            return self.warm_up(chunk, entry, file, from, to).await;
+            return self.warm_up(chunk, entry, file, from, from..to).await;
         }
-        let mut streamed_to = entry.streamed_to.lock().await;
+        let Ok(mut streamed_to) = tokio::time::timeout(TURN_WAIT_MAX, entry.streamed_to.lock()).await else {
+            return self.warm_up(chunk, entry, file, from, from..to).await;
+        };
         let (start, end) = next_load(*streamed_to, from..to);
-        self.warm_up(chunk, entry, file, start, to).await?;
-        *streamed_to = end;
+        self.warm_up(chunk, entry, file, start, from..to).await?;
+        *streamed_to = Some(end);
         Ok(())
     }
 
-    /// Loads a range of a chunk's file into the page cache, unless it is there.
+    /// Loads a range of a chunk's file into the page cache, unless it is there. It tries to load everything from `start` on.
     async fn warm_up(
         &self,
         chunk: ChunkId,
         entry: &Entry,
         file: &Arc<File>,
-        from: u64,
-        to: u64,
+        start: u64,
+        Range { start: from, end: to }: Range<u64>,
     ) -> Result<(), DiskError> {
-        if is_warm(file, from, to) {
+        if is_warm(file, start, to) {
             return Ok(());
         }
         // If the disk is out of service, this fails at once instead of waiting for it.
@@ -258,10 +263,12 @@ impl Store {
             let nowhere = File::options().write(true).open(null);
             let nowhere = nowhere.map_err(|e| DiskError::io("open", null, e))?;
             if asks_ahead {
-                let wanted = NonZeroU64::new(to - from + READ_AHEAD_BYTES);
+                let wanted = NonZeroU64::new(to - start + READ_AHEAD_BYTES);
                 // Advice only: where it is not taken, the calls below read.
-                let _ = rustix::fs::fadvise(&file, from, wanted, Advice::WillNeed);
+                let _ = rustix::fs::fadvise(&file, start, wanted, Advice::WillNeed);
             }
+            // An error in this part concerns the read that asks for it.
+            let _ = load_into_page_cache(&file, &nowhere, start, from);
             load_into_page_cache(&file, &nowhere, from, to).map_err(|(at, error)| cannot_read(chunk, &path, at, error))
         });
         let warmed = warmed.await;
@@ -313,12 +320,12 @@ impl Store {
 
 /// Returns where to begin loading for the long read `wanted` if the stream has reached `streamed_to`, and how far the stream has
 /// got after that.
-fn next_load(streamed_to: u64, wanted: Range<u64>) -> (u64, u64) {
-    if wanted.start.abs_diff(streamed_to) > OVERTAKEN_BYTES_MAX {
-        // This is another stream, or a random read.
-        return (wanted.start, wanted.end);
+fn next_load(streamed_to: Option<u64>, wanted: Range<u64>) -> (u64, u64) {
+    match streamed_to.filter(|reached| reached.abs_diff(wanted.start) <= OVERTAKEN_BYTES_MAX) {
+        Some(reached) => (wanted.start.min(reached), wanted.end.max(reached)),
+        // This is the beginning of a stream, or a random read.
+        None => (wanted.start, wanted.end),
     }
-    (wanted.start.min(streamed_to), wanted.end.max(streamed_to))
 }
 
 /// Opens the file of a sealed chunk and checks its length.
@@ -354,12 +361,12 @@ mod tests {
 
     #[test]
     fn reads_that_overtake_each_other_are_loaded_in_order() {
-        let (mut streamed_to, mut starts) = (0, Vec::new());
-        for mib in [7, 0, 1, 8, 2, 10, 9, 11, 40, 41, 0] {
+        let (mut streamed_to, mut starts) = (None, Vec::new());
+        for mib in [7, 0, 3, 1, 2, 5, 4, 6, 40, 41, 0] {
             let (start, end) = next_load(streamed_to, mib << 20..(mib + 1) << 20);
             starts.push(start >> 20);
-            streamed_to = end;
+            streamed_to = Some(end);
         }
-        assert_eq!(starts, [0, 0, 1, 8, 2, 9, 9, 11, 40, 41, 0]);
+        assert_eq!(starts, [7, 0, 1, 1, 2, 4, 4, 6, 40, 41, 0]);
     }
 }
