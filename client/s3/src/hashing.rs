@@ -2,12 +2,14 @@
 //!
 //! MD5 and SHA-256 are each about as slow as the rest of an upload, and neither can be split. So each digest has its own queue.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use ring::digest;
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Md5};
 use s3s::{S3Error, S3Result};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,6 +21,12 @@ const INLINE_BYTES: u64 = REQUEST_BYTES / 2;
 const PIECE_BYTES: usize = 128 << 10;
 /// Pieces that wait in a queue. The queues of a body share their pieces.
 const QUEUE_PIECES: usize = REQUEST_BYTES as usize / 2 / PIECE_BYTES;
+/// Pieces after which a digest gives its thread to the next one that waits.
+const TURN_PIECES: usize = 64;
+
+/// The threads that may hash at the same time. One upload has up to three digests.
+static THREADS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(3)));
 
 /// The state of a digest.
 pub(crate) trait Hasher: Send + 'static {
@@ -93,10 +101,11 @@ impl<H: Hasher> Background<H> {
         let (queue, mut pieces) = mpsc::channel::<Bytes>(QUEUE_PIECES);
         let task = tokio::spawn(async move {
             while let Some(first) = pieces.recv().await {
+                let thread = THREADS.acquire().await;
                 let drain = move || {
-                    hasher.add(&first);
-                    drop(first);
-                    while let Ok(piece) = pieces.try_recv() {
+                    let _thread = thread;
+                    let waiting = std::iter::from_fn(|| pieces.try_recv().ok());
+                    for piece in std::iter::once(first).chain(waiting).take(TURN_PIECES) {
                         hasher.add(&piece);
                     }
                     (hasher, pieces)

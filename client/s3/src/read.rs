@@ -105,7 +105,9 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
     {
         checksum.add_to(&mut headers)?;
     }
-    headers.extend(attributes::user_headers(object));
+    for (name, text) in attributes::user_headers(object) {
+        headers.insert(name, text);
+    }
     let rights = request.rights();
     if let tags @ 1.. = attributes::tags(object).len()
         && rights.check(Action::GetObjectTagging, Target::Object(key)).is_ok()

@@ -48,6 +48,7 @@ impl<'a> Claim<'a> {
             && consists_of(path, |byte| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte))
             && consists_of(region, |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
             && (payload == "UNSIGNED-PAYLOAD" || is_digest(payload))
+            && !headers.contains_key("x-amz-decoded-content-length")
             && is_digest(signature)
             && time.split_once('T')?.0 == date
             && time_ms(time)?.abs_diff(now_ms) <= SKEW_MS_MAX
