@@ -264,7 +264,11 @@ impl Run<'_> {
             wait(async || is_lost(self.client, *server).await).await?;
             let (row, _) = in_turns(what).await?;
             let ratio = row.ratio.zip(whole.ratio).map(|(degraded, healthy)| degraded / healthy);
-            rows.push(Row { ratio, ..row });
+            rows.push(Row {
+                ratio,
+                spread: None,
+                ..row
+            });
         }
         self.read_from_many_clients(encoded).await?;
         for (server, name, _) in victims.iter().take(2) {

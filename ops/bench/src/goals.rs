@@ -264,7 +264,7 @@ fn random(said: &str) -> Result<StepResult> {
         .last()
         .and_then(|row| row.ratio)
         .context("the results do not include a ratio")?;
-    let what = "random reads of 64 KiB, of sendfile + TCP alone";
+    let what = "random reads of 64 KiB, of the roofline's";
     Ok(StepResult::new(report::throughput(Format::Table, &rows)).at_least(what, ratio, 0.8))
 }
 

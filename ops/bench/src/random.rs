@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,6 +20,9 @@ use crate::data;
 use crate::machine;
 use crate::report::{Row, rotation};
 use crate::roofline::{Crc, send_range};
+
+/// The roofline copies ranges up to this length, as a chunkserver does.
+const COPY_BYTES_MAX: usize = 16 << 10;
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -122,14 +126,19 @@ fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
 fn serve(mut socket: TcpStream, source: &Path, range: usize) -> Result<()> {
     socket.set_nodelay(true)?;
     let file = File::open(source)?;
-    let mut offset = [0; 8];
+    let (mut offset, mut buffer) = ([0; 8], vec![0; range]);
     loop {
         match socket.read_exact(&mut offset) {
             Ok(()) => {}
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(error) => return Err(error.into()),
         }
-        send_range(&socket, &file, u64::from_be_bytes(offset), range as u64)?;
+        if range > COPY_BYTES_MAX {
+            send_range(&socket, &file, u64::from_be_bytes(offset), range as u64)?;
+        } else {
+            file.read_exact_at(&mut buffer, u64::from_be_bytes(offset))?;
+            socket.write_all(&buffer)?;
+        }
     }
 }
 
