@@ -9,15 +9,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
-use gabion_protocol::process::monotonic;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _};
 use tokio::time::timeout;
 
 use super::handle::{HAND_OVER_TIMEOUT, RaftHandle, stopped};
-use super::slow_syncs::SlowSyncs;
 use super::types::{MasterNode, ProposeError};
-use crate::timer::every;
 
 /// Why the members were not changed.
 #[derive(Debug, thiserror::Error)]
@@ -85,10 +82,6 @@ fn list(masters: &[u64]) -> String {
     let names: Vec<String> = masters.iter().map(|id| format!("m{id}")).collect();
     names.join(", ")
 }
-
-/// A leader steps down after one write of its log has taken this long. A failed leader is replaced in less time, and a
-/// healthy disk needs milliseconds.
-const STALL_MAX: Duration = Duration::from_secs(1);
 
 /// A voter that has answered within this time counts as reachable, unless the lease is longer.
 const ANSWERED: Duration = Duration::from_secs(1);
@@ -275,33 +268,6 @@ impl RaftHandle {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ProposeError::Fatal("raft has stopped".to_owned()).into()),
             Err(_) => Err(ProposeError::RetrySoon(format!("master {to} did not take over as leader in time")).into()),
-        }
-    }
-
-    /// Hands leadership over when this master's disk hangs. The other masters are a majority and still commit everything, so
-    /// they would not elect another leader, while clients that read from this one wait. Also warns when the disk is too slow
-    /// for Raft's time settings. Never returns.
-    pub(crate) async fn step_down_if_log_stalls(&self) {
-        let mut timer = every(STALL_MAX / 4);
-        let mut slow_syncs = SlowSyncs::default();
-        loop {
-            timer.tick().await;
-            let (slow, slowest) = self.0.stats.take_slow();
-            if let Some(slow) = slow_syncs.record(slow, slowest, monotonic()) {
-                slow.warn(&self.0.timings);
-            }
-            let (stats, applied) = (&self.0.stats, self.0.machine.applied().last);
-            // Applied entries are on a majority's disks. If they are not on this one, not all disks are slow but this one.
-            let is_behind = applied.is_some_and(|last| last.index > stats.durable_index.load(Ordering::Relaxed));
-            let stalled = stats.writing_for();
-            if stalled >= STALL_MAX && is_behind && self.is_established_leader() {
-                tracing::error!(
-                    ?stalled,
-                    "writes to the raft log have stalled on this master's disk; transferring leadership to another \
-                     master"
-                );
-                self.step_down().await;
-            }
         }
     }
 

@@ -16,7 +16,7 @@
 //! | `wire`, `connections`, `network`, `pipeline`, `service` | messages, connections, the asking and the answering side |
 //! | [`directory`], `peers`, `acked_states`, `stale_directory` | whose directory it is, and whether the peers know it |
 //! | `restart`, `installation`, `replaced`, `exports` | a new group from restored rows; its separation from the former one; copies for backups |
-//! | [`timings`], `suspend`, `slow_syncs` | heartbeats, leases and elections; suspended machines; slow disks |
+//! | [`timings`], `suspend`, `slow_disk` | heartbeats, leases and elections; suspended machines; slow disks |
 //! | `succession` | replaces a leader whose process has ended, before the timeouts would |
 //! | [`node`] | the start, which puts all of the above together |
 //! | [`handle`], `membership`, `levels`, `metrics` | propose, read, follow the leader, change members, stop |
@@ -61,7 +61,7 @@ mod replay;
 pub(crate) mod restart;
 mod roots;
 mod service;
-mod slow_syncs;
+mod slow_disk;
 mod snapshot_receiver;
 mod snapshot_sender;
 pub mod snapshots;

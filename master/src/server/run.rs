@@ -250,7 +250,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(health::watch(Arc::clone(&master))),
         Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(space::watch(Arc::clone(&master))),
-        Box::pin(async move { raft.step_down_if_log_stalls().await }),
+        Box::pin(async move { raft.watch_log_disk().await }),
         Box::pin(peer_heartbeats::watch_for_pauses(Arc::clone(&master))),
         Box::pin(super::recovery::backup::remove_idle_exports(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::timings::Timings;
+use crate::raft::timings::Timings;
 
 /// Fewer slow syncs than this within [`PERIOD`] count as chance.
 const SLOW_MIN: u64 = 3;
