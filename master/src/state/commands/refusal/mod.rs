@@ -4,27 +4,24 @@
 
 mod advice;
 mod code;
+mod message;
 
 use gabion_protocol::access::Right;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ServerId, StateTime, UploadGeneration};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::limits;
 use gabion_protocol::messages::master::{FileVersion, TrashRef};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
 /// Why a command was refused. A refused command changed nothing. The order of the variants is the format: append only.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     /// The cluster has not been initialised yet.
-    #[error("the cluster is not initialised yet")]
     NotReady,
     /// The command does not decode.
-    #[error("the command cannot be decoded")]
     Malformed,
     /// The cluster's feature level is too low for the command.
-    #[error("this requires feature level {needs}, but the cluster is at level {level}")]
     Level {
         /// The level that the command needs.
         needs: u32,
@@ -32,80 +29,56 @@ pub enum Refusal {
         level: u32,
     },
     /// The session is unknown, and too old to tell whether the command ran.
-    #[error("the client's session has expired, so it is not known whether the command ran")]
     SessionExpired,
     /// The client has said that it received the reply to this sequence number, so that the reply is deleted.
-    #[error("the client has already acknowledged the response to this request, so the response is no longer stored")]
     AnsweredBefore,
     /// The sequence number is beyond the session's window of stored replies.
-    #[error("more than {slots} commands are in flight, starting at sequence number \
-        {answered_below}", slots = limits::REPLY_SLOTS)]
     WindowExceeded {
         /// The first sequence number whose reply the client may not have received.
         answered_below: u64,
     },
     /// Nothing is at the path.
-    #[error("{path} does not exist")]
     NotFound {
         /// The path.
         path: FsPath,
     },
     /// Something is at the path already.
-    #[error("{path} already exists")]
     Exists {
         /// The path.
         path: FsPath,
     },
     /// A directory is at the path, and the command is for files.
-    #[error("{path} is a directory")]
     IsDirectory {
         /// The path.
         path: FsPath,
     },
     /// A file is at the path, where a directory is needed.
-    #[error("{path} is not a directory")]
     NotDirectory {
         /// The path.
         path: FsPath,
     },
     /// The directory at the path holds entries.
-    #[error("{path} is not empty")]
     NotEmpty {
         /// The path.
         path: FsPath,
     },
     /// The root directory cannot be moved, removed or replaced.
-    #[error("the root directory cannot be moved, removed or replaced")]
     Root,
     /// A directory cannot be moved or copied into itself.
-    #[error("a directory cannot be moved or copied into itself")]
     IntoItself,
     /// Paths at the new place would exceed the limits for depth and length.
-    #[error(
-        "a path below the destination would exceed the limit of {} components or {} bytes",
-        limits::DEPTH_MAX,
-        limits::PATH_BYTES_MAX
-    )]
     PathsTooLong,
     /// The number of replicas is out of range.
-    #[error("the number of replicas must be from 1 to {}, not {asked}", limits::REPLICAS_MAX)]
     Replicas {
         /// The number that was asked for.
         asked: u8,
     },
     /// The length of chunks is out of range.
-    #[error(
-        "the chunk size must be a multiple of {} from {} to {} bytes, not {asked}",
-        limits::BLOCK_BYTES,
-        limits::CHUNK_BYTES_MIN,
-        limits::CHUNK_BYTES_MAX
-    )]
     ChunkBytes {
         /// The length that was asked for, in bytes.
         asked: u64,
     },
     /// A list in the command is too long.
-    #[error("the request has {asked} items, but the limit is {limit}")]
     TooMany {
         /// Its number of items.
         asked: u64,
@@ -113,7 +86,6 @@ pub enum Refusal {
         limit: u64,
     },
     /// Too few chunkservers can take a replica of a new chunk.
-    #[error("not enough chunkservers can store a replica ({usable} available, {needed} required)")]
     TooFewServers {
         /// Chunkservers that the leader chose and that can take one.
         usable: u8,
@@ -121,19 +93,16 @@ pub enum Refusal {
         needed: u8,
     },
     /// The upload has expired, was given up, or never existed.
-    #[error("upload {upload} has expired, was aborted, or does not exist")]
     UploadGone {
         /// The upload.
         upload: Ino,
     },
     /// The upload is committed already.
-    #[error("upload {upload} is already committed")]
     UploadCommitted {
         /// The file that it has become.
         upload: Ino,
     },
     /// Another client owns the upload.
-    #[error("upload {upload} was taken over by another client (generation {generation})")]
     UploadFenced {
         /// The upload.
         upload: Ino,
@@ -141,13 +110,11 @@ pub enum Refusal {
         generation: UploadGeneration,
     },
     /// The chunk is not open, or was not granted to this upload.
-    #[error("chunk {chunk} is not open for writing, or does not belong to this upload")]
     ChunkNotOpen {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The chunk has another generation than the command names.
-    #[error("the request is outdated, because chunk {chunk} is now at generation {generation}")]
     ChunkFenced {
         /// The chunk.
         chunk: ChunkId,
@@ -155,7 +122,6 @@ pub enum Refusal {
         generation: Generation,
     },
     /// The sealed chunk would leave a gap in the file, or overlap.
-    #[error("chunk {chunk} would start at offset {offset}, but the file ends at offset {expected}")]
     SealOutOfOrder {
         /// The chunk.
         chunk: ChunkId,
@@ -165,7 +131,6 @@ pub enum Refusal {
         expected: u64,
     },
     /// The length of the sealed chunk is zero, or more than a chunk of the file may have.
-    #[error("{length} bytes is not a valid length for chunk {chunk}")]
     SealLength {
         /// The chunk.
         chunk: ChunkId,
@@ -173,7 +138,6 @@ pub enum Refusal {
         length: u64,
     },
     /// The seal names a chunkserver twice, or one that was not granted a replica of the chunk.
-    #[error("chunkserver number {server} is listed twice for chunk {chunk}, or was not assigned a replica of it")]
     SealMember {
         /// The chunk.
         chunk: ChunkId,
@@ -181,7 +145,6 @@ pub enum Refusal {
         server: ServerId,
     },
     /// Too few chunkservers hold the chunk to acknowledge its write.
-    #[error("chunk {chunk} is stored on too few chunkservers (only {members} of the required {needed})")]
     TooFewMembers {
         /// The chunk.
         chunk: ChunkId,
@@ -191,10 +154,8 @@ pub enum Refusal {
         needed: u8,
     },
     /// The file would exceed the limit for its length.
-    #[error("the file would exceed the maximum size of {} bytes", limits::FILE_BYTES_MAX)]
     FileTooLong,
     /// The recorded chunks have another length than the client's commit says.
-    #[error("the stored chunks contain {recorded} bytes, but the client reported {told}")]
     Length {
         /// Length that the client gave, in bytes.
         told: u64,
@@ -202,7 +163,6 @@ pub enum Refusal {
         recorded: u64,
     },
     /// The recorded chunks have another CRC than the client's commit says.
-    #[error("the stored chunks have CRC {recorded:08x}, but the client reported {told:08x}")]
     Crc {
         /// CRC that the client gave.
         told: u32,
@@ -210,37 +170,25 @@ pub enum Refusal {
         recorded: u32,
     },
     /// These masters belong to another cluster already.
-    #[error("these masters already belong to another cluster")]
     Bootstrapped,
     /// A setting of the new cluster is out of range.
-    #[error("a setting is out of range")]
     Settings,
     /// The feature level never goes down.
-    #[error("the cluster is at feature level {level}, and the level cannot be lowered")]
     LevelDown {
         /// The cluster's level.
         level: u32,
     },
     /// No such chunkserver was ever registered with these masters.
-    #[error("chunkserver number {server} has never been registered with these masters")]
     ServerUnknown {
         /// The chunkserver.
         server: ServerId,
     },
     /// The directory belongs to another chunkserver, or to another incarnation of this one.
-    #[error(
-        "this directory belongs to another chunkserver, or is not the one that chunkserver number {server} registered \
-         with"
-    )]
     ServerForeign {
         /// The chunkserver.
         server: ServerId,
     },
     /// The directory is an older copy, because its boot counter went back.
-    #[error(
-        "this directory is an outdated copy: chunkserver number {server} has been started {boot} times, but the \
-         directory records fewer starts"
-    )]
     ServerStale {
         /// The chunkserver.
         server: ServerId,
@@ -249,10 +197,6 @@ pub enum Refusal {
     },
     /// A chunkserver with an empty directory has taken the server's name over. Masters do not return this, because a
     /// server that comes back gets its name back; the variant remains for the format.
-    #[error(
-        "chunkserver number {server} was replaced by number {by}, which has the same name and started with empty \
-         directories"
-    )]
     ServerRetired {
         /// The chunkserver.
         server: ServerId,
@@ -260,13 +204,8 @@ pub enum Refusal {
         by: ServerId,
     },
     /// The name, rack or address of a chunkserver is empty or too long.
-    #[error(
-        "the name and address must not be empty, and the name, address and rack may each be at most {} bytes long",
-        limits::NAME_BYTES_MAX
-    )]
     ServerName,
     /// The file wants another number of replicas than its chunk was granted for.
-    #[error("the chunk was allocated for {granted} replicas, but the file needs {asked}")]
     PoolReplicas {
         /// Replicas that the chunk was granted for.
         granted: u8,
@@ -274,42 +213,31 @@ pub enum Refusal {
         asked: u8,
     },
     /// The trash has no such entry: it was never removed, was restored already, or its time is over.
-    #[error(
-        "it is not in the trash; either it was never deleted, or it has already been restored or permanently deleted"
-    )]
     NotInTrash {
         /// The entry that was asked for.
         what: TrashRef,
     },
     /// The directory into which the entry would be restored does not exist.
-    #[error("the directory {directory} does not exist")]
     NoPlaceToRestore {
         /// The directory.
         directory: FsPath,
     },
     /// Something else is at the path to which the entry would be restored.
-    #[error("another file or directory now exists at {path}")]
     PlaceTaken {
         /// The path.
         path: FsPath,
     },
     /// The chunk is not sealed or does not exist. Only replicas of sealed chunks are added or dropped one by one.
-    #[error("chunk {chunk} is not sealed or does not exist")]
     ChunkNotSealed {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The chunk has other replicas than those that the plan was made for.
-    #[error("the replicas of chunk {chunk} have changed since the operation was planned")]
     ReplicasChanged {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The chunkserver cannot get a replica of the chunk.
-    #[error(
-        "chunkserver number {server} cannot store a replica of chunk {chunk}, because it already has one, is listed \
-         twice, was replaced, or is not registered"
-    )]
     ReplicaTarget {
         /// The chunk.
         chunk: ChunkId,
@@ -317,7 +245,6 @@ pub enum Refusal {
         server: ServerId,
     },
     /// Without the replica that is to be dropped, too few good ones would remain.
-    #[error("too few healthy replicas of chunk {chunk} would remain ({left} left, {needed} required)")]
     ReplicasNeeded {
         /// The chunk.
         chunk: ChunkId,
@@ -328,28 +255,23 @@ pub enum Refusal {
         needed: u8,
     },
     /// A chunkserver has written something else than the chunk: the length or CRC differs.
-    #[error("the length or CRC of the new replica does not match chunk {chunk}")]
     ReplicaDiffers {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The mode has more bits than there are permissions.
-    #[error("{asked:o} is not a valid mode; it must be from 0 to 7777 in octal")]
     Mode {
         /// The mode that was asked for.
         asked: u32,
     },
     /// The source path leads to another file, or to another version of it, than in the step before.
-    #[error("{path} has changed since the copy started")]
     SourceChanged {
         /// The path.
         path: FsPath,
     },
     /// No file to copy from is given.
-    #[error("no source file was specified")]
     NoSource,
     /// One file cannot be made of files with different numbers of replicas.
-    #[error("{path} has {replicas} replicas, but the other files have {others}")]
     ReplicaCountsDiffer {
         /// The source file that differs.
         path: FsPath,
@@ -359,46 +281,30 @@ pub enum Refusal {
         others: u8,
     },
     /// The name of the owner or group is too long or contains a zero byte.
-    #[error(
-        "owner and group names must be at most {} bytes long and must not contain NUL bytes",
-        limits::NAME_BYTES_MAX
-    )]
     OwnerName,
     /// The name of the extended attribute is empty, too long, or contains a zero byte.
-    #[error(
-        "an attribute name must be 1 to {} bytes long and must not contain NUL bytes",
-        limits::NAME_BYTES_MAX
-    )]
     AttributeName,
     /// The extended attributes of the file would exceed their limit.
-    #[error(
-        "the attribute names and values would total {bytes} bytes, but the limit is {}",
-        limits::ATTRIBUTES_BYTES_MAX
-    )]
     AttributesTooLarge {
         /// Bytes of all names and values.
         bytes: u64,
     },
     /// The file has no extended attribute of that name.
-    #[error("{path} has no attribute with that name")]
     NoAttribute {
         /// The path of the file.
         path: FsPath,
     },
     /// The file has no name any more: it was removed or replaced.
-    #[error("the file (inode {file}) was deleted or replaced after it was opened")]
     FileGone {
         /// The file.
         file: Ino,
     },
     /// The range has more extents than one command may change.
-    #[error("the range is too fragmented for one operation: it is stored in more than {limit} pieces")]
     TooManyPieces {
         /// How many it may change.
         limit: u64,
     },
     /// Another client holds the write lease of the file, so that no other client may change it.
-    #[error("{holder} holds an exclusive write lease on the file")]
     Leased {
         /// Name of the holder, as it gave it.
         holder: String,
@@ -406,57 +312,42 @@ pub enum Refusal {
         until: StateTime,
     },
     /// The client's write lease has ended, because it was not renewed in time.
-    #[error("the write lease expired because it was not renewed in time{}", by(.holder))]
     LeaseLost {
         /// Name of the client that holds the lease instead, if there is one.
         holder: Option<String>,
     },
     /// The duration of the write lease is out of range.
-    #[error("a write lease must last from 1 to {} ms, not {asked}", limits::WRITE_LEASE_MS_MAX)]
     LeaseTime {
         /// The duration that was asked for, in milliseconds.
         asked: u64,
     },
     /// An operator has removed the chunkserver for ever.
-    #[error("chunkserver number {server} was removed from the cluster permanently")]
     ServerRemoved {
         /// The chunkserver.
         server: ServerId,
     },
     /// The duration of the maintenance is out of range.
-    #[error("maintenance must last from 1 to {} ms, not {asked}", limits::MAINTENANCE_MS_MAX)]
     MaintenanceTime {
         /// The duration that was asked for, in milliseconds.
         asked: u64,
     },
     /// An operator has stopped balance.
-    #[error("an operator has stopped rebalancing")]
     BalanceStopped,
     /// The path is in a snapshot, which never changes.
-    #[error("{path} is in a snapshot, and snapshots are read-only")]
     InSnapshot {
         /// The path.
         path: FsPath,
     },
     /// The directory has snapshots, or holds one that has: without it they could not be reached.
-    #[error("{path} or a directory below it has snapshots or is being copied")]
     HasSnapshots {
         /// The path of the directory.
         path: FsPath,
     },
     /// The name of the snapshot breaks a rule.
-    #[error(
-        "a snapshot name must be a valid file name other than `{}`, and must not contain `@`",
-        limits::SNAPSHOT_DIRECTORY
-    )]
     SnapshotName,
     /// There are as many snapshots, and copies under way, as are possible.
-    #[error("the cluster has reached the limit of {} snapshots", limits::SNAPSHOTS_MAX)]
     TooManySnapshots,
     /// The directory would hold more than its quota allows.
-    #[error("the quota of {directory} is {}, with {} used{}, and this operation needs {} more",
-        quota_limit(.limit, .is_bytes), amount(.used, .is_bytes), under_way(.reserved, .is_bytes),
-        amount(.needed, .is_bytes))]
     QuotaExceeded {
         /// The directory.
         directory: FsPath,
@@ -472,68 +363,41 @@ pub enum Refusal {
         needed: u64,
     },
     /// The quota limits neither bytes nor entries.
-    #[error("a quota must limit the number of bytes, the number of entries, or both")]
     NoLimit,
     /// The path leads over too many symlinks or names, perhaps in a circle.
-    #[error(
-        "resolving {path} exceeds the limit of {} symlinks or {} path components",
-        limits::LINKS_MAX,
-        limits::WALK_NAMES_MAX
-    )]
     TooManyLinks {
         /// The path that was asked for.
         path: FsPath,
     },
     /// The target of the symlink breaks a rule.
-    #[error(
-        "a symlink target must be 1 to {} bytes long, with no NUL bytes and no component longer than {} bytes",
-        limits::PATH_BYTES_MAX,
-        limits::NAME_BYTES_MAX
-    )]
     LinkTarget,
     /// The file has other extents than those that were to be compacted.
-    #[error("the file (inode {file}) changed after the compaction was planned")]
     ExtentsChanged {
         /// The file.
         file: Ino,
     },
     /// The sum of all files' lengths would exceed what can be counted.
-    #[error("the total size of all files, including holes, would exceed {} bytes", u64::MAX)]
     TooManyBytes,
     /// The place does not hold what the client has demanded.
-    #[error("the precondition failed: found {} at that \
-        path", .found.map_or_else(|| "nothing".to_owned(), |found| format!("version {found}")))]
     PreconditionFailed {
         /// What is there.
         found: Option<FileVersion>,
     },
     /// The ranges of a write break a rule.
-    #[error(
-        "the ranges must be in ascending order, must not overlap, must not extend past the end of the file, and must \
-         add up to the length of their chunk"
-    )]
     Ranges,
     /// The path leads over a symlink, which the client has forbidden.
-    #[error("{path} passes through a symlink, which this request does not allow")]
     Symlink {
         /// The path that was asked for.
         path: FsPath,
     },
     /// A range cannot be copied by reference.
-    #[error(
-        "the range cannot be copied by reference: the file is stored in pieces, and the range must either lie within \
-         one piece, or consist of whole pieces and have a matching checksum"
-    )]
     RangeNotShared,
     /// Salvage names a chunk that it may not use.
-    #[error("chunk {chunk} has already been salvaged or removed")]
     NotSalvageable {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The key lacks a right. The refusal is the same whether or not anything exists at the path.
-    #[error("the key {key} does not have {right} access to {}{path}",
-        if *.is_parent { "the parent directory of " } else { "" })]
     Denied {
         /// The name of the key.
         key: String,
@@ -545,7 +409,6 @@ pub enum Refusal {
         is_parent: bool,
     },
     /// The request needs a right on some directory, and the key has it on none.
-    #[error("the key {key} does not have {right} access to any directory")]
     NoGrant {
         /// The name of the key.
         key: String,
@@ -553,105 +416,50 @@ pub enum Refusal {
         right: Right,
     },
     /// An operator has revoked the key.
-    #[error("the key for {key} has been revoked")]
     KeyRevoked {
         /// The key.
         key: Identity,
     },
     /// The command names a session that another key has opened.
-    #[error("the session belongs to another key")]
     ForeignSession,
     /// The command was logged without its sender's key, just as the feature level rose. The client sends it again.
-    #[error("the feature level of the cluster has just been raised")]
     SenderUnknown,
     /// A key would have more grants than the limits allow.
-    #[error(
-        "the key {key} would have more than {} grants, or their paths would total more than {} bytes",
-        limits::GRANTS_MAX,
-        limits::GRANT_PATH_BYTES_MAX
-    )]
     TooManyGrants {
         /// The name of the key.
         key: String,
     },
     /// The text cannot be the name of a key.
-    #[error(
-        "a key's name must consist of 1 to {} letters, digits, dots, dashes or underscores",
-        limits::KEY_NAME_BYTES_MAX
-    )]
     KeyName,
     /// The key is a master's, or the one that sends the command.
-    #[error("a key cannot revoke itself, and the key of a master cannot be revoked")]
     NotRevocable,
     /// The holder of file locks has ended, or belongs to another key.
-    #[error("this mount's registration as a holder has ended")]
     HolderEnded,
     /// Another holder has been granted a conflicting range.
-    #[error("another mount has locked the file")]
     Locked,
     /// The file has as many names as are possible, or they are spread over too many directories.
-    #[error(
-        "a file can have at most {} hard links, and its length can change only if they are below at most {} directories",
-        limits::HARD_LINKS_MAX,
-        limits::LINKED_TOTALS_MAX
-    )]
     TooManyNames,
     /// The content of a special file cannot change.
-    #[error("inode {file} is a FIFO, socket or device, which has no content")]
     SpecialFile {
         /// The file.
         file: Ino,
     },
     /// A list of mutations contains a change that needs a command of its own.
-    #[error("this change cannot be part of a list of mutations")]
     NotMutation,
     /// A stripe would protect the chunk less than its replicas, or the chunk or its policy has changed.
-    #[error("chunk {chunk} cannot be encoded as planned")]
     NotEncodable {
         /// The chunk.
         chunk: ChunkId,
     },
     /// The request has to wait until the delegations at or below a directory have ended.
-    #[error("a mount with --write-back has not yet stored its changes to this part of the tree")]
     Delegated {
         /// The directory.
         directory: Ino,
     },
     /// The directory cannot be delegated.
-    #[error("it is the root, contains snapshots, or is needed by another client")]
     NotDelegable,
     /// A step of a holder's write-back does not follow from its earlier steps.
-    #[error("the step is out of order")]
     OutOfOrder,
-}
-
-fn quota_limit(limit: &u64, is_bytes: &bool) -> String {
-    match (*is_bytes, *limit) {
-        (true, _) => amount(limit, is_bytes),
-        (false, 1) => "1 file or directory".to_owned(),
-        (false, _) => format!("{limit} files and directories"),
-    }
-}
-
-fn amount(number: &u64, is_bytes: &bool) -> String {
-    if *is_bytes {
-        gabion_protocol::text::count(*number, "byte")
-    } else {
-        number.to_string()
-    }
-}
-
-fn under_way(reserved: &u64, is_bytes: &bool) -> String {
-    match reserved {
-        0 => String::new(),
-        reserved => format!(" and {} reserved by writes in progress", amount(reserved, is_bytes)),
-    }
-}
-
-fn by(holder: &Option<String>) -> String {
-    holder
-        .as_ref()
-        .map_or_else(String::new, |holder| format!(", and {holder} now holds the lease"))
 }
 
 impl Refusal {
