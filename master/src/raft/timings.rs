@@ -1,5 +1,5 @@
 //! Raft's time settings. All follow from one, the heartbeat interval, which must suit the slowest disk of the masters:
-//! a follower answers after it has synced its log, so syncs decide how long a leader must be able to wait.
+//! a follower acknowledges entries after it has synced them, so syncs decide how long a leader must be able to wait.
 //!
 //! **Leases.** A follower that receives a leader's message votes for no other candidate for a while, which is the
 //! lease. So a leader to which a majority has just answered knows that there is no other leader, and may answer reads

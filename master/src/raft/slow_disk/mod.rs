@@ -18,7 +18,7 @@ impl RaftHandle {
     pub(crate) async fn watch_log_disk(&self) {
         let mut timer = every(STALL_MAX / 4);
         let mut slow_syncs = SlowSyncs::default();
-        let mut detector = StallDetector::new(self.0.timings.lease());
+        let mut detector = StallDetector::default();
         loop {
             timer.tick().await;
             let (slow, slowest) = self.0.stats.take_slow();
@@ -26,7 +26,7 @@ impl RaftHandle {
                 slow.warn(&self.0.timings);
             }
             let progress = self.log_progress();
-            if detector.is_only_this_disk_stalled(progress, monotonic()) && self.is_established_leader() {
+            if detector.is_only_this_disk_stalled(progress) && self.is_established_leader() {
                 tracing::error!(
                     stalled = ?progress.writing_for,
                     "writes to the raft log have stalled on this master's disk; transferring leadership to another \
