@@ -22,7 +22,7 @@
 //! | [`xml_input`], [`xml_output`] | corrections of the XML that `s3s` reads and writes |
 //! | [`service`] | the table of operations |
 //! | [`buckets`], [`listing`], [`read`], [`object_attributes`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
-//! | [`store`], [`uploads`], [`payload`], [`hashing`] | where objects and parts are in the cluster, and how bytes get there |
+//! | [`store`], [`rotation`], [`uploads`], [`payload`], [`hashing`] | where objects and parts are in the cluster, and how bytes get there |
 //! | [`destination`], [`empty_directories`], [`known_directories`] | how a new object gets its key |
 //! | [`attributes`], [`checksums`], [`conditions`], [`encoded_words`], [`errors`], [`part_sizes`] | S3's rules, without input or output |
 //!
@@ -78,6 +78,7 @@ mod read;
 mod replays;
 mod request;
 mod rights;
+mod rotation;
 mod screen;
 mod secrets;
 mod serve_command;

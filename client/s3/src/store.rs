@@ -1,7 +1,6 @@
 //! Where buckets and objects are in the cluster, and how they are reached without following a symlink.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{Stream, TryStreamExt as _, stream};
 use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
@@ -10,10 +9,13 @@ use gabion_client::{
     FileReader, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::process::monotonic;
+use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::errors::from_cluster;
 use crate::known_directories::KnownDirectories;
+use crate::rotation::Rotation;
 
 /// Begins the name of a file in the directory of uploads that is about to become an object. No bucket's name begins so.
 pub(crate) const STAGED_PREFIX: &str = ".staged-";
@@ -21,7 +23,7 @@ pub(crate) const STAGED_PREFIX: &str = ".staged-";
 /// The directory that a gateway serves.
 pub(crate) struct Store {
     clients: Vec<Client>,
-    next_client: AtomicUsize,
+    rotation: Mutex<Rotation>,
     known_directories: Arc<KnownDirectories>,
     /// Its path, without symlinks.
     pub(crate) root: FsPath,
@@ -55,15 +57,15 @@ impl Store {
         let (root, _) = client.resolve(root).await?;
         Ok(Self {
             clients,
-            next_client: AtomicUsize::new(0),
+            rotation: Mutex::default(),
             known_directories: Arc::new(KnownDirectories::new()),
             root,
         })
     }
 
-    /// Returns each of the clients in turn.
+    /// Returns the client for a new request.
     pub(crate) fn client(&self) -> &Client {
-        &self.clients[self.next_client.fetch_add(1, Ordering::Relaxed) % self.clients.len()]
+        &self.clients[self.rotation.lock().choose(self.clients.len(), monotonic())]
     }
 
     /// Returns the directory of all multipart uploads. No bucket can have its name.

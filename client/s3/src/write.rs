@@ -43,7 +43,7 @@ pub(crate) async fn put(store: &Store, (bucket, key): (&str, &str), request: &Ar
             (made, digests)
         }
     };
-    let mut headers = respond((), request, &object, &made).headers;
+    let mut headers = expiration_headers(request, &object, &made);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
     if let Some(checksum) = digests.checksum {
         checksum.add_to(&mut headers)?;
@@ -53,8 +53,12 @@ pub(crate) async fn put(store: &Store, (bucket, key): (&str, &str), request: &Ar
 
 /// Returns the response to a `request` that has stored `object` as `made`. Besides `output`, it says when the object expires.
 pub(crate) fn respond<T>(output: T, request: &Verified, object: &Object, made: &Metadata) -> S3Response<T> {
+    S3Response::with_headers(output, expiration_headers(request, object, made))
+}
+
+fn expiration_headers(request: &Verified, object: &Object, made: &Metadata) -> HeaderMap {
     let settings = &request.rights().settings;
-    S3Response::with_headers(output, settings.lifecycle.expiration_headers(&object.key, made))
+    settings.lifecycle.expiration_headers(&object.key, made)
 }
 
 /// Returns the id that all attempts of a conditional write share. An SDK repeats a request whose answer was lost, and
