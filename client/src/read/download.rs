@@ -17,8 +17,9 @@ use super::writer::{WriteOut, confirm, write_pieces};
 use crate::Error;
 use crate::local::on_disk_thread;
 
-/// Pieces between the network and the disk.
-const QUEUE_PIECES: usize = 4;
+/// Pieces between the network and the disk. The reads in flight are a buffer too, and more pieces would only push each other out
+/// of the processor's cache.
+const QUEUE_PIECES: usize = 1;
 /// How often one download may go back to a chunk that turned out damaged: once for each replica, and enough for several
 /// chunks.
 const BACK_MAX: usize = 32;
