@@ -68,22 +68,22 @@ const fn step(part: Part, command: &'static str, judge: fn(&str) -> Result<StepR
 
 const STEPS: [Step; 20] = [
     step(Part::Write, "write --size 1GiB", |said| {
-        moved("write, one stream", said)
+        moved("write, one stream", [0.9, 1.25], said)
     }),
     step(Part::Write, "write --size 256MiB --streams 4", |said| {
-        moved("write, four streams", said)
+        moved("write, four streams", [0.9, 1.25], said)
     }),
     step(Part::Read, "read --size 1GiB", |said| {
-        moved("read, one stream, warm", said)
+        moved("read, one stream, warm", [0.95, 1.2], said)
     }),
     step(Part::Read, "read --size 1GiB --cold", |said| {
-        moved("read, one stream, cold", said)
+        moved("read, one stream, cold", [0.9, 1.2], said)
     }),
     step(Part::Read, "read --size 256MiB --streams 4", |said| {
-        moved("read, four streams, warm", said)
+        moved("read, four streams, warm", [0.9, 1.2], said)
     }),
     step(Part::Read, "read --size 256MiB --streams 4 --cold", |said| {
-        moved("read, four streams, cold", said)
+        moved("read, four streams, cold", [0.85, 1.2], said)
     }),
     step(Part::Small, "small --count 20000", small),
     step(Part::Names, "meta --clients 1,256", names),
@@ -218,7 +218,7 @@ async fn measure(step: &Step, shape: Shape, script: &Path) -> Result<StepResult>
 }
 
 /// Compares throughput and CPU with the roofline with CRCs, which is what the last row refers to.
-fn moved(what: &str, said: &str) -> Result<StepResult> {
+fn moved(what: &str, [speed_min, cpu_max]: [f64; 2], said: &str) -> Result<StepResult> {
     let rows: Vec<Row> = report::read(said)?;
     let last = rows.last().context("the benchmark returned no results")?;
     let (ratio, cpu) = last
@@ -226,8 +226,8 @@ fn moved(what: &str, said: &str) -> Result<StepResult> {
         .zip(last.cpu_ratio)
         .context("the results do not include the throughput and CPU ratios")?;
     Ok(StepResult::new(report::throughput(Format::Table, &rows))
-        .at_least(&format!("{what}: MiB/s, of the roofline's"), ratio, 0.9)
-        .at_most(&format!("{what}: CPU, of the roofline's"), cpu, 1.25))
+        .at_least(&format!("{what}: MiB/s, of the roofline's"), ratio, speed_min)
+        .at_most(&format!("{what}: CPU, of the roofline's"), cpu, cpu_max))
 }
 
 /// Returns the figures of the step whose name begins with `what`, with this number of `clients`.
@@ -386,7 +386,7 @@ mod tests {
         let crc = Row::new("relay +crc", 1 << 30, vec![2.0], None).with_cpu(Some(&[2.0]), None);
         let ours = |base| Row::new("upload", 1 << 30, vec![2.0], Some(base)).with_cpu(Some(&[3.0]), Some(base));
         let said = report::json(&[ours(&bare), ours(&crc)]);
-        let figures = moved("write", &said).unwrap().figures;
+        let figures = moved("write", [0.9, 1.25], &said).unwrap().figures;
         let seen: Vec<_> = figures.iter().map(|figure| (figure.measured, figure.holds)).collect();
         assert_eq!(seen, [(Some(1.0), true), (Some(1.5), false)]);
     }

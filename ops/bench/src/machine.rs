@@ -66,13 +66,21 @@ pub(crate) fn touch_free_memory(bytes: usize) {
 
 /// Drops the chunkservers' data files from the page cache, so that the next read of them comes from the disk.
 pub(crate) fn make_cluster_cold(dir: &Path) -> Result<()> {
+    // The servers may delete files at any time.
+    let is_gone = |error: &std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
     let mut found = false;
     for entry in walkdir::WalkDir::new(dir) {
-        let entry = entry.context("cannot list the chunkservers' files")?;
+        let entry = match entry {
+            Err(error) if error.io_error().is_some_and(is_gone) => continue,
+            entry => entry.context("cannot list the chunkservers' files")?,
+        };
         let is_data = entry.path().components().any(|part| part.as_os_str() == "data");
         if is_data && entry.file_type().is_file() {
-            crate::roofline::make_cold(entry.path())?;
-            found = true;
+            match crate::roofline::make_cold(entry.path()) {
+                Err(error) if is_gone(&error) => {}
+                Err(error) => return Err(error).with_context(|| format!("cannot evict {}", entry.path().display())),
+                Ok(()) => found = true,
+            }
         }
     }
     anyhow::ensure!(found, "{} does not contain any chunkserver data", dir.display());

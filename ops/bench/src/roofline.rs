@@ -172,7 +172,7 @@ pub(crate) fn send_range(socket: &TcpStream, file: &File, mut offset: u64, lengt
 }
 
 /// Drops the file at `path` from the page cache, so that the next read comes from the disk.
-pub(crate) fn make_cold(path: &Path) -> Result<()> {
+pub(crate) fn make_cold(path: &Path) -> std::io::Result<()> {
     let file = File::open(path)?;
     file.sync_data()?;
     rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;

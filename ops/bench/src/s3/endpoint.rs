@@ -5,15 +5,13 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use gabion_protocol::keys::hex;
-use hmac::{Hmac, KeyInit as _, Mac as _};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
+use ring::{digest, hmac};
 use tokio::net::TcpStream;
 
 /// The region that servers outside AWS accept unless they are told another.
@@ -37,7 +35,7 @@ pub(super) struct Payload {
 impl Payload {
     /// Returns `bytes` as a body. The hash is computed here and once, so that only the server's is measured.
     pub(super) fn new(bytes: Bytes, is_signed: bool) -> Self {
-        let hash = is_signed.then(|| hex(&Sha256::digest(&bytes)).into());
+        let hash = is_signed.then(|| sha256(&bytes).into());
         Self { bytes, hash }
     }
 }
@@ -48,7 +46,7 @@ pub(super) struct Bucket {
     name: String,
     key: AccessKey,
     /// The credential scope of the last request, and its signing key. SDKs keep it too, because it changes once a day.
-    signer: Mutex<Option<(String, Hmac<Sha256>)>>,
+    signer: Mutex<Option<(String, hmac::Key)>>,
     idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
 }
 
@@ -112,16 +110,17 @@ impl Bucket {
     }
 
     /// Returns the signing key for `scope`.
-    fn signer(&self, scope: &str) -> Result<Hmac<Sha256>> {
+    fn signer(&self, scope: &str) -> hmac::Key {
         let mut last = self.signer.lock();
         if let Some((_, signer)) = last.as_ref().filter(|(known, _)| known == scope) {
-            return Ok(signer.clone());
+            return signer.clone();
         }
-        let mut signer = Hmac::<Sha256>::new_from_slice(format!("AWS4{}", self.key.secret_access_key).as_bytes())?;
+        let secret = format!("AWS4{}", self.key.secret_access_key);
+        let mut signer = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
         for part in scope.split('/') {
-            signer = Hmac::new_from_slice(&signer.chain_update(part).finalize().into_bytes())?;
+            signer = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&signer, part.as_bytes()).as_ref());
         }
-        Ok(last.insert((scope.to_owned(), signer)).1.clone())
+        last.insert((scope.to_owned(), signer)).1.clone()
     }
 
     /// Returns the request with a signature of version 4.
@@ -133,9 +132,9 @@ impl Bucket {
         let headers = format!("host:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
         let canonical = format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{hash}");
         let scope = format!("{}/{REGION}/s3/aws4_request", &time[..8]);
-        let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex(&Sha256::digest(canonical)));
-        let signature = self.signer(&scope)?.chain_update(text).finalize().into_bytes();
-        let (id, signature) = (&self.key.access_key_id, hex(&signature));
+        let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(canonical.as_bytes()));
+        let signature = hmac::sign(&self.signer(&scope), text.as_bytes());
+        let (id, signature) = (&self.key.access_key_id, hex(signature.as_ref()));
         let authorization =
             format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={SIGNED}, Signature={signature}");
         let request = Request::builder()
@@ -148,4 +147,13 @@ impl Bucket {
             .header("authorization", authorization);
         Ok(request.body(Full::new(payload.bytes))?)
     }
+}
+
+/// Returns the SHA-256 of `bytes` in hexadecimal.
+fn sha256(bytes: &[u8]) -> String {
+    hex(digest::digest(&digest::SHA256, bytes).as_ref())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    hex_simd::encode_to_string(bytes, hex_simd::AsciiCase::Lower)
 }
