@@ -20,6 +20,7 @@ use bytes::Bytes;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum;
 use gabion_protocol::limits::PACKET_BYTES;
+use memmap2::MmapMut;
 use rustix::fs::{Advice, FallocateFlags};
 
 /// Buffers in flight within one relay.
@@ -54,10 +55,8 @@ pub(crate) fn write(source: &Path, dir: &Path, stream: usize, pool: &Pool, crc: 
     for hop in (0..HOPS).rev() {
         let listener = TcpListener::bind("127.0.0.1:0").context("cannot open a loopback port for a relay")?;
         let address = listener.local_addr()?;
-        let (path, pool) = (stored(dir, stream, hop), pool.clone());
-        relays.push(thread::spawn(move || {
-            relay(&listener, next, (&path, length), &pool, crc)
-        }));
+        let path = stored(dir, stream, hop);
+        relays.push(thread::spawn(move || relay(&listener, next, (&path, length), crc)));
         next = Some(address);
     }
     let mut socket = TcpStream::connect(next.expect("three relays have a first"))?;
@@ -75,31 +74,36 @@ pub(crate) fn stored(dir: &Path, stream: usize, hop: usize) -> PathBuf {
     dir.join(format!("roofline-{stream}-{hop}"))
 }
 
-fn relay(
-    listener: &TcpListener,
-    next: Option<std::net::SocketAddr>,
-    (path, length): (&Path, u64),
-    pool: &Pool,
-    crc: Crc,
-) -> Result<()> {
+fn relay(listener: &TcpListener, next: Option<std::net::SocketAddr>, file: (&Path, u64), crc: Crc) -> Result<()> {
     let (mut from, _) = listener.accept()?;
     let mut to = next.map(TcpStream::connect).transpose()?;
-    let (send, packets) = mpsc::sync_channel::<Bytes>(WINDOW);
-    let path = path.to_owned();
-    let disk = thread::spawn(move || store(&path, length, &packets));
-    // A closed channel means that the disk failed; the join below returns its error.
-    while let Some(packet) = receive(&mut from, pool, PACKET_BYTES, crc)?
-        && send.send(packet.clone()).is_ok()
-    {
-        if let Some(to) = &mut to {
-            to.write_all(&packet)?;
+    // The chunkservers' allocator uses huge pages too. A direct write from them has few segments, which can make a disk half as
+    // fast again. A kernel without huge pages refuses the advice.
+    let mut memory = MmapMut::map_anon(WINDOW * PACKET_BYTES)?;
+    let _ = memory.advise(memmap2::Advice::HugePage);
+    thread::scope(|scope| {
+        let ((send, packets), (give_back, written)) = (mpsc::channel(), mpsc::channel());
+        let disk = scope.spawn(move || store(file, &packets, &give_back));
+        // The channels close if the disk has failed; the join below returns its error.
+        for packet in memory.chunks_mut(PACKET_BYTES).chain(written) {
+            // The source is a whole number of packets, so each is full and aligned.
+            if fill(&mut from, packet)? == 0 {
+                break;
+            }
+            crc.pass(packet);
+            if let Some(to) = &mut to {
+                to.write_all(packet)?;
+            }
+            if send.send(packet).is_err() {
+                break;
+            }
         }
-    }
-    drop(send);
-    if let Some(to) = &mut to {
-        to.shutdown(std::net::Shutdown::Write)?;
-    }
-    disk.join().expect("a disk thread does not panic")?;
+        drop(send);
+        if let Some(to) = &mut to {
+            to.shutdown(std::net::Shutdown::Write)?;
+        }
+        disk.join().expect("a disk thread does not panic")
+    })?;
     if let Some(to) = &mut to {
         acknowledged(to)?;
     }
@@ -107,8 +111,12 @@ fn relay(
     Ok(())
 }
 
-/// Stores `length` bytes of `packets`. Those that arrive during a write are written together.
-fn store(path: &Path, length: u64, packets: &mpsc::Receiver<Bytes>) -> Result<()> {
+/// Stores `length` bytes of `packets`, and gives their buffers back. Those that arrive during a write are written together.
+fn store<'a>(
+    (path, length): (&Path, u64),
+    packets: &mpsc::Receiver<&'a mut [u8]>,
+    give_back: &mpsc::Sender<&'a mut [u8]>,
+) -> Result<()> {
     const O_DIRECT: i32 = rustix::fs::OFlags::DIRECT.bits() as i32;
     let mut options = OpenOptions::new();
     options.write(true).create(true);
@@ -121,13 +129,19 @@ fn store(path: &Path, length: u64, packets: &mpsc::Receiver<Bytes>) -> Result<()
     // A file system that cannot preallocate does so with each write.
     let _ = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, length);
     for first in packets {
-        // The source is a whole number of packets, so each is aligned.
-        let batch: Vec<Bytes> = [first].into_iter().chain(packets.try_iter().take(WINDOW)).collect();
+        let batch: Vec<&mut [u8]> = [first]
+            .into_iter()
+            .chain(packets.try_iter().take(WINDOW / 2 - 1))
+            .collect();
         let mut slices: Vec<IoSlice<'_>> = batch.iter().map(|packet| IoSlice::new(packet)).collect();
         let mut left = &mut slices[..];
         while !left.is_empty() {
             let written = file.write_vectored(left)?;
             IoSlice::advance_slices(&mut left, written);
+        }
+        for packet in batch {
+            // After the last packet, nobody waits for buffers.
+            let _ = give_back.send(packet);
         }
     }
     file.sync_data()?;
