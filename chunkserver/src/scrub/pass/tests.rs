@@ -24,7 +24,8 @@ struct Disk {
     whole_pass: BTreeMap<ChunkId, u32>,
     /// Chunks read after the last save: they may be read again after a crash.
     unsaved: BTreeSet<ChunkId>,
-    again: BTreeSet<ChunkId>,
+    /// Each restart adds the unsaved chunks, which may then be read once more.
+    again: Vec<ChunkId>,
     began: Option<StateTime>,
     passes: u32,
 }
@@ -39,7 +40,7 @@ impl Disk {
             reads: Vec::new(),
             whole_pass: BTreeMap::new(),
             unsaved: BTreeSet::new(),
-            again: BTreeSet::new(),
+            again: Vec::new(),
             began: None,
             passes: 0,
         }
@@ -64,7 +65,7 @@ impl Disk {
     /// The process ends and starts again: what was not saved is forgotten.
     fn restart(&mut self) {
         self.pass = Pass::new(self.durable, LIMITS);
-        self.again.append(&mut self.unsaved);
+        self.again.extend(std::mem::take(&mut self.unsaved));
         let durable = self.durable.and_then(|mark| mark.started);
         if durable != self.began {
             // An older pass goes on, of which nothing was kept here.
@@ -94,7 +95,7 @@ impl Disk {
     fn check_pass(&mut self) {
         self.passes += 1;
         for (id, times) in &self.whole_pass {
-            let allowed = 1 + u32::from(self.again.contains(id));
+            let allowed = 1 + self.again.iter().filter(|again| *again == id).count() as u32;
             assert!(
                 (1..=allowed).contains(times),
                 "{id} was read {times} times in a pass, {allowed} allowed"
