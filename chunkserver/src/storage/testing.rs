@@ -1,6 +1,7 @@
 //! What the tests of this crate share: stores, and chunks to put there.
 
 use std::path::Path;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum::block_crcs;
 use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
 
+use super::disks::disk::{Disk, READ_THREADS};
 use super::{DISK_TIMEOUT, NewChunk, Packet, Store, StoreOptions};
 
 /// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
@@ -72,4 +74,22 @@ pub(crate) async fn write(store: &Store, new: NewChunk, packet: &Packet) {
     writer.write(0, vec![packet.bytes().clone()]).await.unwrap();
     let (length, crc) = (writer.length(), writer.crc());
     writer.seal(length, crc).await.unwrap();
+}
+
+/// Blocks all threads that read from `disk`, until the result is dropped.
+pub(crate) async fn hang_reads(disk: &Arc<Disk>) -> Vec<mpsc::Sender<()>> {
+    let mut ends = Vec::new();
+    for _ in 0..READ_THREADS {
+        let ((begin, begun), (end, ended)) = (tokio::sync::oneshot::channel(), mpsc::channel());
+        let hang = move || {
+            begin.send(()).unwrap();
+            let _ = ended.recv();
+            Ok(())
+        };
+        let disk = Arc::clone(disk);
+        tokio::spawn(async move { disk.reads.run(hang).await });
+        begun.await.unwrap();
+        ends.push(end);
+    }
+    ends
 }

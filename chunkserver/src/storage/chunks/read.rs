@@ -17,6 +17,7 @@ use std::fs::File;
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ use crate::storage::store::Store;
 const LONG_BYTES: u64 = 512 << 10;
 /// How far a read may have overtaken others of its stream. A random read may load this much that nobody wants.
 const OVERTAKEN_BYTES_MAX: u64 = READ_AHEAD_BYTES;
-/// How long a read waits for the earlier reads of its file. Its own range may be in memory while the disk is slow or hangs.
+/// How long a read waits for the earlier reads of its file, and then for the ranges that it has overtaken. Its own range may be in
+/// memory while the disk is slow or hangs.
 const TURN_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// Whole blocks of a chunk, with their checksums.
@@ -237,7 +239,12 @@ impl Store {
             return self.warm_up(chunk, entry, file, from, from..to).await;
         };
         let (start, end) = next_load(*streamed_to, from..to);
-        self.warm_up(chunk, entry, file, start, from..to).await?;
+        let mut loading = pin!(self.warm_up(chunk, entry, file, start, from..to));
+        match tokio::time::timeout(TURN_WAIT_MAX, &mut loading).await {
+            Ok(loaded) => loaded?,
+            Err(_) if start < from && is_warm(file, from, to) => {}
+            Err(_) => loading.await?,
+        }
         *streamed_to = Some(end);
         Ok(())
     }
@@ -358,6 +365,26 @@ fn cannot_read(chunk: ChunkId, path: &Path, at: u64, error: std::io::Error) -> D
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::testing::{HANG_TIMEOUT, chunk, hang_reads, new, open_with_timeout, packet, write};
+
+    #[tokio::test]
+    async fn a_cached_range_is_read_while_the_range_before_it_waits_for_the_disk() {
+        const HALF: u64 = LONG_BYTES;
+        let dir = tempfile::tempdir().unwrap();
+        let store = open_with_timeout(&[dir.path()], Duration::from_secs(3600));
+        write(&store, new(1, 1), &packet(1, 2 * HALF as usize)).await;
+        let entry = store.entry(chunk(1), ReplicaNumber(1)).await.unwrap();
+        let file = entry.file.as_ref().unwrap();
+        *entry.streamed_to.lock().await = Some(0);
+        // Without read-ahead, only the second half gets into the cache.
+        rustix::fs::fadvise(file, 0, None, Advice::Random).unwrap();
+        std::os::unix::fs::FileExt::read_exact_at(&**file, &mut vec![0; HALF as usize], HALF).unwrap();
+        rustix::fs::fadvise(file, 0, NonZeroU64::new(HALF), Advice::DontNeed).unwrap();
+        let _hang = hang_reads(&store.disks()[0]).await;
+        let read = store.read(chunk(1), ReplicaNumber(1), HALF, HALF as u32);
+        let blocks = tokio::time::timeout(HANG_TIMEOUT, read).await;
+        assert_eq!(blocks.expect("the read waits for the disk").unwrap().offset, HALF);
+    }
 
     #[test]
     fn reads_that_overtake_each_other_are_loaded_in_order() {

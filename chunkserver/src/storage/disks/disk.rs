@@ -36,7 +36,7 @@ use crate::storage::start::recover::{Recovered, recover};
 /// Threads that write and sync: enough to keep a disk's queue filled while one of them waits for a sync.
 const WRITE_THREADS: usize = 4;
 /// Threads that read: a cold read holds one for as long as the disk takes.
-const READ_THREADS: usize = 4;
+pub(in crate::storage) const READ_THREADS: usize = 4;
 
 /// Most bytes kept free if the configuration sets no reserve: enough for the index to compact and for orders to be recorded.
 const RESERVE_MAX: u64 = 1 << 30;

@@ -1,7 +1,5 @@
-use parking_lot::Mutex as Held;
-
 use super::*;
-use crate::storage::testing::{HANG_TIMEOUT, chunk, new, open, open_with_timeout, packet};
+use crate::storage::testing::{HANG_TIMEOUT, chunk, hang_reads, new, open, open_with_timeout, packet};
 
 #[tokio::test]
 async fn a_replica_is_found_while_another_disk_hangs() {
@@ -18,25 +16,8 @@ async fn a_replica_is_found_while_another_disk_hangs() {
     let hanging = Arc::clone(&store.disks()[0]);
     let in_memory = hanging.index().unwrap().record_in_memory(chunk(2));
     assert!(in_memory.is_none(), "void: the disk is not asked");
-    let (begun, beginnings) = std::sync::mpsc::channel();
-    let (end, ended) = std::sync::mpsc::channel::<()>();
-    let ended = Arc::new(Held::new(ended));
-    for _ in 0..4 {
-        let (disk, begun, ended) = (Arc::clone(&hanging), begun.clone(), Arc::clone(&ended));
-        let hang = move || {
-            begun.send(()).unwrap();
-            let _ = ended.lock().recv();
-            Ok(())
-        };
-        tokio::spawn(async move { disk.reads.run(hang).await });
-    }
-    for _ in 0..4 {
-        while beginnings.try_recv().is_err() {
-            tokio::task::yield_now().await;
-        }
-    }
+    let _hang = hang_reads(&hanging).await;
     let found = timeout(HANG_TIMEOUT, store.find(chunk(2), ReplicaNumber(2)));
     let found = found.await.expect("it waits for the disk that hangs").unwrap();
     assert!(found.is_some_and(|found| !Arc::ptr_eq(&found.disk, &hanging)));
-    drop(end);
 }
