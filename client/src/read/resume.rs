@@ -215,19 +215,22 @@ impl Partial {
                 // Another download has given this file the target's name meanwhile: it must not be written to.
                 continue;
             }
-            let is_empty = file.metadata()?.len() == 0;
-            let found = match read_note(&note) {
-                _ if is_new || is_empty => Found::Nothing,
-                Some(noted) if noted == *source => Found::Same,
+            let (metadata, noted) = (file.metadata()?, read_note(&note));
+            let permits_more = metadata.mode() & 0o777 & !(mode | OWNER_WRITES) != 0;
+            let found = match &noted {
+                _ if is_new || metadata.len() == 0 => Found::Nothing,
+                Some(noted) if noted == source => Found::Same,
+                // A power failure may have taken the note. The CRCs will show which chunks belong to this source.
+                None if !permits_more => Found::Same,
                 Some(_) | None => Found::Other,
             };
             if found == Found::Other {
                 // A new file, with the permission bits of the new source.
-                was_other = true;
+                was_other = noted.is_some();
                 std::fs::remove_file(&path)?;
                 continue;
             }
-            if found == Found::Nothing {
+            if noted.as_ref() != Some(source) {
                 write_note(&note, source)?;
             }
             return Ok(Self {
@@ -356,17 +359,17 @@ mod tests {
         assert_eq!((other.found, other.file.metadata().unwrap().len()), (Found::Other, 0));
         assert_eq!(other.file.metadata().unwrap().mode() & 0o777, 0o640);
         drop(other);
-        // Without its note a partial file is of nobody knows what.
-        let partial = open(2).unwrap();
-        partial.file.write_all_at(b"123", 0).unwrap();
-        std::fs::remove_file(&partial.note).unwrap();
-        drop(partial);
-        let strange = open(2).unwrap();
-        assert_eq!(
-            (strange.found, strange.file.metadata().unwrap().len()),
-            (Found::Other, 0)
-        );
-        strange.take_name(&target, DownloadOptions::default()).unwrap();
+        // Without its note, a partial file is kept for verification, unless it could show the data to more users.
+        for (mode, expected) in [(0o640, (Found::Same, 3)), (0o600, (Found::Nothing, 0))] {
+            let partial = open(2).unwrap();
+            partial.file.write_all_at(b"123", 0).unwrap();
+            std::fs::write(&partial.note, "").unwrap();
+            drop(partial);
+            let again = Partial::open(&target, &source(2), mode).unwrap();
+            assert_eq!((again.found, again.file.metadata().unwrap().len()), expected);
+            assert_eq!(read_note(&again.note), Some(source(2)));
+        }
+        open(2).unwrap().take_name(&target, DownloadOptions::default()).unwrap();
         let left: Vec<_> = std::fs::read_dir(directory.path()).unwrap().collect();
         assert_eq!(left.len(), 1, "{left:?}");
     }
