@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::buffer::Buffer;
@@ -12,7 +11,7 @@ use gabion_protocol::limits::{PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::master::{
     ChangeOptions, Entry, Metadata, Op, Response, Seal, SizeHint, SpliceAt, UploadOptions,
 };
-use gabion_protocol::process::write_time_us;
+use gabion_protocol::process::{monotonic, write_time_us};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -30,7 +29,7 @@ use crate::edit::{self, publishing};
 use crate::error::{Context as _, retold};
 use crate::inner::Inner;
 use crate::memory::{GrowingChunk, OWN_BYTES, OpenFile};
-use crate::policy::write_ahead::bytes_ahead;
+use crate::policy::write_ahead::WriteAhead;
 
 /// Writes a new file, which appears when [`FileWriter::finish`] succeeds. If the writer is dropped without that, the
 /// file is given up.
@@ -58,7 +57,7 @@ pub struct FileWriter {
     pub(super) chunk: Option<OpenChunk>,
     /// Bytes that were sent to chunks.
     pub(super) handed: u64,
-    first_chunk_began: Option<Instant>,
+    write_ahead: WriteAhead,
     jobs: JoinSet<Result<Seal, Error>>,
     pub(super) seals: Seals,
     /// The file from which bytes are read when they must be sent again. If `None`, they are kept in memory.
@@ -113,7 +112,7 @@ impl FileWriter {
             first: None,
             chunk: None,
             handed: 0,
-            first_chunk_began: None,
+            write_ahead: WriteAhead::default(),
             jobs: JoinSet::new(),
             seals: Seals::default(),
             source: None,
@@ -398,8 +397,8 @@ impl FileWriter {
         if self.source.is_some() {
             return QUEUE_PACKETS;
         }
-        let elapsed = self.first_chunk_began.get_or_insert_with(Instant::now).elapsed();
-        QUEUE_PACKETS + (bytes_ahead(self.handed, elapsed, self.chunk_bytes) / PACKET_BYTES as u64) as usize
+        let ahead = self.write_ahead.begin_chunk(self.handed, monotonic(), self.chunk_bytes);
+        QUEUE_PACKETS + (ahead / PACKET_BYTES as u64) as usize
     }
 
     async fn collect_one(&mut self) -> Result<(), Error> {
