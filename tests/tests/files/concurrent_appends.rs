@@ -192,7 +192,12 @@ impl Load {
     /// Waits until some more records are acknowledged: work goes on.
     fn progress(&self) {
         let acked = || self.writing.acked.load(Ordering::Relaxed);
-        let goal = acked() + scaled(PROGRESS, 10 * PROGRESS);
+        let records = match self.lengths {
+            Lengths::Equal => scaled(PROGRESS, 10 * PROGRESS),
+            // These are ten times as long on average, and the test keeps three copies of the file in memory.
+            Lengths::Mixed => PROGRESS,
+        };
+        let goal = acked() + records;
         until("records are acknowledged", DEADLINE, || {
             let failed = self.writers.iter().find(|writer| writer.is_finished());
             assert!(failed.is_none(), "a writer has ended");
