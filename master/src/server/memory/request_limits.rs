@@ -13,21 +13,27 @@ const CLIENT_REQUESTS_MAX: usize = 4096;
 const SERVER_REQUESTS_MAX: usize = 4096;
 /// The maximum number of concurrent requests about file locks and notices. A mount always has up to two.
 const LOCK_REQUESTS_MAX: usize = 5 * HOLDERS_MAX;
+/// The maximum number of listings that are read at once, for each core. Each has a thread, and some of them wait for the disk.
+/// Hundreds of such threads would leave so little CPU time to the others that heartbeats would be seconds late.
+const LISTINGS_PER_CORE: usize = 4;
 
-/// How many more requests may be in progress, for clients, for chunkservers and for file locks.
+/// How many more requests may be in progress, for clients, for chunkservers, for file locks and for listings.
 #[derive(Debug)]
 pub(crate) struct RequestLimits {
     clients: Arc<Semaphore>,
     servers: Arc<Semaphore>,
     pub(crate) locks: Arc<Semaphore>,
+    pub(crate) listings: Arc<Semaphore>,
 }
 
 impl Default for RequestLimits {
     fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             clients: Arc::new(Semaphore::new(CLIENT_REQUESTS_MAX)),
             servers: Arc::new(Semaphore::new(SERVER_REQUESTS_MAX)),
             locks: Arc::new(Semaphore::new(LOCK_REQUESTS_MAX)),
+            listings: Arc::new(Semaphore::new(LISTINGS_PER_CORE * cores)),
         }
     }
 }

@@ -8,7 +8,7 @@ use gabion_protocol::path::FsPath;
 
 use super::query::{PAGE_BYTES_MAX, Read, at_path};
 use crate::server::access::Signer;
-use crate::server::shared::{Master, read_many, read_view};
+use crate::server::shared::{Master, read_view};
 use crate::state::Refusal;
 use crate::state::read::{self, key_listing, metadata};
 use crate::store::state_db::View;
@@ -39,7 +39,7 @@ impl Master {
                     metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)
                         .map(Response::MetadataPage)
                 });
-                read_many(view, list).await
+                self.read_listing(view, list).await
             }
             MetadataRead::Open { session } => {
                 let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
@@ -62,18 +62,23 @@ impl Master {
             }
         }
     }
-}
 
-/// Returns a page of the keys below `path`, or the refusal.
-pub(super) async fn list_keys(view: View, path: FsPath, query: KeyQuery) -> Result<Response, WireError> {
-    check_filter(&query.attributes)?;
-    let budget = key_listing::Budget {
-        // Enough for a full page of files that each have a directory or two to themselves.
-        names: 4 * LIST_PAGE_MAX,
-        bytes: PAGE_BYTES_MAX,
-    };
-    let list = move |view: &View, path: &FsPath| key_listing::list(view, path, &query, budget).map(Response::Keys);
-    read_many(view, at_path("list", path, list)).await
+    /// Returns a page of the keys below `path`, or the refusal.
+    pub(super) async fn list_object_keys(
+        &self,
+        view: View,
+        path: FsPath,
+        query: KeyQuery,
+    ) -> Result<Response, WireError> {
+        check_filter(&query.attributes)?;
+        let budget = key_listing::Budget {
+            // Enough for a full page of files that each have a directory or two to themselves.
+            names: 4 * LIST_PAGE_MAX,
+            bytes: PAGE_BYTES_MAX,
+        };
+        let list = move |view: &View, path: &FsPath| key_listing::list(view, path, &query, budget).map(Response::Keys);
+        self.read_listing(view, at_path("list", path, list)).await
+    }
 }
 
 /// Returns a function that checks `query` and has `read` answer it. A refusal says that the masters cannot `verb` its path.

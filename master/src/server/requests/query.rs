@@ -204,7 +204,7 @@ impl Master {
             }
             Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
             Query::Metadata(query) => return self.metadata(asker, view, query).await,
-            Query::Keys { path, keys } => return super::metadata::list_keys(view, path, keys).await,
+            Query::Keys { path, keys } => return self.list_object_keys(view, path, keys).await,
             Query::StateHash { index } => return self.state_hash(index).await,
             Query::Servers => return self.server_states(view).await,
             Query::ServerPlan { server } => return self.server_plan(view, server).await,
@@ -214,9 +214,20 @@ impl Master {
             Query::BalancePlan => return self.balance_plan(view).await,
         };
         match reads_many {
-            true => read_many(view, read).await,
+            true => self.read_listing(view, read).await,
             false => read_view(view, read).await,
         }
+    }
+
+    /// Reads a page of a listing for a client, on a thread that may wait for the disk. It first waits for its turn.
+    pub(in crate::server) async fn read_listing(&self, view: View, read: Read) -> Result<Response, WireError> {
+        // The thread holds the turn, because it continues if the request is dropped.
+        let turn = Arc::clone(&self.memory.requests.listings).acquire_owned().await;
+        read_many(view, move |view| {
+            let _turn = turn;
+            read(view)
+        })
+        .await
     }
 
     /// Returns state time for a new session, the cluster's defaults, and the masters' addresses. Only the leader

@@ -1,5 +1,7 @@
 //! What a client and an operator see of a stored file and of the cluster: places, status, reports of damage.
 
+use std::sync::Arc;
+
 use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::{Identity, Role};
@@ -100,6 +102,32 @@ impl Stored {
             master.stop().await;
         }
     }
+}
+
+#[test]
+fn only_listings_wait_while_the_most_listings_are_being_read() {
+    block_on(async {
+        let mut stored = Stored::new(Cluster::of(1)).await;
+        let turns = Arc::clone(&stored.masters[0].master.memory.requests.listings);
+        let all = turns.acquire_many(turns.available_permits() as u32).await.unwrap();
+        let mut lister = stored.cluster.client().await;
+        let listing = tokio::spawn(async move {
+            let query = Query::List {
+                path: path("/"),
+                after: None,
+                limit: 9,
+            };
+            let freshness = Freshness::Linearizable;
+            lister.peer.ask(&Request::Query { query, freshness }).await
+        });
+        for _ in 0..100 {
+            stored.locate("/f", None, 0).await.unwrap();
+        }
+        assert!(!listing.is_finished());
+        drop(all);
+        assert!(matches!(listing.await.unwrap(), Ok(Response::Page(_))));
+        stored.stop().await;
+    });
 }
 
 #[test]
