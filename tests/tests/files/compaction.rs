@@ -205,7 +205,9 @@ fn an_appender_need_not_pause() {
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     create(cluster, &client, LOG);
     let mut expected = Vec::new();
-    let mut seed = 0;
+    // Merging begins when a busy file has this many extents. The deadline must not cover the time that it takes to write them.
+    let mut seed = 2048;
+    cluster.runtime().block_on(append(&client, LOG, 0..seed, &mut expected));
     until("its beginning is merged while it grows", DEADLINE, || {
         let seeds = seed..seed + 50;
         seed += 50;
