@@ -3,25 +3,32 @@
 use gabion_tests::mount::Mount;
 use gabion_tests::{Cluster, MIB, scaled};
 
-/// Runs `script` with a tree at `$L/tree`, then `check` in another mount, whose kernel has nothing cached.
+/// Runs `script`, then `check` in another mount, whose kernel has nothing cached.
 fn run(script: &str, check: &str) {
     let cluster = Cluster::borrowed();
+    for script in [script, check] {
+        Mount::start(&cluster, &[]).run(script);
+    }
+}
+
+/// As [`run`], and both scripts find the same tree at `$L/tree`.
+fn run_with_tree(script: &str, check: &str) {
     let tree = format!(
         r#"mkdir -p $L/tree/empty; pushd $L/tree; set +x
-        for d in $(seq {0}); do mkdir "d $d"; for f in $(seq {0}); do seq $d $((f * 99)) > "d $d/ü$f"; done; done
+        for d in $(seq {0}); do
+            mkdir "d $d"; lines=$(seq $d 9999); for f in $(seq {0}); do echo "${{lines::f * 400}}" > "d $d/ü$f"; done
+        done
         set -x; seq 300000 > large; : > nothing; ln -s 'd 1/ü1' link; chmod 444 large; chmod 2750 empty
         chown -h 1234:5678 nothing link; find . -exec touch -hd '2020-02-02 02:02:02' {{}} +; popd"#,
         scaled(5, 100)
     );
-    for script in [script, check] {
-        Mount::start(&cluster, &[]).run(&format!("{tree}\n{script}"));
-    }
+    run(&format!("{tree}\n{script}"), &format!("{tree}\n{check}"));
 }
 
 #[test]
 fn git_clones_commits_and_packs() {
     needs!("git");
-    run(
+    run_with_tree(
         "git() { command git -c user.name=test -c user.email=test@example.invalid -c gc.auto=0 \"$@\"; }
         (cd $L/tree; git init -q; git add .; git commit -qm one)
         git clone -q $L/tree clone; cd clone
@@ -33,7 +40,7 @@ fn git_clones_commits_and_packs() {
 #[test]
 fn tar_and_rsync_keep_everything_and_find_deletes_it() {
     needs!("tar", "rsync");
-    run(
+    run_with_tree(
         "tar cC $L tree | tar x; rsync -a $L/tree/ synced; cp -a $L/tree copied
         rsync -ai $L/tree/ synced | diff - /dev/null",
         "tar cC $L tree | tar d
