@@ -52,7 +52,7 @@ pub mod syscalls;
 pub mod wait;
 
 pub use cluster::{Cluster, Detect, Plan};
-pub use wait::{DEADLINE, seconds, until};
+pub use wait::{DEADLINE, seconds, until, until_more};
 
 /// Whether the full sizes were asked for.
 #[must_use]

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use crate::cluster::{Access, Cluster, fs_path};
 use crate::content;
 use crate::ledger::{Answer, Deed, Found, Ledger};
-use crate::wait::{DEADLINE, until};
+use crate::wait::{DEADLINE, until_more};
 
 /// Everything a load writes is below this.
 const ROOT: &str = "/load";
@@ -163,15 +163,14 @@ impl Load {
     /// Waits until `more` operations have ended well from now on: work goes on.
     ///
     /// # Panics
-    /// After `deadline`, with what failed.
+    /// If none succeeds for `deadline`. The message names what has failed.
     #[track_caller]
     pub fn await_progress(&self, more: u64, deadline: Duration) {
-        let target = self.done() + more;
         let what = format!(
             "{more} more operations succeed (so far failed: {:?})",
             self.shared.failures.lock()
         );
-        until(&what, deadline, || (self.done() >= target).then_some(()));
+        until_more(&what, more, deadline, || self.done());
     }
 
     /// Ends the load: each worker finishes what it does.

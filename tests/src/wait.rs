@@ -38,6 +38,19 @@ pub fn until<T>(what: &str, deadline: Duration, poll: impl FnMut() -> Option<T>)
     given
 }
 
+/// Polls until `count` has grown by `more`. The deadline applies to each increase, so that it does not limit how slowly work proceeds.
+///
+/// # Panics
+/// If the count stands still for `deadline`.
+#[track_caller]
+pub fn until_more(what: &str, more: u64, deadline: Duration, mut count: impl FnMut() -> u64) {
+    let mut reached = count();
+    let goal = reached + more;
+    while reached < goal {
+        reached = until(what, deadline, || Some(count()).filter(|now| *now > reached));
+    }
+}
+
 /// With `GABION_TEST_TIMES=1`, says what a test waited for since `began` if it was not for a moment only: what makes a
 /// suite long.
 pub(crate) fn tell(what: &str, began: Instant) {

@@ -15,7 +15,7 @@ use gabion_tests::disk::SmallDisk;
 use gabion_tests::load::{connect, connect_within, get};
 use gabion_tests::proxy::{CARRIED, Loss, Proxies, Wire};
 use gabion_tests::skip::skip;
-use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, scaled, seconds, until, until_more};
 use tokio::task::JoinHandle;
 
 /// Clients with sessions and connections of their own, each with several writers.
@@ -191,17 +191,15 @@ impl Load {
 
     /// Waits until some more records are acknowledged: work goes on.
     fn progress(&self) {
-        let acked = || self.writing.acked.load(Ordering::Relaxed);
         let records = match self.lengths {
             Lengths::Equal => scaled(PROGRESS, 10 * PROGRESS),
             // These are ten times as long on average, and the test keeps three copies of the file in memory.
             Lengths::Mixed => PROGRESS,
         };
-        let goal = acked() + records;
-        until("records are acknowledged", DEADLINE, || {
+        until_more("records are acknowledged", records, DEADLINE, || {
             let failed = self.writers.iter().find(|writer| writer.is_finished());
             assert!(failed.is_none(), "a writer has ended");
-            (acked() >= goal).then_some(())
+            self.writing.acked.load(Ordering::Relaxed)
         });
     }
 

@@ -12,7 +12,7 @@ use gabion_tests::binaries::binary;
 use gabion_tests::cluster::{Access, Cluster, fs_path};
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::load::{connect, put};
-use gabion_tests::{DEADLINE, until};
+use gabion_tests::{DEADLINE, until, until_more};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -403,11 +403,10 @@ impl Work {
     /// If it does not, or a client has ended.
     #[track_caller]
     pub(crate) fn progress(&self, more: u64) {
-        let goal = self.history.answered.load(Ordering::Relaxed) + more;
-        until("operations are answered", DEADLINE, || {
+        until_more("operations are answered", more, DEADLINE, || {
             let ended = self.tasks.iter().any(JoinHandle::is_finished) || self.commands.is_finished();
             assert!(!ended, "a client has ended");
-            (self.history.answered.load(Ordering::Relaxed) >= goal).then_some(())
+            self.history.answered.load(Ordering::Relaxed)
         });
     }
 

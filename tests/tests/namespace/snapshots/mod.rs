@@ -13,7 +13,7 @@ use gabion_client::{Client, CreateOptions, Error};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::ledger::Found;
 use gabion_tests::load::{connect, put, survey};
-use gabion_tests::{DEADLINE, Detect, KIB, scaled, until};
+use gabion_tests::{DEADLINE, Detect, KIB, scaled, until, until_more};
 use rustix::process::Signal;
 
 use together::{Journal, View, WRITERS, author_of};
@@ -131,10 +131,11 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
     }
     let mut times = Vec::new();
     for number in 0..SNAPSHOTS {
-        let goal = journal.rounds.load(Ordering::Relaxed) + scaled(PROGRESS, 20 * PROGRESS);
-        until("rounds end", DEADLINE, || {
-            let all_write = journal.steps().len() as u64 == WRITERS;
-            (all_write && journal.rounds.load(Ordering::Relaxed) >= goal).then_some(())
+        until_more("rounds end", scaled(PROGRESS, 20 * PROGRESS), DEADLINE, || {
+            journal.rounds.load(Ordering::Relaxed)
+        });
+        until("all writers have begun", DEADLINE, || {
+            (journal.steps().len() as u64 == WRITERS).then_some(())
         });
         // Every writer ends a step before every writer begins another, so no mixture of two snapshots is one moment.
         journal.await_step_of_each();
