@@ -380,6 +380,9 @@ mod tests {
         rustix::fs::fadvise(file, 0, None, Advice::Random).unwrap();
         std::os::unix::fs::FileExt::read_exact_at(&**file, &mut vec![0; HALF as usize], HALF).unwrap();
         rustix::fs::fadvise(file, 0, NonZeroU64::new(HALF), Advice::DontNeed).unwrap();
+        if !is_warm(file, HALF, 2 * HALF) {
+            return eprintln!("skipped: reading a cached range: this file system does not report what is cached");
+        }
         let _hang = hang_reads(&store.disks()[0]).await;
         let read = store.read(chunk(1), ReplicaNumber(1), HALF, HALF as u32);
         let blocks = tokio::time::timeout(HANG_TIMEOUT, read).await;
