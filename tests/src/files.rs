@@ -10,6 +10,9 @@ use crate::{KIB, MIB, content};
 /// Bytes that one command writes out: they are kept in memory.
 const AT_ONCE: usize = 32 << 20;
 
+/// How many different sizes the large files have, and the small ones. The sizes then repeat, so that small files stay small.
+const SIZES: u64 = 30;
+
 /// Asserts that files of the cluster hold these bytes. Few commands read them all: each reads every chunk from a server it
 /// draws, so that one says as much as one for each file, and costs a process less for each.
 ///
@@ -58,8 +61,8 @@ impl Files {
     /// If they cannot be uploaded.
     #[track_caller]
     pub fn upload_in(cluster: &Cluster, chunk_size: &str, (large, len): (u64, u64), small: u64) -> Self {
-        let sizes = (0..large).map(|seed| len + seed * 77_777);
-        let sizes = sizes.chain((0..small).map(|seed| 100 + seed * 3 * KIB));
+        let sizes = (0..large).map(|seed| len + seed % SIZES * 77_777);
+        let sizes = sizes.chain((0..small).map(|seed| 100 + seed % SIZES * 3 * KIB));
         let dir = cluster.scratch("files");
         std::fs::create_dir_all(&dir).expect("a directory can be made");
         let mut files = Vec::new();
