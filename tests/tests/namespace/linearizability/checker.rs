@@ -16,6 +16,10 @@ use super::model::{Op, Told, Tree};
 /// Configurations looked at before the search gives up. Histories of these tests take some thousands.
 const BUDGET: usize = 5_000_000;
 
+/// The first search lets an unanswered operation take effect only this soon after its beginning. Otherwise those that never
+/// took effect would pile up, and every wrong turn would be tried with all their combinations.
+const SOON: u64 = 2_000;
+
 /// An operation of a history. Times are positions in the order of all beginnings and ends.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
@@ -89,6 +93,8 @@ struct Step {
 
 struct Search<'a> {
     history: &'a [Record],
+    /// How long after its beginning an unanswered operation may take effect.
+    delay_max: u64,
     left: Left,
     /// Operations with an answer that are not in the order yet.
     open: usize,
@@ -105,7 +111,13 @@ struct Search<'a> {
 /// If there is none, or none was found in time.
 pub(crate) fn explain(history: &[Record], initial: &Tree) -> Result<(), Doubt> {
     assert!(history.is_sorted_by_key(|record| record.begin), "by their beginnings");
+    // Any order that the first search finds is valid, but only the second can show that there is none.
+    search(history, initial, SOON).or_else(|_| search(history, initial, u64::MAX))
+}
+
+fn search(history: &[Record], initial: &Tree, delay_max: u64) -> Result<(), Doubt> {
     let mut search = Search {
+        delay_max,
         left: Left::new(history.len()),
         open: history.iter().filter(|record| record.told.is_some()).count(),
         mark: 0,
@@ -162,7 +174,8 @@ impl Search<'_> {
         }
         // It must not begin after another has ended.
         others.retain(|at| self.history[*at].begin < first_end);
-        others.retain(|at| self.fits(*at, &tree).is_some());
+        let is_overdue = |record: &Record| record.told.is_none() && first_end - record.begin > self.delay_max;
+        others.retain(|at| !is_overdue(&self.history[*at]) && self.fits(*at, &tree).is_some());
         let changes_nothing = |at: &&usize| {
             let record = &self.history[**at];
             record.told.is_some() && tree.run(&record.op).1.is_none()

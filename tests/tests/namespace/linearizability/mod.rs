@@ -144,6 +144,8 @@ fn the_search_accepts_what_one_order_explains_and_nothing_else() {
     assert!(is_serial(&[unknown.clone(), missed(1, 2)]));
     assert!(is_serial(&[unknown.clone(), missed(1, 2), seen(3, 4), exists(5, 6)]));
     assert!(!is_serial(&[unknown.clone(), seen(3, 4), missed(5, 6)]));
+    let much_later = [unknown.clone(), missed(1 << 40, 2 << 40), seen(3 << 40, 4 << 40)];
+    assert!(is_serial(&much_later));
     assert!(
         !is_serial(&[seen(0, 1), Record { begin: 2, ..unknown }]),
         "before it began"
@@ -176,4 +178,26 @@ fn a_search_in_vain_comes_to_its_end() {
     assert!(is_serial(&history));
     history.push(record(stat("/none"), 200, 201, a_directory()));
     assert!(!is_serial(&history));
+}
+
+/// Two operations overlap, and only the last answer shows that the likelier order is wrong. On the way back, the search must not
+/// try the combinations of the old unanswered operations, of which there are more than its budget.
+#[test]
+fn old_unanswered_operations_do_not_multiply_the_search() {
+    let unanswered = (0..40).map(|number| Record {
+        told: None,
+        ..record(mkdir(&format!("/{number}")), number, 0, Told::Done)
+    });
+    let touch = |tag| Op::Touch {
+        path: "/a".to_owned(),
+        tag,
+    };
+    let now = 1 << 40;
+    let answered = [
+        record(mkdir("/a"), now, now + 1, Told::Done),
+        record(touch(7), now + 2, now + 4, Told::Done),
+        record(touch(8), now + 3, now + 5, Told::Done),
+        record(stat("/a"), now + 6, now + 7, a_directory()),
+    ];
+    assert!(is_serial(&Vec::from_iter(unanswered.chain(answered))));
 }
