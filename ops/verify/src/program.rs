@@ -64,7 +64,7 @@ const MASTERS_HELP: &str = "\
 Examples:
   # Compare the masters' metadata
   gabion-verify masters
-  # Give lagging masters up to two minutes to catch up
+  # Allow two minutes, for masters that lag or have millions of files
   gabion-verify masters --wait 2m";
 
 const OFFLINE_HELP: &str = "\

@@ -77,6 +77,14 @@ impl Answers {
         }
     }
 
+    /// Returns advice if a master answered but was not ready, which is normal in a large cluster.
+    fn advice(&self) -> Option<&'static str> {
+        let is_busy = |answer: &Answer| answer.applied.is_some() && answer.hash.is_none();
+        let advice =
+            "each master reads all its metadata for this check; to allow more time, use an option such as --wait 10m";
+        (self.equal && self.masters.iter().any(is_busy)).then_some(advice)
+    }
+
     fn table(&self) -> Table {
         Columns::of(&self.masters)
             .words("master", |answer| format!("m{}", answer.master))
@@ -90,7 +98,7 @@ impl Answers {
     }
 }
 
-/// Compares the states of all masters, and prints the answers. Each master has `wait` to reach the log index.
+/// Compares the states of all masters, and prints the answers. Each master has `wait` to reach the log index and hash its state.
 ///
 /// # Errors
 /// [`Failure`] if the masters cannot be told to hash their states; with exit code 7 if states differ, 8 if a master gave no hash.
@@ -107,6 +115,7 @@ pub async fn run(client: &Client, wait: Duration, format: Format, quiet: bool) -
     print(format, &answers, &answers.masters, || answers.table())?;
     if !quiet {
         note(answers.summary());
+        answers.advice().into_iter().for_each(note);
     }
     super::end(answers.findings())
 }
@@ -176,6 +185,17 @@ mod tests {
         assert_eq!(code, 7);
         assert!(answers.summary().contains("DIFFER"));
         assert_eq!(judged(&[None, None]).0, 8);
+    }
+
+    #[test]
+    fn more_time_is_advised_only_for_a_master_that_answers() {
+        let advice = |second| Answers::new(9, vec![answer(1, Some("aa")), second]).advice();
+        let busy = Answer {
+            applied: Some(10),
+            ..answer(2, None)
+        };
+        assert!(advice(busy).is_some_and(|advice| advice.contains("--wait")));
+        assert_eq!((advice(answer(2, None)), advice(answer(2, Some("aa")))), (None, None));
     }
 
     #[test]
