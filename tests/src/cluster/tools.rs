@@ -5,7 +5,12 @@ use std::time::Duration;
 use super::{Access, Cluster, LOG_LINES};
 use crate::command::Tool;
 use crate::process::read_log;
-use crate::scaled;
+use crate::{DEADLINE, scaled, seconds};
+
+/// Returns the deadline of a check that reads all metadata or all replicas.
+fn full_check_deadline() -> Duration {
+    scaled(DEADLINE, seconds(1800))
+}
 
 impl Cluster {
     /// How to use the cluster as a client.
@@ -45,13 +50,25 @@ impl Cluster {
         self.tool("gabion-verify", "operator.key")
     }
 
+    /// Asserts that all masters have the same metadata.
+    ///
+    /// # Panics
+    /// If not.
+    #[track_caller]
+    pub fn assert_masters_agree(&self) {
+        // The tool gives up before it is killed, so that it can say which master is missing.
+        let wait = format!("{}s", full_check_deadline().as_secs() / 2);
+        let tool = self.verify().args(["masters", "--wait", &wait]);
+        tool.deadline(full_check_deadline()).run().ok();
+    }
+
     /// Asserts that the masters agree and every replica of every chunk is good and there.
     ///
     /// # Panics
     /// If not.
     #[track_caller]
     pub fn assert_clean(&self) {
-        self.verify().arg("masters").run().ok();
+        self.assert_masters_agree();
         self.verify().arg("replicas").run().ok();
     }
 
@@ -63,7 +80,7 @@ impl Cluster {
     /// If not.
     #[track_caller]
     pub fn assert_undamaged(&self) {
-        self.verify().arg("masters").run().ok();
+        self.assert_masters_agree();
         let says_so = |path: &String| self.stat(path).is_some_and(|entry| entry.degraded);
         let silent: Vec<_> = self
             .short_of_a_replica()
@@ -86,9 +103,8 @@ impl Cluster {
     /// # Panics
     /// If anything worse is found.
     fn short_of_a_replica(&self) -> Vec<String> {
-        // Each replica is read.
-        let limit = Duration::from_secs(scaled(120, 1800));
-        let replicas = self.verify().args(["-o", "json", "replicas"]).deadline(limit).run();
+        let tool = self.verify().args(["-o", "json", "replicas"]);
+        let replicas = tool.deadline(full_check_deadline()).run();
         let report = replicas.json();
         let findings = report["findings"].as_array().expect("findings are a list");
         let expected = if findings.is_empty() { 0 } else { 8 };

@@ -156,6 +156,6 @@ fn assert_survives(cluster: &mut Cluster, destroyed: &[String], files: &[File]) 
 /// Asserts that every replica and shard is intact, and that every data shard can be decoded from the others.
 #[track_caller]
 fn assert_sound(cluster: &Cluster) {
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
     cluster.verify().args(["replicas", "--decode"]).run().ok();
 }

@@ -133,7 +133,7 @@ fn all_faults(chunkservers: u64) {
         upload_through(&mut cluster, fault);
         download_through(&mut cluster, fault);
     }
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 /// With four chunkservers another one takes the place of the failed: uploads and downloads succeed.

@@ -191,7 +191,7 @@ fn a_bit_in_an_index_table(cluster: &mut Cluster, victim: &str, files: &[(String
     damage_while_down(cluster, victim, |dir| damage::index_files(dir, "sst"));
     assert_named(cluster, victim, &[7, 8]);
     assert_served(cluster, files);
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 /// A bit in the disk's log, which holds small chunks' bytes and what was acknowledged last.
@@ -199,7 +199,7 @@ fn a_bit_in_the_log(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u
     damage_while_down(cluster, victim, damage::log_files);
     assert_served(cluster, files);
     assert_named(cluster, victim, &[7, 8]);
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 /// A bit in a master's Raft log, in the middle of what it has acknowledged. Taken for the log's end, it would cut

@@ -14,8 +14,11 @@ use gabion_tests::{Detect, scaled, seconds};
 
 /// Clients that make names at the same time, each with as many commands in flight as a session takes.
 const CLIENTS: usize = 4;
-/// No command of these tests takes longer, with a million names either.
-const COMMAND_DEADLINE: Duration = seconds(600);
+
+/// The longest command restores a snapshot, which takes two queries for each name.
+fn command_deadline() -> Duration {
+    scaled(seconds(600), seconds(3600))
+}
 
 fn count() -> usize {
     scaled(6_000, 1_000_000)
@@ -110,7 +113,7 @@ fn a_very_large_directory_is_used_like_any_other() {
         .map(|_| cluster.runtime().block_on(connect(&cluster.access())))
         .collect();
     let client = &clients[0];
-    let gabion = |cluster: &Cluster, line: &[&str]| cluster.gabion().args(line).deadline(COMMAND_DEADLINE).run().ok();
+    let gabion = |cluster: &Cluster, line: &[&str]| cluster.gabion().args(line).deadline(command_deadline()).run().ok();
     gabion(&cluster, &["mkdir", "/d"]);
     let began = Instant::now();
     cluster.runtime().block_on(make(&clients, count));

@@ -237,7 +237,7 @@ fn a_copy_whose_client_is_killed_leaves_nothing() {
     until("every chunk is gone", DEADLINE, || {
         (cluster.chunks_held() == 0 && cluster.chunk_files() == 0).then_some(())
     });
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
     let follower = cluster.follower();
     cluster.stop(&follower);
     cluster

@@ -252,7 +252,7 @@ fn a_kill_at_any_point_of_a_move_loses_nothing() {
     cluster.wait_ready();
     load.await_progress(5, DEADLINE);
     load.stop().assert_kept(&cluster);
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 /// Returns the name, length and modification time of everything in a directory.
@@ -323,7 +323,7 @@ fn an_outdated_list_of_members_is_reported_and_undoes_nothing() {
         checked.contains(&format!("this master's raft address is {old}")),
         "{checked}"
     );
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 #[test]
@@ -361,5 +361,5 @@ fn a_cluster_of_fba1805_moves_without_an_upgrade() {
         .args(["upload", "--replicas", "2", "-", "/after"])
         .run_with(b"moved")
         .ok();
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }

@@ -80,7 +80,7 @@ fn a_change_takes_effect_and_outlives_its_leader_and_a_crash() {
     assert_eq!(changes(&cluster), expected);
     cluster.start(&leader);
     cluster.wait_ready();
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 #[test]

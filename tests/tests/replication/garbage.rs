@@ -89,7 +89,7 @@ fn what_was_removed_leaves_the_disks_and_nothing_else_does() {
             "{path} is untouched"
         );
     }
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
     cluster
         .gabion()
         .args(["rm", "--now", "/kept", "/small", "/replaced"])

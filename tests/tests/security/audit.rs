@@ -9,7 +9,7 @@ use gabion_tests::load::{connect, get, put};
 use gabion_tests::proxy::Loss;
 use gabion_tests::{Cluster, DEADLINE, Detect, until};
 
-use super::{assert_masters_agree, operate, start, trail, two_teams, wait_for_level};
+use super::{operate, start, trail, two_teams, wait_for_level};
 use crate::namespace::exactly_once::with_proxies;
 
 #[test]
@@ -144,5 +144,5 @@ fn a_removal_that_is_retried_after_a_failover_has_one_record() {
     assert_eq!(trail(&cluster, ""), ["tester remove /f for ann"]);
     cluster.start(&leader);
     cluster.wait_ready();
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }

@@ -7,7 +7,7 @@ use gabion_tests::{Cluster, MIB, content};
 use object_store::ObjectStoreExt as _;
 use object_store::multipart::MultipartStore as _;
 
-use super::{DENIED, User, assert_masters_agree, operate, start, two_teams};
+use super::{DENIED, User, operate, start, two_teams};
 
 /// Runs one of each kind of command as the Ann of [`two_teams`]. The programs of earlier releases know all of them.
 pub(super) fn everyday_work(cluster: &Cluster, ann: &User) {
@@ -108,7 +108,7 @@ fn a_confined_key_does_everyday_work() {
             "{denied:?}"
         );
     });
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }
 
 #[test]

@@ -10,7 +10,7 @@ use gabion_tests::load::{connect, connect_within};
 use gabion_tests::proxy::{CARRIED, Loss};
 use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, seconds, until};
 
-use super::{DENIED, User, assert_masters_agree, code, operate, start, wait_for_level};
+use super::{DENIED, User, code, operate, start, wait_for_level};
 use crate::common::SHORT_TOKENS;
 use crate::namespace::exactly_once::with_proxies;
 
@@ -75,7 +75,7 @@ fn a_revoked_key_is_refused_on_open_connections_and_after_a_restart() {
     cluster.wait_ready();
     assert_refused(&cluster);
     assert_eq!(cluster.names("/"), ["a"]);
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }
 
 /// Appends reach the masters through a chunkserver, so closing the key's connections does not stop them.

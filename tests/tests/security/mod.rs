@@ -56,12 +56,6 @@ fn trail(cluster: &Cluster, options: &str) -> Vec<String> {
     listing["records"].as_array().unwrap().iter().map(describe).collect()
 }
 
-/// Asserts that all masters have the same state.
-#[track_caller]
-fn assert_masters_agree(cluster: &Cluster) {
-    cluster.verify().arg("masters").run().ok();
-}
-
 /// Returns the code of the error that `answer` must be.
 #[track_caller]
 fn code<T: std::fmt::Debug>(answer: Result<T, WireError>) -> ErrorCode {

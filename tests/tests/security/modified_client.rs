@@ -15,7 +15,7 @@ use gabion_protocol::{ErrorCode, Ino, WireError};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::{Cluster, DEADLINE};
 
-use super::{User, assert_masters_agree, code, operate, start, two_teams};
+use super::{User, code, operate, start, two_teams};
 
 /// A connection to the leader, with a session.
 struct Raw<'a> {
@@ -192,7 +192,7 @@ fn the_session_and_the_chunks_of_another_key_cannot_be_used() {
     // The checksum of a chunk can give away a small file.
     let chunk = Query::Chunk { chunk: grant.chunk };
     assert_eq!(code(ann.query(None, chunk)), ErrorCode::WrongRole);
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }
 
 #[test]

@@ -5,7 +5,7 @@ use gabion_tests::mount::is_possible;
 use gabion_tests::released::FBA1805;
 use gabion_tests::s3::Gateway;
 
-use super::{DENIED, User, assert_masters_agree, grants, mount, operate, start, trail, two_teams};
+use super::{DENIED, User, grants, mount, operate, start, trail, two_teams};
 
 #[test]
 fn released_programs_work_unconfined_and_confined() {
@@ -39,7 +39,7 @@ fn released_programs_work_unconfined_and_confined() {
     gateway.create_bucket("bucket");
     assert_eq!(cluster.stat("/s3/bucket").map(|entry| entry.is_directory()), Some(true));
     cluster.use_programs(None);
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }
 
 #[test]

@@ -267,7 +267,7 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
         (cluster.chunk_files() == 0 && cluster.chunks_held() == 0).then_some(())
     });
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
     let follower = cluster.follower();
     cluster.stop(&follower);
     let offline = cluster.verify().arg("offline").arg(&cluster.node(&follower).dir).run();

@@ -166,7 +166,7 @@ fn a_master_rejoins_when_its_disk_is_mounted_again() {
     mount(&mut cluster, &master);
     cluster.wait_ready();
     await_healthy(&cluster);
-    cluster.verify().arg("masters").run().ok();
+    cluster.assert_masters_agree();
 }
 
 /// With a long timeout, the temporary number stays alive, so the original one is certain to be waiting for its name.

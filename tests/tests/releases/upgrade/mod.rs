@@ -218,7 +218,7 @@ impl Upgrade {
             ] {
                 admin(line).run().ok();
             }
-            cluster.verify().arg("masters").run().ok();
+            cluster.assert_masters_agree();
         });
         if self.release.level >= level2::LEVEL {
             self.with_old_programs(|cluster| {
@@ -358,7 +358,7 @@ impl Upgrade {
 
     /// The tools of both builds find the masters' states equal.
     fn verify_masters(&mut self) {
-        let verify = |cluster: &mut Cluster| drop(cluster.verify().arg("masters").run().ok());
+        let verify = |cluster: &mut Cluster| cluster.assert_masters_agree();
         verify(&mut self.cluster);
         self.with_old_programs(verify);
     }

@@ -7,7 +7,7 @@ use super::{
     CONFLICT, NEW, OLD, assert_content, configure, create_next_root, give_new_key, give_roots, master_tool, status,
     try_to_retire, upload,
 };
-use crate::security::{DENIED, User, assert_masters_agree, operate, start};
+use crate::security::{DENIED, User, operate, start};
 
 #[test]
 fn a_retirement_is_refused_until_every_step_is_done() {
@@ -125,5 +125,5 @@ fn new_keys_wait_for_feature_level_3() {
     finish_upgrade(&cluster);
     assert_eq!(ann.may(&cluster, "cat /file"), "text");
     assert_content(&cluster, "/file", b"text");
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }

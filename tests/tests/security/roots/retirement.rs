@@ -17,7 +17,7 @@ use gabion_tests::{Cluster, DEADLINE, MIB, content, until};
 use super::{
     NEW, OLD, assert_content, configure, master_tool, prepare_retirement, restart, status, try_to_retire, upload,
 };
-use crate::security::{DENIED, assert_masters_agree, code, operate, start};
+use crate::security::{DENIED, code, operate, start};
 
 fn root(cluster: &Cluster, file: &str) -> RootKey {
     RootKey::load(&cluster.path().join(file)).unwrap()
@@ -187,7 +187,7 @@ fn every_port_closes_and_refuses_connections_with_old_keys() {
         &format!("admin raft add 4 --raft {raft} --client {client} --apply"),
     );
     assert_refused(&cluster, &ways);
-    assert_masters_agree(&cluster);
+    cluster.assert_masters_agree();
 }
 
 #[test]
