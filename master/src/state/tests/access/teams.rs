@@ -130,6 +130,8 @@ impl Model {
             };
             client.run_all(&mut machine, [snapshot(home), quota]);
         }
+        // A session belongs to the key that uses it first, even for a refused command. Until then, it cannot be stolen.
+        clients[2].run(&mut machine, remove_but_keep_open("/none")).unwrap_err();
         let tree = Tree::of(&machine.rows);
         let (last_path, (grants, seen)) = (tree.live.clone(), Default::default());
         let mut model = Self {
@@ -466,7 +468,7 @@ impl Model {
         let (name, target) = (KEYS[who].0, self.target(who));
         let op = self.op(who, &target);
         let mut command = self.clients[who].command(op);
-        let is_stolen = self.random.one_in(30) && self.clients[(who + 1) % 3].client.sequence > 0;
+        let is_stolen = self.random.one_in(30);
         if is_stolen && let Command::ClientAs { request, .. } = &mut command {
             let victim = &self.clients[(who + 1) % 3].client;
             request.request = RequestId {
