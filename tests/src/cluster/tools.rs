@@ -103,7 +103,8 @@ impl Cluster {
     /// # Panics
     /// If anything worse is found.
     fn short_of_a_replica(&self) -> Vec<String> {
-        let tool = self.verify().args(["-o", "json", "replicas"]);
+        // More jobs than the default save over a third of the time for many small files.
+        let tool = self.verify().args(["-o", "json", "replicas", "-j", scaled("8", "64")]);
         let replicas = tool.deadline(full_check_deadline()).run();
         let report = replicas.json();
         let findings = report["findings"].as_array().expect("findings are a list");
