@@ -8,11 +8,11 @@
 //! | `download` | brings it back as the directory `copy`, which is compared here |
 //! | `tour` | does what else the client's users do, after an upload, and checks the results itself |
 //!
-//! Transfers are repeated while the leader, a chunkserver or the gateway is killed in their middle. The releases that the
-//! system has are always tested, recent ones with the full sizes; `ops/lib/s3-clients.sh` installs both.
+//! The releases that the system has are always tested, recent ones with the full sizes; `ops/lib/s3-clients.sh` installs both.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+mod kills;
 mod web;
 
 use std::fs;
@@ -20,16 +20,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use gabion_tests::binaries::binary;
-use gabion_tests::command::{Outcome, Tool, left_in};
+use gabion_tests::command::{Tool, left_in};
 use gabion_tests::proxy::Valve;
 use gabion_tests::s3::Gateway;
 use gabion_tests::skip::{missing, skip};
-use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, long, seconds, until};
+use gabion_tests::{Cluster, MIB, Plan, content, long, seconds};
 
 /// More than a part of most clients.
 const LARGE_BYTES: u64 = 17 * MIB;
-/// Bytes of a transfer that pass before a process is killed.
-const BEFORE_THE_FAULT: u64 = 3 * MIB;
 
 /// What a client stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,13 +38,6 @@ enum Data {
     Backup,
     /// The rows of `table.csv`.
     Table,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Victim {
-    Leader,
-    Chunkserver,
-    Gateway,
 }
 
 /// One client with a gateway and a cluster of its own.
@@ -73,6 +64,17 @@ impl Session {
 
     /// As [`Self::start`], with `arguments` for the gateway.
     fn start_with(program: impl Into<PathBuf>, script: &'static str, data: Data, arguments: &[&str]) -> Option<Self> {
+        Self::start_on(Cluster::plan(), program, script, data, arguments)
+    }
+
+    /// As [`Self::start_with`], on a cluster with the settings of `plan`.
+    fn start_on(
+        plan: Plan,
+        program: impl Into<PathBuf>,
+        script: &'static str,
+        data: Data,
+        arguments: &[&str],
+    ) -> Option<Self> {
         let program = program.into();
         if !program.exists() {
             skip(
@@ -81,7 +83,7 @@ impl Session {
             );
             return None;
         }
-        let cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
+        let cluster = plan.chunkservers(4).start();
         let gateway = Gateway::start(&cluster, arguments);
         let (home, address, bucket) = (cluster.scratch("home"), cluster.spare_address(90), "data".to_owned());
         let valve = Valve::new(cluster.runtime(), &address, &gateway.address.to_string());
@@ -151,55 +153,6 @@ impl Session {
         }
         self.script("tour").run().ok();
     }
-
-    /// Uploads and downloads once for each victim.
-    fn survives_kills(&mut self) {
-        for victim in [Victim::Leader, Victim::Chunkserver, Victim::Gateway] {
-            self.bucket = format!("{victim:?}").to_lowercase();
-            self.gateway.create_bucket(&self.bucket);
-            for word in ["upload", "download"] {
-                let outcome = self.run_and_kill(word, victim);
-                // A client may give up when its connections break, and its user runs it again. Of the other faults it
-                // must notice nothing.
-                if outcome.code() != 0 && victim == Victim::Gateway {
-                    self.script(word).run().ok();
-                } else {
-                    assert_eq!(outcome.code(), 0, "{victim:?} was killed: {outcome}");
-                }
-            }
-            self.assert_copied();
-        }
-    }
-
-    /// Runs the script, holds its transfer up in the middle, and kills `victim` then.
-    fn run_and_kill(&mut self, word: &str, victim: Victim) -> Outcome {
-        self.valve.close_after(BEFORE_THE_FAULT);
-        let mut running = self.script(word).start();
-        until("the transfer is under way", DEADLINE, || {
-            (self.valve.is_closed() || !running.is_running()).then_some(())
-        });
-        assert!(self.valve.is_closed(), "it ended before the fault: {}", running.wait());
-        let server = match victim {
-            Victim::Leader => Some(self.cluster.wait_leader()),
-            // Not the same one twice: the one that was killed during the upload has few replicas.
-            Victim::Chunkserver => Some(self.cluster.chunkservers().swap_remove(usize::from(word == "upload"))),
-            Victim::Gateway => None,
-        };
-        match &server {
-            Some(server) => self.cluster.kill(server),
-            None => {
-                self.gateway.kill();
-                self.gateway.restart();
-            }
-        }
-        self.valve.open();
-        let outcome = running.wait();
-        if let Some(server) = server {
-            self.cluster.start(&server);
-            self.cluster.wait_ready();
-        }
-        outcome
-    }
 }
 
 fn make_source(source: &Path, data: Data) {
@@ -238,11 +191,14 @@ fn make_source(source: &Path, data: Data) {
 }
 
 fn drive(program: impl Into<PathBuf>, script: &'static str, data: Data) {
-    if let Some(mut session) = Session::start(program, script, data) {
-        session.works();
-        if long() {
-            session.survives_kills();
-        }
+    let program = program.into();
+    let Some(session) = Session::start(&program, script, data) else {
+        return;
+    };
+    session.works();
+    drop(session);
+    if long() {
+        kills::drive(program, script, data);
     }
 }
 
@@ -261,12 +217,11 @@ fn restic() {
     drive("/usr/bin/restic", "restic.sh", Data::Backup);
 }
 
-/// The one client that meets the faults with the small sizes too.
+/// [`kills`] has a test of its own for this client.
 #[test]
 fn rclone() {
-    if let Some(mut session) = Session::start("/usr/bin/rclone", "rclone.sh", Data::Files) {
+    if let Some(session) = Session::start("/usr/bin/rclone", "rclone.sh", Data::Files) {
         session.works();
-        session.survives_kills();
     }
 }
 
