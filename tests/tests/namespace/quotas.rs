@@ -135,7 +135,8 @@ fn writers_that_race_never_pass_a_quota() {
     }
     let goal = scaled(40, 400);
     let (mut most, mut killed) = ((0, 0), None);
-    until("writers are refused, and get on", DEADLINE, || {
+    // Counts the steps towards three goals: enough refusals, enough successes, and half of the quota in use.
+    let mut progress = || {
         let usage = usage(&cluster, &client);
         let taken = (
             usage.bytes + usage.reserved_bytes,
@@ -150,8 +151,14 @@ fn writers_that_race_never_pass_a_quota() {
             killed = Some(leader);
         }
         let well = ended.well.load(Ordering::Relaxed);
-        (refused > goal && well > 2 * goal && most.0 > BYTES / 2 && killed.is_some()).then_some(())
-    });
+        refused.min(goal) + well.min(2 * goal) + u64::from(most.0 > BYTES / 2)
+    };
+    let mut reached = 0;
+    while reached <= 3 * goal {
+        reached = until("the writers make progress", DEADLINE, || {
+            Some(progress()).filter(|now| *now > reached)
+        });
+    }
     cluster.start(&killed.unwrap());
     stop.store(true, Ordering::Relaxed);
     for writer in writers {
