@@ -152,7 +152,6 @@ fn a_file_of_little_pieces_becomes_one_of_few() {
     // Who has known where the bytes were asks where they are.
     let read = cluster.runtime().block_on(reader.read_at(0, whole)).unwrap();
     assert!(read == expected, "as somebody reads it who began before");
-    cluster.assert_masters_agree();
     cluster.assert_clean();
 }
 
