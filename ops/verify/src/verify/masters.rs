@@ -15,6 +15,8 @@ use super::Severity;
 
 /// Pause between two queries to a master that has not applied the index yet; masters do not notify when they have.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Starts the error of a master that answers, but has no hash yet.
+const NOT_READY: &str = "has not reported a hash";
 
 /// The answer of one master.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -77,9 +79,9 @@ impl Answers {
         }
     }
 
-    /// Returns advice if a master answered but was not ready, which is normal in a large cluster.
+    /// Returns advice if a master was still answering but was not ready, which is normal in a large cluster.
     fn advice(&self) -> Option<&'static str> {
-        let is_busy = |answer: &Answer| answer.applied.is_some() && answer.hash.is_none();
+        let is_busy = |answer: &Answer| answer.error.as_ref().is_some_and(|error| error.starts_with(NOT_READY));
         let advice =
             "each master reads all its metadata for this check; to allow more time, use an option such as --wait 10m";
         (self.equal && self.masters.iter().any(is_busy)).then_some(advice)
@@ -133,7 +135,7 @@ async fn ask(client: &Client, master: MasterId, address: &str, index: u64, deadl
             Ok((hash, applied)) => {
                 answer.applied = Some(applied);
                 answer.hash = hash.map(|hash| hex(&hash));
-                answer.error = Some(format!("has not reported a hash for log index {index} yet"));
+                answer.error = Some(format!("{NOT_READY} for log index {index} yet"));
             }
             Err(error) => answer.error = Some(error.to_string()),
         }
@@ -190,10 +192,15 @@ mod tests {
     #[test]
     fn more_time_is_advised_only_for_a_master_that_answers() {
         let advice = |second| Answers::new(9, vec![answer(1, Some("aa")), second]).advice();
-        let busy = Answer {
+        let died = Answer {
             applied: Some(10),
             ..answer(2, None)
         };
+        let busy = Answer {
+            error: Some(format!("{NOT_READY} for log index 9 yet")),
+            ..died.clone()
+        };
+        assert_eq!(advice(died), None);
         assert!(advice(busy).is_some_and(|advice| advice.contains("--wait")));
         assert_eq!((advice(answer(2, None)), advice(answer(2, Some("aa")))), (None, None));
     }
