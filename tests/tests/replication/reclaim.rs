@@ -65,8 +65,8 @@ fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
     cluster.assert_clean();
 }
 
-/// Whoever reads slowly gets the whole file he began with, many times as long after it was replaced as nobody's file stays;
-/// after that it goes.
+/// A slow reader gets the whole file that it opened, although that takes longer than a replaced file stays without readers.
+/// Afterwards the file leaves the disks.
 #[test]
 fn a_slow_download_ends_well_though_its_file_is_replaced() {
     let cluster = Cluster::plan().master_tables("[timing]\ntoken = \"5s\"\n").start();
@@ -76,7 +76,9 @@ fn a_slow_download_ends_well_though_its_file_is_replaced() {
     let mut got = Vec::new();
     let mut piece = vec![0; MIB as usize];
     for read in 0..48 {
-        stdout.read_exact(&mut piece).unwrap();
+        if let Err(error) = stdout.read_exact(&mut piece) {
+            panic!("the download ended after {read} MiB ({error}): {}", reader.wait());
+        }
         got.extend_from_slice(&piece);
         if read == 0 {
             upload_in_pieces(&cluster, "/f", 2, MIB);

@@ -49,8 +49,12 @@ const SCANNED_MAX: usize = 10 * TICK_ROWS_MAX;
 /// Returns how long an unlinked file stays for a client that asked for it, in milliseconds: until its tokens have
 /// expired, and then long enough for a client that reads slowly.
 fn stay_ms(settings: &Settings) -> u64 {
-    let token_ms = read_token_ms(settings);
-    token_ms.saturating_add(token_ms.min(READ_GRACE_MS))
+    read_token_ms(settings) + grace_ms(settings)
+}
+
+/// Returns the part of [`stay_ms`] that follows the expiry of the tokens.
+fn grace_ms(settings: &Settings) -> u64 {
+    read_token_ms(settings).min(READ_GRACE_MS)
 }
 
 /// Keeps an inode that has just lost its last name, or cannot be restored any more, for clients that read it. `path` is
@@ -374,9 +378,10 @@ pub fn open_file(rows: &dyn Rows, ino: Ino) -> Result<Option<OpenFile>, RowsErro
     }
     let needs_extension = match (lost_top(rows, ino)?, lookup::cluster(rows)?) {
         (Some(top), Some(cluster)) if lookup::level(rows)? >= LEVEL => {
-            // Tokens that are issued for this request must not outlive the file.
-            let end = lookup::now(rows)?.plus(read_token_ms(&cluster.settings));
-            !is_read(rows, top, end)?
+            // The client may come back only after its new tokens have expired, so most of the grace period must remain.
+            // Requiring all of it would cost a log entry for every request.
+            let needed_ms = stay_ms(&cluster.settings) - grace_ms(&cluster.settings) / 4;
+            !is_read(rows, top, lookup::now(rows)?.plus(needed_ms))?
         }
         _ => false,
     };

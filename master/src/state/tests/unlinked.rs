@@ -89,6 +89,25 @@ fn a_file_stays_for_as_long_as_somebody_comes_back() {
 }
 
 #[test]
+fn a_reader_may_come_back_after_its_tokens_have_expired_whenever_it_asked_last() {
+    let token_ms = SETTINGS.token_ms;
+    for pause_ms in [1, token_ms / 4 - 1, token_ms / 4, token_ms - 1, token_ms, STAY_MS - 1] {
+        let mut machine = machine();
+        let mut client = Client::new(&machine, 1);
+        let file = client.put(&mut machine, "/f", 1);
+        client.run(&mut machine, remove("/f", false)).unwrap();
+        read_on(&mut machine, file.ino);
+        machine.tick(pause_ms);
+        if open_file(&machine.rows, file.ino).unwrap().unwrap().needs_extension {
+            read_on(&mut machine, file.ino);
+        }
+        machine.tick(token_ms + token_ms * 3 / 4);
+        machine.settle();
+        assert!(is_open(&machine, file.ino), "after a pause of {pause_ms} ms");
+    }
+}
+
+#[test]
 fn the_trash_keeps_its_time_and_its_readers_get_theirs_after_it() {
     let mut machine = machine();
     let mut client = Client::new(&machine, 1);
