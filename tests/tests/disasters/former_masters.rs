@@ -1,6 +1,7 @@
 //! Masters that come back after a restore, and masters that were put back from old copies.
 
 use gabion_tests::cluster::Access;
+use gabion_tests::command::Outcome;
 use gabion_tests::files::assert_right;
 use gabion_tests::{Cluster, DEADLINE, MIB};
 
@@ -12,6 +13,16 @@ fn access_to(cluster: &Cluster, masters: &[&str]) -> Access {
     Access {
         masters: masters.iter().map(|name| cluster.node(name).address.clone()).collect(),
         ..cluster.access()
+    }
+}
+
+/// Asserts that a change failed for `reason` when its `--wait` had passed.
+///
+/// The client asks again and again. If the time ends while it awaits an answer, it cannot know the outcome, and says so.
+#[track_caller]
+fn assert_gave_up(change: Outcome, reason: &str) {
+    if change.unlike(1, &["OUTCOME_UNKNOWN", reason]).is_some() {
+        change.fails(5, &[reason]);
     }
 }
 
@@ -89,13 +100,9 @@ fn former_masters_that_never_meet_the_restored_one_accept_nothing() {
         "{found}"
     );
     let old = access_to(&cluster, &["m2", "m3"]);
-    for command in [["mkdir", "/split"], ["ls", "/"]] {
-        old.tool(&gabion)
-            .args(["--wait", "2s"])
-            .args(command)
-            .run()
-            .fails(5, &["a restore has replaced"]);
-    }
+    let hurried = |command: [&str; 2]| old.tool(&gabion).args(["--wait", "2s"]).args(command).run();
+    assert_gave_up(hurried(["mkdir", "/split"]), "a restore has replaced");
+    hurried(["ls", "/"]).fails(5, &["a restore has replaced"]);
     // A client that lists both groups finds the right one, and the chunkservers keep serving it.
     let both = access_to(&cluster, &["m2", "m3", &restored]);
     both.tool(&gabion)
@@ -136,11 +143,9 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     cluster.start_all();
     let found = cluster.await_finding("MASTERS_BEHIND", 7);
     assert!(found["summary"].as_str().unwrap().contains("old copies"), "{found}");
-    cluster
-        .gabion()
-        .args(["--wait", "2s", "mkdir", "/lost"])
-        .run()
-        .fails(5, &["old copies", "follow the advice for MASTERS_BEHIND"]);
+    let hurried = |command: [&str; 2]| cluster.gabion().args(["--wait", "2s"]).args(command).run();
+    assert_gave_up(hurried(["mkdir", "/lost"]), "old copies");
+    hurried(["ls", "/"]).fails(5, &["old copies", "follow the advice for MASTERS_BEHIND"]);
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()
@@ -157,6 +162,10 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
         "two chunks on three servers"
     );
     cluster.await_finding("RESTORE_OPEN", 8);
+    assert!(
+        cluster.stat("/lost").is_none(),
+        "the outdated masters accepted a change"
+    );
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()
