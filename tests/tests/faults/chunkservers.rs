@@ -98,11 +98,8 @@ fn upload_through(cluster: &mut Cluster, fault: Fault) {
 fn download_through(cluster: &mut Cluster, fault: Fault) {
     let remote = format!("/down-{fault:?}");
     let bytes = content::bytes(40 + fault as u64, LEN);
-    cluster
-        .gabion()
-        .args(["upload", "--chunk-size", "4MiB", "-", &remote])
-        .run_with(&bytes)
-        .ok();
+    let upload = cluster.gabion().args(["upload", "--chunk-size", "4MiB", "-", &remote]);
+    cluster.assert_stored(upload.run_with(&bytes));
     // The server that holds most replicas of the last chunks, among equals the one named first by the masters.
     let located = cluster.locate(&remote);
     let last = located.extents.last().expect("it has chunks");

@@ -478,11 +478,8 @@ fn a_master_that_finds_its_disk_full_goes_on() {
 fn a_full_client_disk_leaves_no_half_file() {
     let disk = disk_or_skip!(16 * MIB, "a_full_client_disk_leaves_no_half_file");
     let cluster = Cluster::plan().start();
-    cluster
-        .gabion()
-        .args(["upload", "-", "/f"])
-        .run_with(&content::bytes(1, 30 * MIB))
-        .ok();
+    let upload = cluster.gabion().args(["upload", "-", "/f"]);
+    cluster.assert_stored(upload.run_with(&content::bytes(1, 30 * MIB)));
     let dir = disk.path().join("downloads");
     std::fs::create_dir(&dir).unwrap();
     let out = dir.join("f");
@@ -495,11 +492,8 @@ fn a_full_client_disk_leaves_no_half_file() {
     assert_eq!(left_in(&dir), []);
     // Of a tree, what fits is there and whole, the rest is told (8 or 9) and absent.
     cluster.gabion().args(["mkdir", "/tree"]).run().ok();
-    cluster
-        .gabion()
-        .args(["upload", "-", "/tree/fits"])
-        .run_with(&content::bytes(2, MIB))
-        .ok();
+    let upload = cluster.gabion().args(["upload", "-", "/tree/fits"]);
+    cluster.assert_stored(upload.run_with(&content::bytes(2, MIB)));
     cluster.gabion().args(["mv", "/f", "/tree/too-big"]).run().ok();
     let outcome = cluster
         .gabion()

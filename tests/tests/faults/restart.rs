@@ -69,7 +69,7 @@ fn a_chunkserver_killed_in_mid_write_keeps_what_it_acked() {
 #[test]
 fn there_is_no_order_of_starting() {
     let mut cluster = Cluster::plan().start();
-    cluster.gabion().args(["upload", "-", "/f"]).run_with(b"kept").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/f"]).run_with(b"kept"));
     cluster.kill_all();
     for name in ["c3", "c1", "m2"] {
         cluster.start(name);

@@ -164,7 +164,7 @@ fn a_file_is_what_was_made_of_it() {
     cluster.verify().args(["tree", there, "/f"]).run().ok();
     cluster.verify().args(["tree", "--quick", there, "/f"]).run().ok();
     // Appending to a file whose checksum is known keeps it known.
-    cluster.gabion().args(["upload", there, "/g"]).run().ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", there, "/g"]).run());
     cluster.gabion().args(["append", there, there, "/g"]).run().ok();
     cluster.gabion().args(["truncate", "2MiB", "/g"]).run().ok();
     let mut thrice = expected.repeat(3);
@@ -182,7 +182,7 @@ fn a_file_is_what_was_made_of_it() {
 #[test]
 fn a_reader_follows() {
     let cluster = Cluster::borrowed();
-    cluster.gabion().args(["upload", "-", LOG]).run_with(b"old\none\n").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", LOG]).run_with(b"old\none\n"));
     let mut tail = cluster.gabion().args(["tail", "-n", "1", "-f", LOG]).start_piped();
     let mut out = tail.stdout.take().unwrap();
     let mut expect = |text: &str| {
@@ -195,11 +195,7 @@ fn a_reader_follows() {
     expect("two\n");
     cluster.gabion().args(["truncate", "4", LOG]).run().ok();
     expect("old\n");
-    cluster
-        .gabion()
-        .args(["upload", "-f", "-", LOG])
-        .run_with(b"another\n")
-        .ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-f", "-", LOG]).run_with(b"another\n"));
     expect("another\n");
     tail.signal(Signal::INT);
     let ended = tail.wait();

@@ -33,11 +33,8 @@ async fn count(client: &Client) {
 #[test]
 fn writers_that_compare_versions_lose_no_update_when_the_leader_dies() {
     let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
-    cluster
-        .gabion()
-        .args(["upload", "--if-absent", "-", "/counter"])
-        .run_with(&[0])
-        .ok();
+    let upload = cluster.gabion().args(["upload", "--if-absent", "-", "/counter"]);
+    cluster.assert_stored(upload.run_with(&[0]));
     let (counted, counts) = std::sync::mpsc::channel();
     for _ in 0..4 {
         let (client, counted) = (cluster.runtime().block_on(connect(&cluster.access())), counted.clone());

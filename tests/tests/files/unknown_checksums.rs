@@ -24,7 +24,7 @@ fn overwrite(cluster: &Cluster, path: &str, offset: u64, bytes: &'static str) {
 /// Creates `path` with the content `....GOOD....` and an unknown checksum.
 fn create(cluster: &Cluster, path: &str) {
     let upload = cluster.gabion().args(["upload", "--parents", "-", path]);
-    upload.run_with(b"............").ok();
+    cluster.assert_stored(upload.run_with(b"............"));
     overwrite(cluster, path, 4, "GOOD");
 }
 

@@ -228,7 +228,7 @@ fn the_room_of_a_killed_client_comes_back() {
         (usage(&cluster, &client).reserved_bytes == 0).then_some(())
     });
     assert_eq!(cluster.names("/q"), [""; 0]);
-    cluster.gabion().arg("upload").arg(&local).arg("/q/large").run().ok();
+    cluster.assert_stored(cluster.gabion().arg("upload").arg(&local).arg("/q/large").run());
     cluster.start(&leader);
     cluster.wait_ready();
     cluster.assert_undamaged();

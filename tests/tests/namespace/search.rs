@@ -30,7 +30,7 @@ fn upload_tree(cluster: &Cluster) {
         content::file(&path, 1, len);
     }
     std::fs::create_dir(local.join("empty")).unwrap();
-    cluster.gabion().args(["upload", "-r"]).arg(&local).arg("/t").run().ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-r"]).arg(&local).arg("/t").run());
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn sources_of_one_name_do_not_replace_each_other() {
     let cluster = Cluster::borrowed();
     let put = |path: &str| cluster.gabion().args(["upload", "--parents", "-", path]);
     for path in ["/mon/out", "/tue/out"] {
-        put(path).run_with(path.as_bytes()).ok();
+        cluster.assert_stored(put(path).run_with(path.as_bytes()));
     }
     cluster.gabion().args(["mkdir", "/all"]).run().ok();
     for verb in ["mv", "cp"] {
@@ -237,13 +237,12 @@ fn a_changing_directory_shows_what_stays_exactly_once() {
     for name in &stay {
         content::file(&local.join(name), 1, 0);
     }
-    cluster
+    let upload = cluster
         .gabion()
         .args(["upload", "-r", "-j", "32"])
         .arg(&local)
-        .arg("/d")
-        .run()
-        .ok();
+        .arg("/d");
+    cluster.assert_stored(upload.run());
     let access = cluster.access();
     let key = access.key_file.clone();
     let gabion = move |arguments: &[&str]| {

@@ -362,13 +362,12 @@ fn a_link_that_appears_during_a_download_is_not_written_through() {
     std::fs::create_dir_all(here.join("b")).unwrap();
     content::file(&here.join("b/precious"), 2, MIB);
     symlink("precious", here.join("b/l")).unwrap();
-    cluster
+    let upload = cluster
         .gabion()
         .args(["upload", "-r", "--preserve"])
         .arg(&here)
-        .arg("/t")
-        .run()
-        .ok();
+        .arg("/t");
+    cluster.assert_stored(upload.run());
     let out = cluster.scratch("out");
     let download = cluster.gabion().args(["download", "-rpf", "-j", "1", "/t"]).arg(&out);
     let running = gate.hold_midway(download, 512 * KIB, |running| running.written_in(&out) > MIB);

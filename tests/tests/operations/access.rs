@@ -49,11 +49,8 @@ fn refused(what: &str, answer: Result<Response, WireError>) {
 fn tokens_allow_what_they_say_and_nothing_else() {
     let cluster = Cluster::borrowed();
     for (seed, path) in [(1, "/a"), (2, "/b")] {
-        cluster
-            .gabion()
-            .args(["upload", "-", path])
-            .run_with(&content::bytes(seed, MIB))
-            .ok();
+        let upload = cluster.gabion().args(["upload", "-", path]);
+        cluster.assert_stored(upload.run_with(&content::bytes(seed, MIB)));
     }
     let (a, b) = (cluster.locate("/a"), cluster.locate("/b"));
     let (access, token) = first_copy(&a);
@@ -110,11 +107,8 @@ fn tokens_allow_what_they_say_and_nothing_else() {
 #[test]
 fn tokens_expire() {
     let cluster = Cluster::plan().masters(1).master_tables(SHORT_TOKENS).start();
-    cluster
-        .gabion()
-        .args(["upload", "-", "/a"])
-        .run_with(&content::bytes(1, MIB))
-        .ok();
+    let upload = cluster.gabion().args(["upload", "-", "/a"]);
+    cluster.assert_stored(upload.run_with(&content::bytes(1, MIB)));
     let (connection, token) = until("a token is used before it expires", DEADLINE, || {
         let (access, token) = first_copy(&cluster.locate("/a"));
         let connection = cluster.dial_server(&access, &access.address).unwrap();
@@ -131,11 +125,8 @@ fn tokens_expire() {
 #[test]
 fn tickets_open_one_server_to_one_bearer() {
     let mut cluster = Cluster::plan().start();
-    cluster
-        .gabion()
-        .args(["upload", "-", "/a"])
-        .run_with(&content::bytes(1, MIB))
-        .ok();
+    let upload = cluster.gabion().args(["upload", "-", "/a"]);
+    cluster.assert_stored(upload.run_with(&content::bytes(1, MIB)));
     let (access, _) = first_copy(&cluster.locate("/a"));
     cluster
         .dial_server(&access, &access.address)

@@ -82,7 +82,7 @@ fn append_many_loses_no_record() {
 fn follow_log_prints_what_is_appended() {
     let cluster = Cluster::borrowed();
     let append = |text: &[u8]| cluster.gabion().args(["append", "-", "/log"]).run_with(text).ok();
-    cluster.gabion().args(["upload", "-", "/log"]).run_with(b"one\n").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/log"]).run_with(b"one\n"));
     let mut following = example(&cluster, "follow_log").arg("/log").start_piped();
     let output = following.stdout.take().expect("stdout is piped");
     let (sender, lines) = mpsc::channel();
@@ -96,7 +96,7 @@ fn follow_log_prints_what_is_appended() {
     assert_eq!([next(), next()], ["two", "three"]);
     // As when a log is rotated.
     cluster.gabion().args(["mv", "/log", "/log.1"]).run().ok();
-    cluster.gabion().args(["upload", "-", "/log"]).run_with(b"four\n").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/log"]).run_with(b"four\n"));
     assert_eq!(next(), "four");
     assert!(following.is_running());
 }

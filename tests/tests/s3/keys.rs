@@ -172,13 +172,12 @@ fn a_staged_object_that_a_killed_gateway_has_left_is_removed() {
         .set_modified(std::time::UNIX_EPOCH)
         .unwrap();
     cluster.gabion().args(["touch", "/s3/.uploads/.staged-new"]).run().ok();
-    cluster
+    let upload = cluster
         .gabion()
         .args(["upload", "--preserve"])
         .arg(&local)
-        .arg("/s3/.uploads/.staged-old")
-        .run()
-        .ok();
+        .arg("/s3/.uploads/.staged-old");
+    cluster.assert_stored(upload.run());
     let _restarted = Gateway::start(&cluster, &[]);
     until("the old file is removed", DEADLINE, || {
         cluster.stat("/s3/.uploads/.staged-old").is_none().then_some(())

@@ -52,11 +52,7 @@ fn paths() {
     let cluster = Cluster::borrowed();
     let gabion = |line: &str| cluster.gabion().args(line.split(' ')).run();
     gabion("mkdir -p /dir/below").ok();
-    cluster
-        .gabion()
-        .args(["upload", "-", "/file"])
-        .run_with(b"content")
-        .ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/file"]).run_with(b"content"));
     let local = cluster.scratch("local");
     std::fs::write(&local, b"new").unwrap();
     let local = local.display().to_string();
@@ -156,7 +152,7 @@ fn many_files_of_which_some_fail() {
     for name in ["a", "b", "c"] {
         std::fs::write(dir.join(name), name).unwrap();
     }
-    cluster.gabion().args(["upload", "-r"]).arg(&dir).arg("/").run().ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-r"]).arg(&dir).arg("/").run());
     std::fs::write(dir.join("d"), b"new").unwrap();
     let outcome = cluster
         .gabion()
@@ -240,7 +236,7 @@ fn what_only_a_hostile_peer_sends() {
         }
     }
     cluster.assert_all_run();
-    cluster.gabion().args(["upload", "-", "/f"]).run_with(b"x").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/f"]).run_with(b"x"));
 }
 
 fn key_file(path: &Path, key: &KeyFile) -> String {

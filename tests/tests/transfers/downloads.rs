@@ -32,7 +32,7 @@ const SLOWLY: &str = "--bwlimit=2M";
 fn store(cluster: &Cluster, seed: u64, length: u64, to: &str) -> Vec<u8> {
     let bytes = content::bytes(seed, length);
     let upload = cluster.gabion().args(["upload", "--chunk-size", "1MiB", "-", to]);
-    upload.run_with(&bytes).ok();
+    cluster.assert_stored(upload.run_with(&bytes));
     bytes
 }
 
@@ -45,7 +45,7 @@ fn directory(cluster: &Cluster, name: &str) -> PathBuf {
 #[test]
 fn bytes_arrive_where_a_link_leads() {
     let cluster = Cluster::plan().masters(1).start();
-    cluster.gabion().args(["upload", "-", "/f"]).run_with(b"new").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/f"]).run_with(b"new"));
     cluster.gabion().args(["chmod", "640", "/f"]).run().ok();
     let dir = directory(&cluster, "here");
     let at = |name: &str| dir.join(name);
@@ -128,7 +128,7 @@ fn pipes_and_devices_take_the_bytes_as_they_come() {
 #[test]
 fn standard_output_is_shared_with_other_programs() {
     let cluster = Cluster::plan().masters(1).start();
-    cluster.gabion().args(["upload", "-", "/f"]).run_with(b"middle ").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/f"]).run_with(b"middle "));
     let out = cluster.scratch("out");
     write(&out, "before ").unwrap();
     let script = "exec >> \"$2\" 3>&1; \"$1\" get -q /f /dev/stdout; \"$1\" get -q /f /dev/fd/3; printf after";

@@ -55,13 +55,8 @@ fn patterns_select_what_rsync_selects() {
     }
     let cluster = Cluster::borrowed();
     let source = tree(&cluster, "source", FILES).join(".");
-    cluster
-        .gabion()
-        .args(["upload", "-r"])
-        .arg(&source)
-        .arg("/stored")
-        .run()
-        .ok();
+    let upload = cluster.gabion().args(["upload", "-r"]).arg(&source).arg("/stored");
+    cluster.assert_stored(upload.run());
     let chosen = r"a/*** /a/b/*** a/***/ *** ab*** a/** **/a /**/a a/**/a **a a**a */a /*/a b/? b/?? [[:digit:]] [[:upper:]]*
         [![:alpha:]] [[:punct:]a] *[[:space:]]* [a\]] []-b] [a-] [b-a] [^a-b] [[:a] \[a] [a] \* !a {a,b}";
     let mut filters: Vec<Vec<String>> = chosen.split_whitespace().map(|one| vec![format!("- {one}")]).collect();
@@ -151,7 +146,7 @@ fn a_pattern_that_begins_with_the_name_of_the_source_is_refused() {
     }
     // This pattern changes nothing, wherever it starts.
     let upload = cluster.gabion().args(["upload", "-r", "--exclude=project/absent"]);
-    upload.arg(&project).arg("/").run().ok();
+    cluster.assert_stored(upload.arg(&project).arg("/").run());
     let download = cluster
         .gabion()
         .args(["download", "-r", "--include=/project/secret", "--exclude=*"]);

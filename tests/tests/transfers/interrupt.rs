@@ -26,7 +26,7 @@ fn an_interrupted_upload_leaves_nothing() {
         .master_tables(SHORT_TOKENS)
         .master_tables(LONG_LEASES)
         .start();
-    cluster.gabion().args(["upload", "-", "/old"]).run_with(b"old").ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/old"]).run_with(b"old"));
     for remote in ["/new", "/old"] {
         let tool = cluster
             .gabion()
@@ -61,13 +61,12 @@ fn an_interrupted_download_leaves_nothing() {
     let mut cluster = Cluster::plan().start();
     let local = cluster.scratch("big");
     content::file(&local, 1, 32 * MIB);
-    cluster
+    let upload = cluster
         .gabion()
         .args(["upload", "--chunk-size", "1MiB"])
         .arg(&local)
-        .arg("/big")
-        .run()
-        .ok();
+        .arg("/big");
+    cluster.assert_stored(upload.run());
     let dir = cluster.scratch("downloads");
     std::fs::create_dir(&dir).unwrap();
     // The download would take minutes, and all servers hang as soon as some bytes have come.
@@ -96,11 +95,8 @@ fn an_interrupted_download_leaves_nothing() {
 #[test]
 fn a_closed_pipe_ends_a_download() {
     let cluster = Cluster::plan().start();
-    cluster
-        .gabion()
-        .args(["upload", "-", "/f"])
-        .run_with(&content::bytes(1, 20 * MIB))
-        .ok();
+    let upload = cluster.gabion().args(["upload", "-", "/f"]);
+    cluster.assert_stored(upload.run_with(&content::bytes(1, 20 * MIB)));
     let mut cat = cluster.gabion().args(["cat", "/f"]).start_piped();
     let mut stdout = cat.stdout.take().unwrap();
     stdout.read_exact(&mut [0; 1000]).unwrap();
@@ -140,13 +136,7 @@ fn what_is_left_undone_is_never_told_as_done() {
     for number in 0..NAMES {
         std::fs::write(files.join(format!("{number:04}")), "").unwrap();
     }
-    cluster
-        .gabion()
-        .args(["upload", "-r"])
-        .arg(&files)
-        .arg("/files")
-        .run()
-        .ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-r"]).arg(&files).arg("/files").run());
     let changed = |path| u64::from(cluster.stat(path).unwrap().replicas == 2);
     stop(&["setrep", "2", "-R", "/files"], &|| {
         changed("/files/0000") + changed("/files/0999") * NAMES

@@ -160,7 +160,7 @@ fn a_file_that_changes_while_it_is_fetched_is_never_mixed() {
     let mut told = 0;
     for round in 0..scaled(2, 20) {
         let upload = cluster.gabion().args(["upload", "--force", "--chunk-size", "1MiB"]);
-        upload.arg(&local).arg("/f").run().ok();
+        cluster.assert_stored(upload.arg(&local).arg("/f").run());
         let file = cluster.runtime().block_on(client.open_file(&fs_path("/f"))).unwrap();
         let target = downloads.join("f");
         valves.close_after(4 * MIB);

@@ -320,7 +320,7 @@ fn a_restoration_goes_on_where_it_was_killed() {
     }
     let gabion = |arguments: &[&str]| cluster.gabion().args(arguments).run().ok();
     gabion(&["mkdir", "/d"]);
-    cluster.gabion().args(["upload", "-r"]).arg(&local).arg("/d").run().ok();
+    cluster.assert_stored(cluster.gabion().args(["upload", "-r"]).arg(&local).arg("/d").run());
     let shown = survey(&cluster, "/d");
     gabion(&["snapshot", "create", "/d@s"]);
     gabion(&["rm", "-r", "--now", "/d/tree"]);
