@@ -22,7 +22,7 @@ fn access_to(cluster: &Cluster, masters: &[&str]) -> Access {
 #[track_caller]
 fn assert_gave_up(change: Outcome, reason: &str) {
     if change.unlike(1, &["OUTCOME_UNKNOWN", reason]).is_some() {
-        change.fails(5, &[reason]);
+        change.fails(5, &[reason, "follow the advice for MASTERS_BEHIND"]);
     }
 }
 
@@ -143,9 +143,8 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     cluster.start_all();
     let found = cluster.await_finding("MASTERS_BEHIND", 7);
     assert!(found["summary"].as_str().unwrap().contains("old copies"), "{found}");
-    let hurried = |command: [&str; 2]| cluster.gabion().args(["--wait", "2s"]).args(command).run();
-    assert_gave_up(hurried(["mkdir", "/lost"]), "old copies");
-    hurried(["ls", "/"]).fails(5, &["old copies", "follow the advice for MASTERS_BEHIND"]);
+    let change = cluster.gabion().args(["--wait", "2s", "mkdir", "/lost"]).run();
+    assert_gave_up(change, "old copies");
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()
