@@ -19,7 +19,7 @@ fn round_trip(cluster: &Cluster, seed: u64, len: u64, chunk_size: Option<&str>) 
 
     let options = chunk_size.map_or_else(Vec::new, |size| vec!["--chunk-size", size]);
     let upload = cluster.gabion().arg("upload").args(options).arg(&local).arg(&remote);
-    cluster.assert_stored(upload.deadline(seconds(600)).run());
+    upload.deadline(seconds(600)).run().ok();
 
     let entry = cluster.stat(&remote).unwrap_or_else(|| panic!("{remote} is not there"));
     assert_eq!(
@@ -100,13 +100,14 @@ fn a_tree_comes_back_whole_and_the_verifier_can_say_no() {
     let count = scaled(200, 2000);
     make_tree(&local, count);
 
-    let upload = cluster
+    cluster
         .gabion()
         .args(["upload", "-r"])
         .arg(&local)
         .arg("/")
-        .deadline(seconds(300));
-    cluster.assert_stored(upload.run());
+        .deadline(seconds(300))
+        .run()
+        .ok();
     let listed = cluster
         .gabion()
         .args(["list", "-r", "--names", "/tree"])
@@ -170,8 +171,11 @@ fn pipes_go_in_and_out() {
     for (seed, len) in [(1, 0), (2, 10), (3, 3 * MIB + 5)] {
         let bytes = content::bytes(seed, len);
         let remote = format!("/pipe-{seed}");
-        let upload = cluster.gabion().args(["upload", "--chunk-size", "1MiB", "-", &remote]);
-        cluster.assert_stored(upload.run_with(&bytes));
+        cluster
+            .gabion()
+            .args(["upload", "--chunk-size", "1MiB", "-", &remote])
+            .run_with(&bytes)
+            .ok();
         let back = cluster.gabion().args(["download", &remote, "-"]).run().ok();
         assert!(
             back.stdout == bytes,
