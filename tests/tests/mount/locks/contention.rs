@@ -23,22 +23,30 @@ impl Worker<'_> {
         log.lines().map(|line| line.parse().ok()).collect()
     }
 
+    /// Waits until `is_done`, or until the worker has ended. Meanwhile, the others compete with it only a few times.
+    #[track_caller]
+    fn await_event(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        let awaited = self.control.join(format!("{}.awaited", self.name));
+        std::fs::write(&awaited, "").unwrap();
+        until(&format!("worker {} {what}", self.name), DEADLINE, || {
+            (is_done(self) || !self.running.is_running()).then_some(())
+        });
+        std::fs::remove_file(awaited).unwrap();
+    }
+
     /// Waits until the worker has stored `count` more values.
     #[track_caller]
     fn await_progress(&mut self, count: usize) {
-        let before = self.attempts().iter().flatten().count();
-        until(&format!("worker {} makes progress", self.name), DEADLINE, || {
-            (self.attempts().iter().flatten().count() >= before + count || !self.running.is_running()).then_some(())
-        });
+        let stored = |worker: &Self| worker.attempts().iter().flatten().count();
+        let before = stored(self);
+        self.await_event("makes progress", |worker| stored(worker) >= before + count);
     }
 
     /// Stops the mount while the worker holds the lock, and lets the worker continue.
     fn stop_while_holding(&mut self) {
         let [hold, holding] = ["hold", "holding"].map(|suffix| self.control.join(format!("{}.{suffix}", self.name)));
         std::fs::write(&hold, "").unwrap();
-        until("the worker holds the lock", DEADLINE, || {
-            (std::fs::remove_file(&holding).is_ok() || !self.running.is_running()).then_some(())
-        });
+        self.await_event("holds the lock", |_| std::fs::remove_file(&holding).is_ok());
         self.mount.signal(Signal::STOP);
         std::fs::remove_file(hold).unwrap();
     }

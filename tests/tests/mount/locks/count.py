@@ -6,6 +6,7 @@ The test and this program communicate through files in the local directory CONTR
     NAME.log      gets a line for each attempt: the new value, or `failed` after an I/O error
     NAME.hold     makes the program stop halfway through its next increment, until the file is removed
     NAME.holding  shows that it has stopped there
+    NAME.awaited  makes the other programs rest after a few more increments, until the file is removed
     stop          ends the program
 """
 
@@ -27,6 +28,10 @@ def pause_if_asked():
         (control / f"{name}.holding").touch()
         while (control / f"{name}.hold").exists():
             time.sleep(0.01)
+
+
+def another_is_awaited():
+    return any(path.stem != name for path in control.glob("*.awaited"))
 
 
 def increments_of_a_file():
@@ -55,7 +60,7 @@ def increments_of_a_database():
             yield value
             [(total, rows)] = database.execute("select value, (select count(*) from history) from counter").fetchall()
             assert total == rows >= value, (total, rows, value)
-            # SQLite polls for its locks, so a writer that never rests would starve the others.
+            # SQLite polls for its locks, so the others only get a turn if this writer pauses.
             time.sleep(random.uniform(0, 0.2))
 
 
@@ -63,12 +68,17 @@ def is_io_error(error):
     return error.errno == errno.EIO if isinstance(error, OSError) else "disk I/O error" in str(error)
 
 
+overtakes = 0
 with open(control / f"{name}.log", "w", buffering=1) as log:
     while not (control / "stop").exists():
         try:
             with closing(increments_of_a_database() if method == "sqlite" else increments_of_a_file()) as increments:
                 for value in increments:
                     print(value, file=log)
+                    # Polling is not fair: on a busy machine, two writers can keep the third waiting for minutes.
+                    overtakes = overtakes + 1 if another_is_awaited() else 0
+                    while overtakes >= 10 and another_is_awaited():
+                        time.sleep(0.01)
                     if random.random() < 0.1 or (control / "stop").exists():
                         break
         except (OSError, sqlite3.OperationalError) as error:
