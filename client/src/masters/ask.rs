@@ -314,6 +314,17 @@ impl<'a> PendingRequest<'a> {
                 .help(busy.help.as_deref().unwrap_or(WAIT_LONGER));
             return self.with_tried(error, &endpoints);
         }
+        // A leader with outdated metadata answers as if there were no leader, so that clients try other masters. It
+        // may have been asked again a moment ago, which does not make it silent.
+        let is_behind = |error: &&WireError| {
+            error
+                .help
+                .as_ref()
+                .is_some_and(|help| help.contains(MASTERS_BEHIND.code))
+        };
+        if let Some(error) = last_words.find(is_behind) {
+            return self.with_tried(error.clone(), &endpoints);
+        }
         if let Some(leader) = self.silent_leader(&endpoints) {
             let error = WireError::new(
                 ErrorCode::Timeout,
@@ -324,16 +335,6 @@ impl<'a> PendingRequest<'a> {
             ))
             .help(WAIT_LONGER);
             return self.with_tried(error, &endpoints);
-        }
-        // A leader with outdated metadata answers as if there were no leader, so that clients try other masters.
-        let is_behind = |error: &&WireError| {
-            error
-                .help
-                .as_ref()
-                .is_some_and(|help| help.contains(MASTERS_BEHIND.code))
-        };
-        if let Some(error) = last_words.find(is_behind) {
-            return self.with_tried(error.clone(), &endpoints);
         }
         let unheard = |code| matches!(code, ErrorCode::Unreachable | ErrorCode::Timeout);
         let answers = || refusals().filter(|error| !unheard(error.code));
