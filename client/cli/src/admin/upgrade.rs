@@ -4,7 +4,7 @@ mod next;
 mod step;
 
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
-use gabion_client::{MasterLevel, ServerProgram, UpgradeStatus};
+use gabion_client::{MasterLevel, Programs, ServerProgram, UpgradeStatus};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::hello::LEVEL_MAX;
 use serde::Serialize;
@@ -50,7 +50,7 @@ struct ServerRecord {
 struct Readiness {
     /// The highest level that it knows; `null` if the leader cannot tell.
     level: Option<u32>,
-    /// `ready`, `old`, `silent`, or `unknown` if the leader is of the first release.
+    /// `ready`, `old`, `silent`, or `unknown` if the leader is too old to tell.
     state: &'static str,
     /// Why it does not answer.
     error: Option<String>,
@@ -148,8 +148,10 @@ impl Readiness {
             "ready"
         } else if server.is_too_old(newest) {
             "old"
-        } else {
+        } else if server.is_silent {
             "silent"
+        } else {
+            "unknown"
         };
         Self {
             level: server.program.as_ref().map(|program| program.level),
@@ -179,12 +181,22 @@ impl Readiness {
 pub(super) async fn record(context: &Context) -> Result<UpgradeRecord, Failure> {
     let status = context.operator.upgrade_status().await?;
     let servers = match context.operator.programs().await {
-        Ok(programs) => programs.servers,
+        Ok(programs) => chunkservers(programs),
         // The masters are too old to tell.
         Err(error) if error.code() == ErrorCode::Protocol => Vec::new(),
         Err(error) => return Err(error.into()),
     };
     Ok(UpgradeRecord::new(&status, &servers))
+}
+
+/// Returns the chunkservers of `programs`. While the leader is old, a follower answers, and it may have just started. If it has not
+/// heard from a chunkserver yet, that does not mean that the server is silent.
+fn chunkservers(programs: Programs) -> Vec<ServerProgram> {
+    let mut servers = programs.servers;
+    for server in &mut servers {
+        server.is_silent &= programs.is_from_leader || server.program.is_some();
+    }
+    servers
 }
 
 pub(crate) async fn status(context: &Context, arguments: args::UpgradeStatus) -> Result<(), Failure> {
@@ -345,6 +357,24 @@ c3                -  silent: no heartbeats
                 .next()
                 .starts_with("next: install the newer release on c2; bring c3 back")
         );
+    }
+
+    #[test]
+    fn only_the_leader_calls_a_chunkserver_silent_that_it_has_never_heard_from() {
+        let state = |is_from_leader| {
+            let servers = chunkservers(Programs {
+                is_from_leader,
+                masters: Vec::new(),
+                servers: vec![ServerProgram {
+                    server: ServerId(1),
+                    name: "c1".to_owned(),
+                    program: None,
+                    is_silent: true,
+                }],
+            });
+            Readiness::of_server(&servers[0], 3).describe()
+        };
+        assert_eq!([true, false].map(state), ["silent: no heartbeats", "unknown"]);
     }
 
     #[test]

@@ -49,10 +49,11 @@ fn follow_the_manual(release: Release) {
         restarted.push(name.to_owned());
 
         cluster.stop(name);
+        // The leader has then received the server's last heartbeat, but does not suspect the server yet.
+        cluster.status();
         until(&format!("the upgrade waits for {name}"), DEADLINE, || {
             let outcome = tool(&cluster, "gabion admin upgrade next -o json").run();
-            // A chunkserver that has just stopped may be named again, but no other server is.
-            assert!(outcome.code() == 5 || outcome.json()["server"] == name, "{outcome}");
+            assert_eq!(outcome.code(), 5, "{outcome}");
             outcome.unlike(5, &[name, "is not responding"]).is_none().then_some(())
         });
         cluster.start(name);

@@ -7,7 +7,7 @@ use gabion_client::terminal::{Failure, text};
 use gabion_client::{Error, Operator};
 use gabion_protocol::health::Overview;
 use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED};
-use gabion_protocol::messages::master::{MasterInfo, Program, Programs, ServerProgram, Status};
+use gabion_protocol::messages::master::{Health, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
@@ -18,7 +18,8 @@ use crate::print::print_record;
 
 /// Time between two requests while the command waits.
 const POLL: Duration = Duration::from_millis(250);
-/// How long a master may take to answer, and to apply the log entries that the leader has applied.
+/// How long a master may take to answer, and to apply the log entries that the leader has applied. A chunkserver gets as long
+/// to send a heartbeat.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default, Serialize)]
@@ -39,7 +40,7 @@ pub(crate) async fn next(context: &Context, arguments: UpgradeNext) -> Result<()
     let (began, wait) = (Instant::now(), arguments.wait.map_or(Duration::ZERO, |wait| wait.0));
     let own = Release::of(&Program::own(Duration::ZERO)).expect("this program has a version");
     let (cluster, overview) = loop {
-        let asking = async { Ok(observe(&context.operator).await?) };
+        let asking = async { Ok(observe(&context.operator, began).await?) };
         let (cluster, overview) = context.until_stopped(asking).await?;
         if !matches!(step::next(&cluster, own), Step::Wait(_)) || began.elapsed() >= wait {
             break (cluster, overview);
@@ -66,9 +67,10 @@ pub(crate) async fn next(context: &Context, arguments: UpgradeNext) -> Result<()
     Ok(())
 }
 
-/// Collects the state of the cluster, with requests that the masters of every release can answer or refuse.
-async fn observe(operator: &Operator) -> Result<(Cluster, Overview), Error> {
-    let status = operator.status().await?;
+/// Collects the state of the cluster, with requests that the masters of every release can answer or refuse. The command
+/// started at `began`.
+async fn observe(operator: &Operator, began: Instant) -> Result<(Cluster, Overview), Error> {
+    let status = status_with_heartbeats_since(operator, began).await?;
     let states = status
         .masters
         .iter()
@@ -119,6 +121,28 @@ async fn observe(operator: &Operator) -> Result<(Cluster, Overview), Error> {
     Ok((cluster, overview))
 }
 
+/// Returns the status, in which only chunkservers that have sent a heartbeat since `began` have a heartbeat age. The leader
+/// still lists a server as alive if it stopped a moment ago, for example because the operator has just restarted it.
+async fn status_with_heartbeats_since(operator: &Operator, began: Instant) -> Result<Status, Error> {
+    loop {
+        let waited = began.elapsed();
+        let mut status = operator.status().await?;
+        let is_heard = |server: &ServerInfo| {
+            server
+                .beat_age_ms
+                .is_some_and(|age| Duration::from_millis(age) < waited)
+        };
+        let is_awaited = |server: &ServerInfo| server.health == Health::Alive && !is_heard(server);
+        if waited >= CATCH_UP_MAX || !status.servers.iter().any(is_awaited) {
+            for server in status.servers.iter_mut().filter(|server| !is_heard(server)) {
+                server.beat_age_ms = None;
+            }
+            return Ok(status);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
 /// Returns whether the leader has counted the replicas since the last chunkserver started. In a large cluster it reuses a count
 /// for minutes, and an older one would miss the chunks that were written while that server was down.
 fn is_counted_since_restarts(overview: &Overview, servers: &[ServerProgram]) -> bool {
@@ -164,7 +188,7 @@ fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> 
         name: text::printable(&server.name).into_owned(),
         host: info.map(|info| host(&info.address)).unwrap_or_default(),
         release: server.program.as_ref().and_then(Release::of),
-        state: match info.filter(|_| !server.is_silent) {
+        state: match info.filter(|info| !server.is_silent && info.beat_age_ms.is_some()) {
             None => State::Down,
             Some(_) if is_unreachable => State::Unreachable,
             Some(info) if info.load.disks_failed > 0 && !ignores_disks => State::DiskFailed,
