@@ -1,5 +1,6 @@
 //! Where the masters are and who we are: given by the program, the environment, or a file; the first found wins.
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,6 +14,15 @@ use crate::Error;
 
 /// How long an operation goes on trying while the cluster cannot serve it.
 const WAIT: Duration = Duration::from_secs(30);
+
+/// How long a chunkserver may take to answer a probe. One that is only busy answers, because probes touch no disk.
+/// Together with the longest hedge delay ([`crate::policy::latency::HEDGE_DELAY_MAX`]), a writer has left a silent
+/// chunkserver within 1.5 s.
+pub(crate) const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_millis(700);
+
+/// The stall timeouts that users may set. A healthy chunkserver often misses a shorter one. A longer one would have no
+/// effect, because a connection that accepts no data for 30 seconds is closed.
+const STALL_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(30);
 
 /// Reads of one download in flight, of 1 MiB each.
 ///
@@ -37,6 +47,9 @@ pub struct Config {
     pub key: KeyFile,
     /// How long an operation goes on trying while the cluster cannot serve it.
     pub wait: Duration,
+    /// How long a chunkserver may take to show that it is alive before a write continues without it. The range is 100 ms to
+    /// 30 s, and any other value counts as the nearest limit.
+    pub stall_timeout: Duration,
     /// Chunks of one upload in flight at a time.
     pub chunks_in_flight: usize,
     /// Reads of one download in flight at a time.
@@ -118,6 +131,7 @@ struct File {
     masters: Option<Vec<String>>,
     key_file: Option<PathBuf>,
     wait: Option<Span>,
+    stall_timeout: Option<Span>,
     memory: Option<Size>,
     tls: Option<ClientTls>,
     /// The cluster runs without keys, on loopback.
@@ -133,6 +147,7 @@ impl Config {
             masters,
             key,
             wait: WAIT,
+            stall_timeout: DEFAULT_STALL_TIMEOUT,
             chunks_in_flight: 2,
             reads_in_flight: READS_IN_FLIGHT,
             memory_bytes_max: MEMORY_BYTES_MAX,
@@ -157,9 +172,9 @@ impl Config {
         self
     }
 
-    /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE`, `GABION_WAIT` and `GABION_TLS`)
-    /// and, for what is not set there, from the first of these files that exists: `~/.config/gabion/config.toml`,
-    /// `/etc/gabion/client.toml`. A variable that is set to nothing counts as unset.
+    /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE`, `GABION_WAIT`,
+    /// `GABION_STALL_TIMEOUT` and `GABION_TLS`) and, for what is not set there, from the first of these files that exists:
+    /// `~/.config/gabion/config.toml`, `/etc/gabion/client.toml`. A variable that is set to nothing counts as unset.
     ///
     /// # Errors
     /// [`ErrorCode::InvalidArgument`] if masters or key file are not set, or something is malformed, and
@@ -233,27 +248,36 @@ impl Config {
                 ));
             }
         };
-        let wait = match (settings.wait, variable("GABION_WAIT")) {
-            (Some(wait), _) => wait,
-            (None, Some(text)) => {
-                let span: Span = text.parse().map_err(|why: String| {
-                    missing(
-                        &format!("GABION_WAIT: {why}"),
-                        "set GABION_WAIT to a duration, such as 30s",
-                    )
-                })?;
-                span.0
-            }
-            (None, None) => file.wait.map_or(WAIT, |span| span.0),
+        let duration = |name: &str, in_file: Option<Span>| {
+            duration_from(name, variable(name)).map(|duration| duration.or_else(|| in_file.map(|span| span.0)))
         };
+        let wait = match settings.wait {
+            Some(wait) => wait,
+            None => duration("GABION_WAIT", file.wait)?.unwrap_or(WAIT),
+        };
+        let stall_timeout = duration("GABION_STALL_TIMEOUT", file.stall_timeout)?.unwrap_or(DEFAULT_STALL_TIMEOUT);
+        if !STALL_TIMEOUTS.contains(&stall_timeout) {
+            let (least, most) = STALL_TIMEOUTS.into_inner();
+            return Err(missing(
+                &format!("the stall timeout must be between {least:?} and {most:?}, but it is {stall_timeout:?}"),
+                "correct GABION_STALL_TIMEOUT, or `stall_timeout` in the configuration file",
+            ));
+        }
         let tls = variable("GABION_TLS").map(|text| text.parse()).transpose();
         let tls = tls.map_err(|why: String| missing(&format!("GABION_TLS: {why}"), "correct or unset GABION_TLS"))?;
         Ok(Self {
             wait,
+            stall_timeout,
             tls: tls.or(file.tls).unwrap_or_default(),
             memory_bytes_max: file.memory.map_or(MEMORY_BYTES_MAX, |size| size.0),
             ..Self::new(masters, key)
         })
+    }
+
+    /// Returns the stall timeout within its range. A program may have set any value.
+    pub(crate) fn bounded_stall_timeout(&self) -> Duration {
+        let (least, most) = STALL_TIMEOUTS.into_inner();
+        self.stall_timeout.clamp(least, most)
     }
 
     /// Who we are.
@@ -276,6 +300,17 @@ fn insecure_key() -> KeyFile {
         role: Role::Operator,
         id: "anyone".to_owned(),
     })
+}
+
+/// Parses the value of the environment variable `name`, if it is set, as a duration.
+fn duration_from(name: &str, value: Option<String>) -> Result<Option<Duration>, Error> {
+    match value.map(|text| text.parse::<Span>()).transpose() {
+        Ok(span) => Ok(span.map(|span| span.0)),
+        Err(why) => Err(missing(
+            &format!("{name}: {why}"),
+            &format!("set {name} to a duration, such as 30s"),
+        )),
+    }
 }
 
 fn split_list(text: &str) -> Vec<String> {
@@ -434,6 +469,26 @@ mod tests {
         for wrong in [find("required", ""), find("auto", "1")] {
             assert!(wrong.unwrap_err().contains("auto or require"));
         }
+    }
+
+    #[test]
+    fn the_stall_timeout_must_be_a_duration_within_its_limits() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = [directory.path().join("config.toml")];
+        let find = |line: &str, in_environment: &str| {
+            std::fs::write(&files[0], format!("masters = [\"f:1\"]\ninsecure = true\n{line}")).unwrap();
+            let variable = |name: &str| (name == "GABION_STALL_TIMEOUT").then(|| in_environment.to_owned());
+            let found = Config::find(Settings::default(), variable, &files);
+            let millis = found.map(|config| config.stall_timeout.as_millis());
+            millis.map_err(|error| error.report())
+        };
+        assert_eq!(find("", ""), Ok(700));
+        assert_eq!(find("stall_timeout = \"100ms\"", ""), Ok(100));
+        assert_eq!(find("stall_timeout = \"2s\"", "30s"), Ok(30_000));
+        for wrong in [find("stall_timeout = \"99ms\"", ""), find("", "31s")] {
+            assert!(wrong.unwrap_err().contains("between 100ms and 30s"));
+        }
+        assert!(find("", "soon").unwrap_err().contains("GABION_STALL_TIMEOUT"));
     }
 
     #[test]

@@ -9,8 +9,8 @@ use gabion_protocol::net::{Connection, Dialer, dial};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
-/// Longest time to dial. Callers wait less; dialing continues without them, so that a distant peer is reached in the
-/// end.
+/// The usual time limit for dialing. Callers wait less; dialing continues without them, so that a distant peer is reached
+/// in the end.
 const DIAL: Duration = Duration::from_secs(3);
 
 type Dialed = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
@@ -31,9 +31,19 @@ pub(crate) struct CachedConnection {
     dialed: Mutex<Option<Dialed>>,
     /// Number of calls of [`Self::close_if_idle`] since the connection was last used.
     idle_checks: AtomicU32,
+    /// The time limit for dialing, if it is longer than [`DIAL`].
+    dial_limit: Duration,
 }
 
 impl CachedConnection {
+    /// Returns a connection whose peer gets at least `limit` to accept it.
+    pub(crate) fn dialing_for_at_least(limit: Duration) -> Self {
+        Self {
+            dial_limit: limit,
+            ..Self::default()
+        }
+    }
+
     /// Returns the connection, and dials `address` if there is none.
     pub(crate) async fn connection(
         &self,
@@ -55,7 +65,9 @@ impl CachedConnection {
         self.idle_checks.store(0, Ordering::Relaxed);
         match link.as_ref().filter(|dialed| is_useful(dialed)) {
             Some(dialed) => dialed.clone(),
-            None => link.insert(start(address.to_owned(), dialer())).clone(),
+            None => link
+                .insert(start(address.to_owned(), dialer(), self.dial_limit.max(DIAL)))
+                .clone(),
         }
     }
 
@@ -98,8 +110,8 @@ fn is_useful(dialed: &Dialed) -> bool {
     }
 }
 
-fn start(address: String, dialer: Dialer) -> Dialed {
-    let task = tokio::spawn(async move { dial(&address, &dialer, DIAL).await });
+fn start(address: String, dialer: Dialer, limit: Duration) -> Dialed {
+    let task = tokio::spawn(async move { dial(&address, &dialer, limit).await });
     async move {
         task.await.unwrap_or_else(|error| {
             Err(WireError::new(

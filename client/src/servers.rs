@@ -26,10 +26,6 @@ use crate::policy::latency::Latency;
 /// How long a chunkserver that has failed is asked last. The masters notice within two seconds; this is for failures
 /// that they cannot see, such as a broken path between this client and the chunkserver.
 const AVOID_FOR: Duration = Duration::from_secs(10);
-/// Longest wait for the answer to a probe. A chunkserver that is only busy answers: probes touch no disk. Together with
-/// the longest hedge delay ([`crate::policy::latency::HEDGE_DELAY_MAX`]), a writer has left a silent chunkserver within
-/// 1.5 s.
-pub(crate) const PROBE: Duration = Duration::from_millis(700);
 
 /// Number of intervals between calls of [`Servers::close_idle`] after which an unused connection is closed: a minute.
 const IDLE_CHECKS: u32 = 4;
@@ -39,6 +35,7 @@ const IDLE_CHECKS: u32 = 4;
 pub(crate) struct Servers {
     /// Identity and key of this client towards a master. Key and ticket are replaced for each chunkserver.
     dialer: Dialer,
+    stall_timeout: Duration,
     known: Mutex<BTreeMap<ServerId, Arc<Server>>>,
     complaints: Mutex<CorruptionReports>,
     /// How long chains have taken to answer a request. Those of a writer change too often to be told apart.
@@ -64,13 +61,19 @@ struct ServerStats {
 }
 
 impl Servers {
-    pub(crate) fn new(dialer: Dialer) -> Self {
+    pub(crate) fn new(dialer: Dialer, stall_timeout: Duration) -> Self {
         Self {
             dialer,
+            stall_timeout,
             known: Mutex::default(),
             complaints: Mutex::default(),
             chains: Mutex::default(),
         }
+    }
+
+    /// Returns the client's [`crate::Config::stall_timeout`].
+    pub(crate) fn stall_timeout(&self) -> Duration {
+        self.stall_timeout
     }
 
     /// Stores how to reach these chunkservers, as a master has returned it.
@@ -83,7 +86,7 @@ impl Servers {
                     let id = access.server;
                     let server = Server {
                         access: Mutex::new(Arc::new(access)),
-                        link: CachedConnection::default(),
+                        link: CachedConnection::dialing_for_at_least(self.stall_timeout),
                         record: Mutex::default(),
                     };
                     known.insert(id, Arc::new(server));
@@ -177,19 +180,19 @@ impl Servers {
         self.get(id).ok_or_else(unexpected_from_master)
     }
 
-    /// Asks each of these chunkservers whether it is alive.
-    pub(crate) async fn probe(&self, masters: &Masters, ids: &[ServerId]) -> Vec<ProbeResult> {
-        join_all(ids.iter().map(|id| self.pulse(masters, *id))).await
+    /// Asks each of these chunkservers whether it is alive, and waits at most `limit` for the answers.
+    pub(crate) async fn probe(&self, masters: &Masters, ids: &[ServerId], limit: Duration) -> Vec<ProbeResult> {
+        join_all(ids.iter().map(|id| self.pulse(masters, *id, limit))).await
     }
 
-    async fn pulse(&self, masters: &Masters, id: ServerId) -> ProbeResult {
+    async fn pulse(&self, masters: &Masters, id: ServerId, limit: Duration) -> ProbeResult {
         let asked = async {
             let connection = self.connection(masters, id).await?;
             let request = data::Request::Probe;
-            let call = connection.call::<_, data::Response>(Kind::DataRequest, &request, Bytes::new(), PROBE);
+            let call = connection.call::<_, data::Response>(Kind::DataRequest, &request, Bytes::new(), limit);
             call.await
         };
-        match tokio::time::timeout(PROBE, asked).await {
+        match tokio::time::timeout(limit, asked).await {
             Ok(Ok(_)) => ProbeResult::Alive,
             Ok(Err(error)) if error.code != ErrorCode::Timeout => ProbeResult::Gone,
             Ok(Err(_)) | Err(_) => ProbeResult::Silent,

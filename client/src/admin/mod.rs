@@ -41,7 +41,7 @@ pub use scrub::ScrubStarted;
 const VERIFY: Duration = Duration::from_secs(120);
 /// After so long without an answer to a check its chunkserver is probed, and again after each further such time.
 const LOOK: Duration = Duration::from_millis(700);
-/// Probes in a row that may stay unanswered. With [`LOOK`] and the timeout of a probe, a hung chunkserver costs three
+/// Probes in a row that may stay unanswered. With [`LOOK`] and the default stall timeout, a hung chunkserver costs three
 /// seconds.
 const SILENT_PROBES: u32 = 2;
 
@@ -211,7 +211,7 @@ impl Operator {
                 };
             }
             // Either it reads from a busy disk, or it hangs.
-            match servers.probe(masters, &[replica.server]).await[..] {
+            match servers.probe(masters, &[replica.server], servers.stall_timeout()).await[..] {
                 [ProbeResult::Alive] => silent = 0,
                 _ => silent += 1,
             }

@@ -76,7 +76,7 @@ impl Inner {
 
     fn with(config: Config, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
         Self {
-            servers: Servers::new(masters.dialer().clone()),
+            servers: Servers::new(masters.dialer().clone(), config.bounded_stall_timeout()),
             masters,
             memory,
             bandwidth: Bandwidth::new(config.bandwidth),

@@ -6,6 +6,8 @@ use std::time::Duration;
 const LAGGARD: Duration = Duration::from_secs(5);
 /// If all chunkservers of a chain answer and none stores anything for so long, another chain is used.
 const STANDSTILL: Duration = Duration::from_secs(10);
+/// The shortest timeout of a chunkserver for the next one in its chain.
+const HOP_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,11 +53,15 @@ pub(crate) enum ChainDecision {
     Leave(Vec<usize>),
 }
 
-/// Decides about a chain that has made no progress for `silent`.
-pub(crate) fn decide(hops: &[HopView], silent: Duration) -> ChainDecision {
+/// Decides about a chain that has made no progress for `silent`. A chunkserver that answers gets at least
+/// `stall_timeout`, which a silent one has had during its probe.
+pub(crate) fn decide(hops: &[HopView], silent: Duration, stall_timeout: Duration) -> ChainDecision {
     let dead = failed_hops(hops.iter().map(|hop| hop.pulse));
     if !dead.is_empty() {
         return ChainDecision::Leave(dead);
+    }
+    if silent < stall_timeout {
+        return ChainDecision::Wait;
     }
     let least = hops.iter().map(|hop| hop.stored).min().unwrap_or(0);
     let most = hops.iter().map(|hop| hop.stored).max().unwrap_or(0);
@@ -67,6 +73,13 @@ pub(crate) fn decide(hops: &[HopView], silent: Duration) -> ChainDecision {
         return ChainDecision::Leave(Vec::new());
     }
     ChainDecision::Wait
+}
+
+/// Decides whether a writer keeps a chunkserver that answers probes, although the one before it in the chain timed out
+/// on it. `delayed` is the time since the chunk's first such failure. Chunkservers do not know the client's `stall_timeout`,
+/// so they may give up earlier than it wants.
+pub(crate) fn tolerates_delay(delayed: Duration, stall_timeout: Duration) -> bool {
+    HOP_TIMEOUT_MIN + delayed < stall_timeout
 }
 
 #[cfg(test)]
@@ -87,7 +100,7 @@ mod tests {
 
     #[test]
     fn the_dead_are_left_at_once_the_slow_are_not() {
-        let leave = |hops: &[(ProbeResult, u64)]| decide(&self::hops(hops), SHORT);
+        let leave = |hops: &[(ProbeResult, u64)]| decide(&self::hops(hops), SHORT, SHORT);
         assert_eq!(
             leave(&[(Alive, 5), (Silent, 3), (Alive, 3)]),
             ChainDecision::Leave(vec![1])
@@ -102,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_laggard_is_left_in_the_end_but_equals_wait_longer() {
-        let after = |silent, hops: &[(ProbeResult, u64)]| decide(&self::hops(hops), silent);
+        let after = |silent, hops: &[(ProbeResult, u64)]| decide(&self::hops(hops), silent, SHORT);
         assert_eq!(
             after(LAGGARD, &[(Alive, 5), (Alive, 3), (Alive, 5)]),
             ChainDecision::Leave(vec![1])
@@ -112,5 +125,21 @@ mod tests {
             after(STANDSTILL, &[(Alive, 5), (Alive, 5)]),
             ChainDecision::Leave(vec![])
         );
+    }
+
+    #[test]
+    fn a_timeout_between_chunkservers_is_tolerated_only_within_the_stall_timeout() {
+        assert!(!tolerates_delay(Duration::ZERO, SHORT));
+        assert!(tolerates_delay(LAGGARD, STANDSTILL));
+        assert!(!tolerates_delay(STANDSTILL, STANDSTILL));
+    }
+
+    #[test]
+    fn a_long_stall_timeout_also_applies_to_chunkservers_that_answer() {
+        let (lagging, timeout) = (hops(&[(Alive, 5), (Alive, 3)]), 2 * STANDSTILL);
+        assert_eq!(decide(&lagging, STANDSTILL, timeout), ChainDecision::Wait);
+        assert_eq!(decide(&lagging, timeout, timeout), ChainDecision::Leave(vec![1]));
+        let broken = hops(&[(Gone, 5), (Alive, 3)]);
+        assert_eq!(decide(&broken, SHORT, timeout), ChainDecision::Leave(vec![0]));
     }
 }

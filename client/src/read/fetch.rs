@@ -25,6 +25,7 @@ use gabion_protocol::{Action, ErrorCode, WireError};
 use super::locate::is_hole;
 use super::{FileReader, PIECE_BYTES, Piece};
 use crate::Error;
+use crate::config::DEFAULT_STALL_TIMEOUT;
 use crate::error::{unexpected_from_chunkserver, unexpected_from_master};
 use crate::policy::chain::ProbeResult;
 use crate::policy::replicas::{Candidate, order};
@@ -172,7 +173,8 @@ impl<'a> Fetch<'a> {
     async fn probe_then_retry(&mut self) -> Option<Blocks> {
         let inner = &self.reader.0.inner;
         let asked: Vec<ServerId> = self.trusted().map(|replica| replica.server).collect();
-        let pulses = inner.servers.probe(&inner.masters, &asked).await;
+        // They have had their time already, so a longer stall timeout does not apply.
+        let pulses = inner.servers.probe(&inner.masters, &asked, DEFAULT_STALL_TIMEOUT).await;
         if pulses.contains(&ProbeResult::Alive) {
             return self.try_replicas().await;
         }

@@ -24,6 +24,8 @@ pub(super) struct Failure {
     pub(super) blame: Vec<ServerId>,
     /// Whether no other chain can help.
     pub(super) is_final: bool,
+    /// Whether one chunkserver did not reach another in time, although all of them answer this client.
+    pub(super) is_delay: bool,
 }
 
 impl Failure {
@@ -37,6 +39,7 @@ impl Failure {
             error,
             blame,
             is_final: false,
+            is_delay: false,
         }
     }
 
@@ -143,8 +146,8 @@ impl<'a> Chain<'a> {
     }
 
     pub(super) async fn probe(&self) -> Vec<ProbeResult> {
-        let inner = self.inner;
-        inner.servers.probe(&inner.masters, &self.servers).await
+        let (servers, masters) = (&self.inner.servers, &self.inner.masters);
+        servers.probe(masters, &self.servers, servers.stall_timeout()).await
     }
 
     /// Waits for `answer`, and probes the chunkservers while it does not come.
@@ -159,10 +162,15 @@ impl<'a> Chain<'a> {
             }
             let pulses = self.probe().await;
             // An answer that came during the probe counts.
-            if let Some(answered) = answer.as_mut().now_or_never() {
+            let answered = answer.as_mut().now_or_never();
+            // A timeout or a lost connection adds nothing to a failed probe, and a second probe would double the wait.
+            let is_inconclusive = |answer: &Result<T, WireError>| answer.as_ref().is_err_and(is_no_answer);
+            if answered.as_ref().is_none_or(is_inconclusive) {
+                self.conclude(&pulses, &vec![0; pulses.len()], asked.elapsed())?;
+            }
+            if let Some(answered) = answered {
                 break answered;
             }
-            self.conclude(&pulses, &vec![0; pulses.len()], asked.elapsed())?;
             patience = patience.max(asked.elapsed() / 2);
         };
         match answered {
@@ -188,7 +196,7 @@ impl<'a> Chain<'a> {
             stored: *stored,
         });
         let views: Vec<_> = views.collect();
-        match decide(&views, silent) {
+        match decide(&views, silent, self.inner.servers.stall_timeout()) {
             ChainDecision::Wait => Ok(()),
             ChainDecision::Leave(hops) => {
                 let millis = silent.as_millis();
@@ -213,11 +221,15 @@ impl<'a> Chain<'a> {
         let pulses = self.probe().await;
         let dead = failed_hops(pulses.into_iter());
         let mut blame: Vec<_> = dead.into_iter().map(|hop| self.servers[hop]).collect();
+        let is_delay = blame.is_empty() && is_no_answer(&error);
         if blame.is_empty() && is_the_servers(error.code) {
             // Each chunkserver that passed the error up the chain has added a line.
             blame.extend(self.culprit(error.tried.len(), error.code));
         }
-        Failure::blaming(blame, error)
+        Failure {
+            is_delay,
+            ..Failure::blaming(blame, error)
+        }
     }
 
     /// Returns the failure that the chunkserver at position `hop` of the chain has reported.
@@ -238,6 +250,11 @@ impl<'a> Chain<'a> {
         let sender = hop.checked_sub(1).map(|above| self.servers[above]);
         Some(self.inner.servers.complained(sender, server))
     }
+}
+
+/// Whether `error` says that a chunkserver was silent, or that the connection to it failed.
+pub(super) fn is_no_answer(error: &WireError) -> bool {
+    matches!(error.code, ErrorCode::Timeout | ErrorCode::Unreachable)
 }
 
 /// Whether such an error speaks against a chunkserver, and not against the grant.

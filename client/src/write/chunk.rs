@@ -20,7 +20,7 @@ use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
 use gabion_protocol::{Action, ErrorCode, WireError};
 
-use super::chain::{Chain, Failure};
+use super::chain::{Chain, Failure, is_no_answer};
 use super::chunk_batcher::write_chunk;
 use super::packet::{Feed, Packet};
 use super::upload::Upload;
@@ -28,6 +28,7 @@ use crate::Error;
 use crate::bandwidth::{Bandwidth, Turn};
 use crate::error::unexpected_from_chunkserver;
 use crate::inner::Inner;
+use crate::policy::chain::tolerates_delay;
 use crate::random;
 
 /// Frames that may wait to be received: acks for each packet of a generous window.
@@ -35,6 +36,8 @@ const ACKS: usize = 256;
 /// For so long, a chunkserver may be too busy for a chunk before others are used instead: it has memory again when another
 /// write ends, and with fewer servers the file would have fewer replicas.
 const BUSY_MAX: Duration = Duration::from_secs(1);
+/// The pause after a tolerated delay. Without it, a refused connection between two chunkservers would cause a busy loop.
+const DELAY_PAUSE: Duration = Duration::from_millis(500);
 /// Longest wait for a free place in a connection's queue before the chunkservers are probed.
 const QUEUE: Duration = Duration::from_secs(1);
 
@@ -70,6 +73,8 @@ pub(super) async fn put_large(
 pub(super) struct Attempts {
     inner: Arc<Inner>,
     trouble: Trouble,
+    /// The failures that were only delays. Within the stall timeout, they do not count as trouble.
+    delays: Trouble,
     count: u32,
     tried: Vec<(String, String)>,
 }
@@ -79,6 +84,7 @@ impl Attempts {
         Self {
             inner: Arc::clone(inner),
             trouble: Trouble::default(),
+            delays: Trouble::default(),
             count: 0,
             tried: Vec::new(),
         }
@@ -90,9 +96,14 @@ impl Attempts {
     /// The reason to stop: `failure` is final, or there was no progress for [`crate::Config::wait`].
     pub(super) async fn failed(&mut self, chain: &Chain<'_>, failure: Failure, stored: u64) -> Result<(), Error> {
         let servers = &self.inner.servers;
+        if failure.is_delay && tolerates_delay(self.delays.since(stored, Instant::now()).0, servers.stall_timeout()) {
+            tracing::debug!(chunk = %chain.grant.chunk, error = %failure.error, "write to a replica chain is delayed");
+            tokio::time::sleep(DELAY_PAUSE).await;
+            return Ok(());
+        }
         // All tasks leave a chunkserver that is silent or gone. One that answers that it is busy or full can still
         // serve others.
-        let is_gone = matches!(failure.error.code, ErrorCode::Timeout | ErrorCode::Unreachable);
+        let is_gone = is_no_answer(&failure.error);
         let (trouble, is_new) = self.trouble.since(stored, Instant::now());
         let is_busy = failure.error.code == ErrorCode::Busy && trouble < BUSY_MAX;
         if failure.error.code == ErrorCode::Busy && !is_busy {
@@ -343,6 +354,10 @@ impl<'a> Push<'a> {
         let silent_since = self.progress;
         let pulses = self.chain.probe().await;
         while let Some(frame) = self.stream.receive().now_or_never() {
+            if frame.is_none() {
+                // Another writer may have given up on the chain. A second probe would double the wait.
+                self.chain.conclude(&pulses, &self.stored, self.progress.elapsed())?;
+            }
             if let Some(seal) = self.handle_frame(frame).await? {
                 return Ok(Some(seal));
             }
