@@ -44,6 +44,7 @@ pub async fn connect_within(access: &Access, wait: Duration) -> Client {
     let key = KeyFile::load(&access.key_file).expect("the client's key file can be read");
     let mut config = Config::new(access.masters.clone(), key);
     config.wait = wait;
+    config.stall_timeout = access.stall_timeout.unwrap_or(config.stall_timeout);
     let began = Instant::now();
     loop {
         match Client::connect(config.clone()).await {

@@ -20,7 +20,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::FsPath;
 use gabion_protocol::keys::{Identity, KeyFile, Role, RootKey};
@@ -202,6 +202,8 @@ pub struct Access {
     pub masters: Vec<String>,
     /// A client's key file.
     pub key_file: PathBuf,
+    /// How long clients wait for a silent chunkserver, or `None` for the product's default.
+    pub stall_timeout: Option<Duration>,
 }
 
 /// A cluster. Dropping it kills every process, and shows the logs if the test failed.

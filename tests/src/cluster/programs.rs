@@ -68,8 +68,15 @@ impl Access {
         Tool::new(program)
             .env("GABION_MASTERS", self.masters.join(","))
             .env("GABION_KEY_FILE", &self.key_file)
+            .env("GABION_STALL_TIMEOUT", self.stall_timeout_text())
             // No configuration of whoever runs the tests.
             .env("HOME", home)
             .env("XDG_CONFIG_HOME", home.join("no-config"))
+    }
+
+    /// Returns the value for `GABION_STALL_TIMEOUT`. An empty value selects the default.
+    pub(crate) fn stall_timeout_text(&self) -> String {
+        let text = self.stall_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
+        text.unwrap_or_default()
     }
 }

@@ -1,5 +1,7 @@
 //! The servers' settings in tests: long timeouts by default, short ones on request, and the placement seed.
 
+use std::time::Duration;
+
 use gabion_protocol::tls::TlsMode;
 use toml::{Table, Value};
 
@@ -14,6 +16,10 @@ const LONG_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"5m\"\nlost = \"10
 const LONG_LEADER_TIMEOUTS: &str = "[raft]\nheartbeat = \"500ms\"";
 /// Chunkservers send two heartbeats a second, whatever these settings are.
 const SHORT_CHUNKSERVER_TIMEOUTS: &str = "[timing]\nsuspect = \"3s\"\nlost = \"4s\"\n[repair]\nurgent = \"500ms\"";
+/// How long clients wait for a silent chunkserver.
+const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Where the masters suspect a silent chunkserver early, clients give it the same time.
+const SHORT_STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The health of a test cluster must not depend on how full the machine's disk is.
 const NO_SPACE_WARNING: &str = "[health]\nfree_percent = 0";
 
@@ -25,17 +31,19 @@ pub(super) const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
 /// The placement seed, unless `GABION_TEST_SEED` names another.
 const DEFAULT_SEED: u64 = 1;
 
-/// A kind of failure that a test needs the masters to detect quickly.
+/// A kind of failure that a test needs to be detected quickly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detect {
     /// A silent chunkserver is suspect after three seconds and lost after four.
     Chunkservers,
     /// A dead leader is replaced within a second, as with the default settings of the product.
     Leader,
+    /// A client continues without a silent chunkserver within two seconds, as with the default settings of the product.
+    Stalls,
 }
 
 impl Plan {
-    /// Shortens the timeouts that detect one kind of failure. Call it twice for both kinds.
+    /// Shortens the timeouts that detect one kind of failure. Call it once for each kind.
     ///
     /// On a busy machine, short timeouts also expire by accident. The test's assertions must therefore hold even if a healthy
     /// chunkserver is suspected, or a healthy leader is replaced.
@@ -83,6 +91,17 @@ impl Plan {
             return "";
         }
         "reserve = \"32MiB\"\n"
+    }
+
+    /// Returns the stall timeout of clients, or `None` for the product's default.
+    pub(super) fn stall_timeout(&self) -> Option<Duration> {
+        if self.detects.contains(&Detect::Stalls) {
+            None
+        } else if self.detects.contains(&Detect::Chunkservers) {
+            Some(SHORT_STALL_TIMEOUT)
+        } else {
+            Some(LONG_STALL_TIMEOUT)
+        }
     }
 
     /// Returns the tables of a master's configuration file: the timeouts, overridden by the test's own settings.

@@ -21,6 +21,7 @@ impl Cluster {
                 .map(|number| self.advertised(&format!("m{number}")))
                 .collect(),
             key_file: self.path().join("client.key"),
+            stall_timeout: self.plan.stall_timeout(),
         }
     }
 

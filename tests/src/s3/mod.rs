@@ -53,6 +53,7 @@ impl Launcher {
             .args(&self.arguments)
             .env("GABION_MASTERS", self.access.masters.join(","))
             .env("GABION_KEY_FILE", &self.access.key_file)
+            .env("GABION_STALL_TIMEOUT", self.access.stall_timeout_text())
             .env("XDG_CONFIG_HOME", self.log.with_file_name("no-config"));
         let starts = || process::read_log(&self.log).matches("S3 endpoint: ").count();
         let before = starts();

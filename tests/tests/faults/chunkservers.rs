@@ -125,7 +125,8 @@ fn download_through(cluster: &mut Cluster, fault: Fault) {
 }
 
 fn all_faults(chunkservers: u64) {
-    let mut cluster = Cluster::plan().chunkservers(chunkservers).start();
+    let plan = Cluster::plan().short_timeouts(Detect::Stalls);
+    let mut cluster = plan.chunkservers(chunkservers).start();
     for fault in [Fault::Killed, Fault::Hung] {
         upload_through(&mut cluster, fault);
         download_through(&mut cluster, fault);
@@ -143,6 +144,30 @@ fn with_four_chunkservers_one_may_die_or_hang() {
 #[test]
 fn with_three_chunkservers_one_may_die_or_hang() {
     all_faults(3);
+}
+
+/// With a long stall timeout, an upload waits for a chunkserver that the default would leave out.
+#[test]
+fn an_upload_outlasts_a_pause_shorter_than_its_stall_timeout() {
+    let mut cluster = Cluster::plan().start();
+    let upload = |cluster: &Cluster, timeout: &str, len: u64| {
+        let local = cluster.scratch(&len.to_string());
+        content::file(&local, len, len);
+        let tool = cluster.gabion().env("GABION_STALL_TIMEOUT", timeout);
+        tool.arg("upload").arg(&local).arg(format!("/{len}")).start()
+    };
+    cluster.pause("c2");
+    // A small file is written with one request, and a large one as a stream. Each file has its own order of the chain.
+    let lengths = (0..4).flat_map(|number| [1000 + number, 4 * MIB + number]);
+    let patient: Vec<_> = lengths.map(|len| upload(&cluster, "30s", len)).collect();
+    // Each of these waits for the default timeout. Together they outlast the chunkservers' timeouts for each other.
+    for len in 1..=4 {
+        upload(&cluster, "", len).wait().fails(8, &["degraded"]);
+    }
+    cluster.resume("c2");
+    for upload in patient {
+        upload.wait().ok();
+    }
 }
 
 /// Starts a cluster whose masters wait `placement_wait` for chunkservers, kills two of its three, and checks that an upload fails.

@@ -271,7 +271,8 @@ impl Load {
 /// are on disks, an extent that is seen before its entry is agreed on, a group that is told apart wrongly would break it.
 #[test]
 fn every_record_is_there_once_while_servers_fail() {
-    let mut cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
+    let plan = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader);
+    let mut cluster = plan.short_timeouts(Detect::Stalls).start();
     let load = Load::start(&cluster, Lengths::Mixed);
     load.progress();
     for _ in 0..scaled(2, 3) {

@@ -110,7 +110,8 @@ fn a_disk_hangs_under_a_batch() {
         Ok(disk) => disk,
         Err(why) => return skip("a_disk_hangs_under_a_batch", &why),
     };
-    let mut cluster = Cluster::plan().dir("c2", &disk.path().join("data")).start();
+    let plan = Cluster::plan().short_timeouts(Detect::Stalls);
+    let mut cluster = plan.dir("c2", &disk.path().join("data")).start();
     write_during(&mut cluster, |cluster, go_on| {
         until("the disk is in use", DEADLINE, || {
             cluster

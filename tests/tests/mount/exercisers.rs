@@ -8,6 +8,7 @@ fn random_calls_do_not_notice_that_servers_fail() {
     needs!();
     let mut cluster = Cluster::plan()
         .short_timeouts(Detect::Leader)
+        .short_timeouts(Detect::Stalls)
         .master_tables("[cluster]\nchunk_size = \"1MiB\"\n")
         .start();
     let (mount, local) = (Mount::start(&cluster, &[]), cluster.scratch("local"));

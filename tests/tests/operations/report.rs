@@ -82,6 +82,7 @@ fn a_report_has_the_trouble_and_no_secrets() {
     let survivor = Access {
         masters: vec![cluster.node("m3").address.clone()],
         key_file: cluster.path().join("operator.key"),
+        ..cluster.access()
     };
     let report = until("the survivor knows that there is no leader", DEADLINE, || {
         let tool = survivor.tool(&cluster.program("gabion"));

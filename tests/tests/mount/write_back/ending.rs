@@ -1,10 +1,10 @@
 //! How a queue ends: it is stored, or its loss is reported. A paused chunkserver keeps a closed file in the queue.
 
 use gabion_tests::mount::{Mount, Program};
-use gabion_tests::{Cluster, DEADLINE, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, until};
 use rustix::process::Signal;
 
-use super::{evict, mount, program_in_delegation, small_cluster};
+use super::{evict, mount, program_in_delegation, small_cluster, small_plan};
 
 /// Returns a program that has written and closed `/d/f`, whose content cannot be stored until the chunkserver continues.
 fn queue_a_file(cluster: &mut Cluster, mount: &Mount) -> Program {
@@ -37,7 +37,7 @@ fn umount_waits_for_the_queue() {
 fn an_outage_at_the_end_loses_the_queue_only_on_request() {
     needs!();
     for gives_up in [false, true] {
-        let mut cluster = small_cluster();
+        let mut cluster = small_plan().short_timeouts(Detect::Stalls).start();
         let mut mount = Mount::start(&cluster, &["--write-back", "--wait", "5s"]);
         queue_a_file(&mut cluster, &mount).run("chdir('/')");
         let umount = cluster

@@ -4,17 +4,21 @@ mod crashes;
 mod ending;
 mod other_clients;
 
+use gabion_tests::cluster::Plan;
 use gabion_tests::mount::{Mount, Program};
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use crate::operations::monitoring::http::metrics;
 
-fn small_cluster() -> Cluster {
+fn small_plan() -> Plan {
     Cluster::plan()
         .masters(1)
         .chunkservers(1)
         .master_tables("[cluster]\nreplicas = 1")
-        .start()
+}
+
+fn small_cluster() -> Cluster {
+    small_plan().start()
 }
 
 fn mount(cluster: &Cluster) -> Mount {
