@@ -17,6 +17,9 @@ use crate::cluster::{Access, Cluster};
 use crate::command::{Outcome, Running, Tool};
 use crate::{DEADLINE, scaled, seconds, skip, until};
 
+/// The time limit of a script at full size, or in the background.
+const SCRIPT_SECONDS_MAX: u64 = 7000;
+
 /// Runs each line of its input, and answers with the value, or with the name of the errno.
 const INTERPRETER: &str = "
 import errno, mmap, os, random, sys, zlib
@@ -161,7 +164,17 @@ impl Mount {
     /// directory, and `gabion` another client. `fails WORDS COMMAND…` expects an error, `soon CONDITION` waits.
     #[must_use]
     pub fn shell(&self, script: &str) -> Tool {
-        let limit = scaled(300, 7000);
+        self.shell_within(scaled(300, SCRIPT_SECONDS_MAX), script)
+    }
+
+    /// Returns such a shell for a script that runs beside the test until it is told to end. The test must wait for each of its
+    /// steps with a deadline.
+    #[must_use]
+    pub fn background_shell(&self, script: &str) -> Tool {
+        self.shell_within(SCRIPT_SECONDS_MAX, script)
+    }
+
+    fn shell_within(&self, limit: u64, script: &str) -> Tool {
         let functions = r#"
             fails() { local said; if said=$("${@:2}" 2>&1); then return 1; fi; [[ $said == *"$1"* ]]; }
             soon() { local - end=$((SECONDS + 120)); set +x; until eval "$1"; do ((SECONDS < end)); sleep 0.05; done; }

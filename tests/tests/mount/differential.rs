@@ -38,13 +38,20 @@ impl Clients {
             .env("S3_KEY", &self.gateway.key.id)
             .env("S3_SECRET", &self.gateway.key.secret)
     }
+
+    /// Runs the comparison for the seeds from 1 to `seeds`. Each seed has its own deadline, so only a hang exceeds it.
+    fn compare(&self, seeds: u64, opening: u64) {
+        for seed in 1..=seeds {
+            self.shell(&format!("calls {seed} 1 300 {opening}")).run().ok();
+        }
+    }
 }
 
 #[test]
 fn all_clients_agree_with_a_local_file_system() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster, &[]).shell("calls 1 5 300").run().ok();
+    Clients::start(&cluster, &[]).compare(5, 0);
 }
 
 /// A directory is not delegated again soon after a recall, so each seed opens with many calls of one mount.
@@ -52,8 +59,7 @@ fn all_clients_agree_with_a_local_file_system() {
 fn all_clients_agree_with_write_back() {
     needs!();
     let cluster = Cluster::plan().start();
-    let script = format!("calls 1 {} 300 250", scaled(8, 300));
-    Clients::start(&cluster, &["--write-back"]).shell(&script).run().ok();
+    Clients::start(&cluster, &["--write-back"]).compare(scaled(8, 300), 250);
 }
 
 /// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.

@@ -67,7 +67,7 @@ fn count_under_faults(method: &str, prepare: &str, inspect: &str) -> (BTreeMap<u
     Mount::start(&cluster, &[]).run(prepare);
     let mut workers = [0, 1, 2].map(|name| {
         let mount = Mount::start(&cluster, &[]);
-        let shell = mount.shell(&format!(r#"python3 -I "$SCRIPT" {method} {name} "$CONTROL""#));
+        let shell = mount.background_shell(&format!(r#"python3 -I "$SCRIPT" {method} {name} "$CONTROL""#));
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/locks/count.py");
         let running = shell.env("SCRIPT", script).env("CONTROL", control.path()).start();
         Worker {

@@ -77,7 +77,7 @@ with open(control / f"{name}.log", "w", buffering=1) as log:
                     print(value, file=log)
                     # Polling is not fair: on a busy machine, two writers can keep the third waiting for minutes.
                     overtakes = overtakes + 1 if another_is_awaited() else 0
-                    while overtakes >= 10 and another_is_awaited():
+                    while overtakes >= 3 and another_is_awaited():
                         time.sleep(0.01)
                     if random.random() < 0.1 or (control / "stop").exists():
                         break
