@@ -94,3 +94,13 @@ pub(in crate::storage) fn drop_cache(file: &File) {
     // This is advice: if the kernel keeps the pages, the check is weaker, not wrong.
     let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
 }
+
+/// Runs `read`, during which the kernel caches only those pages of `file` that are requested. The cache is dropped first,
+/// because a page that was read ahead earlier would start the next read-ahead.
+pub(in crate::storage) fn without_read_ahead<T>(file: &File, read: impl FnOnce() -> T) -> T {
+    drop_cache(file);
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::Random);
+    let result = read();
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::Normal);
+    result
+}

@@ -16,7 +16,7 @@ use rustix::io::Errno;
 
 use super::entry::{BLOCK_BYTES, Header, Position};
 use super::segments::Log;
-use crate::storage::chunks::page_cache::drop_cache;
+use crate::storage::chunks::page_cache::{drop_cache, without_read_ahead};
 use crate::storage::error::DiskError;
 
 /// Bytes read at a time in a search for entries.
@@ -124,10 +124,15 @@ impl Log {
                 1 => 0..u64::MAX,
                 _ => 0..1,
             };
+            let Some(file) = self.file(segment)? else { continue };
             let mut found = None;
-            self.headers(segment, range, |header| {
-                found = Some(header).filter(is_younger);
-                found.is_none()
+            // The file system reports cached zeros as data. With read-ahead, the search would read all the unused space
+            // of the segment instead of skipping it.
+            without_read_ahead(&file, || {
+                self.headers(segment, range, |header| {
+                    found = Some(header).filter(is_younger);
+                    found.is_none()
+                })
             })?;
             if found.is_some() {
                 return Ok(true);

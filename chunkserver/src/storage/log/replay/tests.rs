@@ -240,3 +240,16 @@ fn a_segment_goes_alone() {
     append(&mut tail, 9..10);
     assert_eq!(replayed(dir.path(), second).unwrap(), (all_rows(9..10), tail.at()));
 }
+
+#[test]
+fn the_search_for_later_entries_skips_the_unused_space_of_a_segment() {
+    const SEGMENT: u64 = 64 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let log = Arc::new(Log::new(dir.path(), SEGMENT));
+    let first = log.begin().unwrap();
+    append(&mut Tail::new(Arc::clone(&log), first).unwrap(), 1..5);
+    assert_eq!(replayed(dir.path(), first).unwrap().0, all_rows(1..5));
+    // Unused space that has been read is in the page cache, and then counts as written.
+    let file = File::open(log.path(first.segment)).unwrap();
+    assert_eq!(next_written(&file, SEGMENT / 2), None);
+}
