@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use gabion_protocol::hello::Target;
 use gabion_protocol::keys::{Role, unwrap_connection_key};
+use gabion_protocol::limits::PEER_DIAL_MS;
 use gabion_protocol::messages::master::ServerAccess;
 use gabion_protocol::net::{Connection, Dialer, dial};
 use gabion_protocol::{ErrorCode, ServerId, WireError};
@@ -17,7 +18,7 @@ use parking_lot::Mutex;
 use crate::masters::Masters;
 
 /// Timeout for connecting to the next hop: the writer gives up a silent hop earlier.
-const DIAL: Duration = Duration::from_secs(2);
+const DIAL: Duration = Duration::from_millis(PEER_DIAL_MS);
 /// A ticket is not used for a new connection within this time before it expires.
 const MARGIN_MS: u64 = 60_000;
 /// Most servers known at one time.

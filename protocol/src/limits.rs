@@ -230,3 +230,6 @@ pub const RESERVED_INODES: u64 = 16_384;
 pub const NOTICE_POLL_MS: u64 = 5000;
 /// The longest cache time, in milliseconds, with which a mount gets notices: the leader remembers its answers that long.
 pub const NOTICE_CACHE_MS_MAX: u64 = 10 * 60 * 1000;
+/// Milliseconds that a chunkserver waits for a connection to another one, such as the next in a chain. It is the shortest
+/// timeout between chunkservers.
+pub const PEER_DIAL_MS: u64 = 2000;

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use gabion_protocol::limits::PEER_DIAL_MS;
+
 /// A chunkserver that answers, but has stored less than another for so long, is left out.
 const LAGGARD: Duration = Duration::from_secs(5);
 /// If all chunkservers of a chain answer and none stores anything for so long, another chain is used.
 const STANDSTILL: Duration = Duration::from_secs(10);
 /// The shortest timeout of a chunkserver for the next one in its chain.
-const HOP_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const HOP_TIMEOUT_MIN: Duration = Duration::from_millis(PEER_DIAL_MS);
 
 /// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
