@@ -492,6 +492,19 @@ mod tests {
     }
 
     #[test]
+    fn a_stall_timeout_that_a_program_sets_is_kept_within_the_limits() {
+        let mut config = Config::new(vec!["h:1".to_owned()], KeyFile::new_root());
+        for (set, millis) in [
+            (Duration::ZERO, 100),
+            (Duration::from_secs(2), 2000),
+            (Duration::MAX, 30_000),
+        ] {
+            config.stall_timeout = set;
+            assert_eq!(config.bounded_stall_timeout().as_millis(), millis);
+        }
+    }
+
+    #[test]
     fn a_root_key_is_refused() {
         let config = Config::new(vec!["h:1".to_owned()], KeyFile::new_root());
         assert_eq!(config.identity().unwrap_err().exit_code(), 6);
