@@ -179,6 +179,8 @@ fn a_number_whose_disks_are_back_is_not_removed() {
     let hidden = cluster.number_of("c1");
     admin(&cluster, "config set timing.lost 10m --apply").ok();
     admin(&cluster, "config set timing.suspect 5m --apply").ok();
+    // The longer timeout applies from the server's next heartbeat.
+    cluster.fresh_status();
     mount(&mut cluster, "c1");
     until("the original waits for its name", DEADLINE, || {
         let waiting = format!("already in use by chunkserver number {hidden}");
