@@ -12,7 +12,7 @@ use gabion_client::{Client, CreateOptions};
 use gabion_protocol::ErrorCode;
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::disk::SmallDisk;
-use gabion_tests::load::{connect, connect_within, get};
+use gabion_tests::load::{connect_within, get};
 use gabion_tests::proxy::{CARRIED, Loss, Proxies, Wire};
 use gabion_tests::skip::skip;
 use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, scaled, seconds, until, until_more};
@@ -28,6 +28,9 @@ const PROGRESS: u64 = 300;
 /// The longest record.
 const LARGEST: u64 = 4 * MIB;
 const LOG: &str = "/log";
+/// How long clients wait if they must not fail. They have to outlast a power cut, which ends only when the test has remounted
+/// six disks and started six servers. That can take more than a minute on a busy machine.
+const PATIENCE: Duration = DEADLINE.saturating_mul(3);
 
 /// How long records are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,16 +166,12 @@ impl Load {
     /// With writers that wait only so long for an answer, if a time is given, and may be told that there is none.
     fn start_within(cluster: &Cluster, lengths: Lengths, wait: Option<Duration>) -> Self {
         let (runtime, access) = (cluster.runtime(), cluster.access());
-        let patient: Vec<_> = (0..2).map(|_| runtime.block_on(connect(&access))).collect();
+        let connect = |wait| runtime.block_on(connect_within(&access, wait));
+        let patient: Vec<_> = (0..2).map(|_| connect(PATIENCE)).collect();
         let path = fs_path(LOG);
         let made = patient[0].create_empty(&path, CreateOptions::default());
         runtime.block_on(made).unwrap();
-        let clients: Vec<_> = (0..CLIENTS)
-            .map(|_| match wait {
-                Some(wait) => runtime.block_on(connect_within(&access, wait)),
-                None => runtime.block_on(connect(&access)),
-            })
-            .collect();
+        let clients: Vec<_> = (0..CLIENTS).map(|_| connect(wait.unwrap_or(PATIENCE))).collect();
         let (writing, stop_reading) = (Writers::default(), Arc::default());
         let write = |writer: u64| {
             let client = clients[(writer % CLIENTS) as usize].clone();
