@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Shared by the scripts of ops/. Sourced, never run.
-# Gives: say, fail, have, top (the checkout), target_dir, binary NAME.
+# Gives: say, fail, have, top (the checkout), target_dir, local_profile, binary NAME, server_binary NAME.
 
 set -euo pipefail
 
@@ -15,11 +15,24 @@ fail() { printf 'error: %s\n' "$1" >&2; shift; for line in "$@"; do printf '  he
 usage_error() { printf 'error: %s\n' "$1" >&2; printf '  help   %s --help\n' "$0" >&2; exit 2; }
 have() { command -v "$1" >/dev/null 2>&1; }
 
+# Prints the Cargo profile of the programs that run from this checkout: the release build if there is one, and otherwise the
+# trial build, which ops/quickstart makes because it compiles faster.
+local_profile() { if [ -x "$target_dir/release/gabion-master" ]; then echo release; else echo trial; fi; }
+
 # The path of one of our programs: $GABION_BIN, then the build, then PATH.
 binary() {
   local name=$1 dir
-  for dir in ${GABION_BIN:+"$GABION_BIN"} "$target_dir/release"; do
+  for dir in ${GABION_BIN:+"$GABION_BIN"} "$target_dir/release" "$target_dir/trial"; do
     if [ -x "$dir/$name" ]; then printf '%s\n' "$dir/$name"; return; fi
   done
   command -v "$name" || fail "$name has not been built" "build it with: $top/ops/cargo build --release --workspace --bins"
+}
+
+# Prints the path of a server that is started for real use, and warns if it comes from the trial build.
+server_binary() {
+  local path
+  path=$(binary "$1") || return
+  [ "$path" != "$target_dir/trial/$1" ] ||
+    say "note: this is the slower trial build of $1; for full speed, run: $top/ops/cargo build --release --workspace --bins"
+  printf '%s\n' "$path"
 }

@@ -64,10 +64,12 @@ await_rocksdb() {
   rocksdb_job=''
 }
 
-# build_workspace [--features LIST] ARGS…: a release build of what ARGS choose, and of all that it needs. With LIST, the libraries
-# behind the other features of the package gabion are not compiled; what is compiled is the same either way.
+# build_workspace [--profile NAME] [--features LIST] ARGS…: builds what ARGS choose, by default with the release profile. With LIST,
+# the libraries behind the other features of the package gabion are not compiled; what is compiled is the same either way.
 build_workspace() {
-  local cargo=(cargo build --release --locked --workspace)
+  local cargo=(cargo build --locked --workspace) profile=release
+  if [ "$1" = --profile ]; then profile=$2; shift 2; fi
+  cargo+=(--profile "$profile")
   if [ "$1" = --features ]; then cargo+=(--no-default-features "$1" "$2"); shift 2; fi
   cd "$top"
   export CARGO_TARGET_DIR=$target_dir
