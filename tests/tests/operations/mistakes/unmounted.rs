@@ -187,7 +187,11 @@ fn a_number_whose_disks_are_back_is_not_removed() {
         cluster.node("c1").process().log().contains(&waiting).then_some(())
     });
     admin(&cluster, &format!("server remove {original} --apply")).fails(4, &["about to rejoin"]);
-    assert!(!admin(&cluster, "health").text().contains("the former c1"));
+    // The findings are cached, and those from before the original's return still mention it.
+    until("the original is no longer reported as replaced", DEADLINE, || {
+        let health = admin(&cluster, "health").text();
+        (!health.is_empty() && !health.contains("the former c1")).then_some(())
+    });
     admin(&cluster, "config reset timing.suspect --apply").ok();
     until("the original has its name again", DEADLINE, || {
         let note = format!("the former c1 (number {hidden})");
