@@ -2,7 +2,7 @@
 # Installs the programs that the suite s3_clients drives against the S3 gateway. Sourced, after common.sh and setup.sh.
 # need_s3_clients: the releases that the system's package manager has.
 # recent_s3_clients: recent releases, in a directory of their own, which it prints.
-# need_s3_applications: the browser and the database that the tests of whole applications use.
+# need_s3_applications: the browser, the database and the FUSE helper that the tests of whole applications use.
 # A test whose client is missing says that it is skipped.
 
 need_s3_clients() {
@@ -18,10 +18,10 @@ need_s3_clients() {
 }
 
 need_s3_applications() {
-  [ -x /usr/bin/chromium ] && [ -x /usr/bin/pgbackrest ] && [ -d /usr/lib/postgresql ] && return
+  [ -x /usr/bin/chromium ] && [ -x /usr/bin/pgbackrest ] && [ -d /usr/lib/postgresql ] && have fusermount3 && return
   # The tests know only where Debian installs these programs.
-  if ! have apt-get || ! install_packages 'to test the S3 gateway' 'chromium pgbackrest postgresql' '' '' '' ''; then
-    say "note: Chromium, pgBackRest or PostgreSQL is missing; the tests that need them will be skipped"
+  if ! have apt-get || ! install_packages 'to test the S3 gateway' 'chromium fuse3 pgbackrest postgresql' '' '' '' ''; then
+    say "note: Chromium, fusermount3, pgBackRest or PostgreSQL is missing; the tests that need them will be skipped"
   fi
 }
 
