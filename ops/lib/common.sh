@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Shared by the scripts of ops/. Sourced, never run.
-# Gives: say, fail, have, top (the checkout), target_dir, local_profile, binary NAME, server_binary NAME.
+# Gives: say, fail, have, top (the checkout), target_dir, use_target_dir, local_profile, binary NAME, server_binary NAME.
 
 set -euo pipefail
 
@@ -14,6 +14,19 @@ say() { printf '%s\n' "$*" >&2; }
 fail() { printf 'error: %s\n' "$1" >&2; shift; for line in "$@"; do printf '  help   %s\n' "$line" >&2; done; exit 1; }
 usage_error() { printf 'error: %s\n' "$1" >&2; printf '  help   %s --help\n' "$0" >&2; exit 2; }
 have() { command -v "$1" >/dev/null 2>&1; }
+
+# Points Cargo at the target directory. Cargo compares only modification times, so it would take the build of another checkout
+# for this one's if the files here are older. When the checkout changes, our own crates are therefore compiled again.
+use_target_dir() {
+  local record=$target_dir/checkout checkout
+  export CARGO_TARGET_DIR=$target_dir
+  checkout=$(cd "$top" && pwd -P)
+  [ ! -f "$record" ] || [ "$(<"$record")" != "$checkout" ] || return 0
+  mkdir -p "$target_dir"
+  # The deepest fingerprints are those of ops/fuzz, in fuzz/PLATFORM/PROFILE.
+  find "$target_dir/" -maxdepth 5 -path '*/.fingerprint/gabion-*' -prune -exec rm -r {} +
+  printf '%s\n' "$checkout" >"$record"
+}
 
 # Prints the Cargo profile of the programs that run from this checkout: the release build if there is one, and otherwise the
 # trial build, which ops/quickstart makes because it compiles faster.

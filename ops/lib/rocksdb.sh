@@ -72,7 +72,7 @@ build_workspace() {
   cargo+=(--profile "$profile")
   if [ "$1" = --features ]; then cargo+=(--no-default-features "$1" "$2"); shift 2; fi
   cd "$top"
-  export CARGO_TARGET_DIR=$target_dir
+  use_target_dir
   begin_rocksdb "$top"
   # This program is linked without RocksDB, after the libraries of all programs: they compile while RocksDB does, and no core idles.
   if [ -n "$rocksdb_job" ]; then "${cargo[@]}" --bin gabion || { await_rocksdb; return 1; }; fi

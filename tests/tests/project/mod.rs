@@ -1,5 +1,6 @@
 //! The repository itself: the manual, the examples and the layering of the code.
 
+pub(crate) mod checkouts;
 pub(crate) mod examples;
 pub(crate) mod identifiers;
 pub(crate) mod imports;
