@@ -84,6 +84,11 @@ impl Cache {
         }
     }
 
+    /// Returns whether answers count for any time at all.
+    pub(crate) fn is_enabled(&self) -> bool {
+        !self.lifetime.is_zero()
+    }
+
     /// Returns how much longer an answer counts. Its time runs from the question, because it may have been long on its way.
     pub(crate) fn left(&self, asked: Instant) -> Duration {
         if asked < *self.valid_from.lock() {

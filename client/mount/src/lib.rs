@@ -7,7 +7,7 @@
 //! | [`background`], [`serve`], [`mount_table`] | the process from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
-//! | [`caller`] | whether a lookup may be answered from the cache |
+//! | [`caller`] | the system call and the path behind a lookup, which decide how many queries it needs |
 //! | [`filesystem`] | what each request does |
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |

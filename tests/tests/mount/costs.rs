@@ -65,7 +65,19 @@ fn tar_needs_two_commands_for_a_file_and_rm_one() {
     assert!(costs(&cluster, &mount, "stat tree/{1..5}/{10..29} > /dev/null").queries <= 0.2);
     assert!(costs(&cluster, &mount, "diff -r tree $L/tree").reads == 0.0);
     let removal = costs(&cluster, &mount, "rm -r tree");
-    assert!(removal.commands <= 1.1 && removal.queries <= 1.6);
+    assert!(removal.commands <= 1.1 && removal.queries <= 0.8);
+}
+
+#[test]
+fn a_lookup_asks_for_the_rest_of_its_path_and_serves_the_open() {
+    needs!();
+    let (cluster, mount) = start();
+    mount.run("set +x; for n in {1..100}; do mkdir -p $n/a/b/c; echo $n | tee $n/a/b/c/f > f$n; done");
+    assert!(costs(&cluster, &mount, "cat f{1..100} > /dev/null").queries <= 1.5);
+    assert!(costs(&cluster, &mount, "cat {1..100}/a/b/c/f > /dev/null").queries <= 5.9);
+    // If the names were asked for one by one, each of these walks would end after one query.
+    mount.run("gabion mkdir /moved; gabion mv /{1..100} /moved");
+    assert!(costs(&cluster, &mount, "fails 'No such' cat {1..100}/a/b/c/f").queries >= 2.0);
 }
 
 #[test]

@@ -3,6 +3,9 @@
 use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
 
+/// The number of the system call `openat`.
+const SYS_OPENAT: u32 = if cfg!(target_arch = "x86_64") { 257 } else { 56 };
+
 /// Runs `script` in one mount, with another one at `$OTHER`. The caches of neither expire.
 fn run_on_two_machines(script: &str) {
     let cluster = Cluster::borrowed();
@@ -58,6 +61,68 @@ fn descriptors_and_the_working_directory_follow_their_files() {
     assert_eq!(program.run("sorted(listdir())"), "['g', 'new']");
     let entry = cluster.stat("/e/g").unwrap();
     assert_eq!((entry.length, entry.mode), (3, 0o600));
+}
+
+/// The calls have the same registers, and their paths are in the same buffer. The first of each pair fails inside the kernel, so the
+/// mount does not see it end.
+#[test]
+fn an_answer_never_serves_a_later_call() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "1h", "--allow-other"]);
+    let mut program = mount.program();
+    program.run("import ctypes; libc = ctypes.CDLL(None); buffer = ctypes.create_string_buffer(99)");
+    program.run(&format!(
+        "arguments = [{SYS_OPENAT}, -100, ctypes.addressof(buffer), 0, 0, 0, 0]"
+    ));
+    program.run("def call(name): buffer.value = name.encode(); return libc.syscall(*map(ctypes.c_long, arguments))");
+    program.run("def fetch(name): f = call(name); return f >= 0 and read(f, 99)");
+    mount.run("mkdir -p a/a; chmod 755 .; chmod 700 a; echo old | tee a/f a/a/f f > /dev/null");
+
+    program.run("top, inner = open('.', O_PATH), open('a', O_PATH)");
+    for (directory, second) in [("top", "a/f"), ("inner", "f")] {
+        program.run("fchdir(top); stat('a/f'); seteuid(1234)");
+        assert_eq!(program.run("fetch('a/f')"), "False");
+        program.run(&format!("seteuid(0); fchdir({directory})"));
+        mount.run(&format!("printf {directory} | gabion upload -qf - /a/f"));
+        assert_eq!(program.run(&format!("fetch({second:?})")), format!("b'{directory}'"));
+    }
+
+    // Even the same path can begin where the previous call has stopped.
+    program.run("fchdir(top); stat('a/a/f'); seteuid(1234)");
+    assert_eq!(program.run("fetch('a/a/f')"), "False");
+    program.run("seteuid(0); fchdir(inner)");
+    mount.run("gabion mv /a/a /a/b; gabion mkdir -p /a/a/a; printf deep | gabion upload -q - /a/a/a/f");
+    assert_eq!(program.run("fetch('a/a/f')"), "b'deep'");
+
+    // The kernel opens a link in `/proc` without a lookup.
+    program.run("fchdir(top); f = open('f', O_PATH)");
+    assert_eq!(program.run("fetch('f/')"), "False");
+    mount.run("printf new | gabion append - /f");
+    assert_eq!(program.run("fetch(f'/proc/self/fd/{f}')"), r"b'old\nnew'");
+}
+
+#[test]
+fn unlink_finds_what_has_the_name_now() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let [mount, other] = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h", "--allow-other"]));
+    let mut program = mount.program();
+    mount.run("touch gone moved {1..3}; mkdir -m 1777 shared; mkdir -m 755 locked; touch shared/f locked/f; chown 1234 shared/f");
+    program.run("held = open('held', O_CREAT | O_RDWR)");
+    other.run("rm gone locked/f; mv moved kept; mv held safe; touch moved held; rm {1..3}; mkdir {1..3}; touch 2/f");
+    other.run("rm shared/f; touch shared/f");
+    program.fails("unlink('gone')", "ENOENT");
+    program.fails("unlink('1')", "EISDIR");
+    program.run("unlink('moved'); unlink('2/f'); top = open('.', O_PATH); rmdir('3', dir_fd=top)");
+    program.run("unlink('held'); link(f'/proc/self/fd/{held}', 'link', src_dir_fd=top, follow_symlinks=True)");
+    program.run("shared, locked = open('shared', O_PATH), open('locked', O_PATH); seteuid(1234)");
+    program.fails("unlink('f', dir_fd=shared)", "EPERM");
+    program.fails("unlink('f', dir_fd=locked)", "ENOENT");
+    assert_eq!(
+        other.run("find * | xargs"),
+        "1 2 kept link locked safe shared shared/f\n"
+    );
 }
 
 #[test]

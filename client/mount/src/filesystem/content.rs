@@ -10,7 +10,9 @@ use gabion_client::{AttributeFilter, Right};
 use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
+use super::walking::Answer;
 use crate::attributes::{Stat, Update, without_privileges};
+use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, Handle, OpenFile};
 use crate::locks::Author;
@@ -45,8 +47,17 @@ impl EditOptions {
 
 impl Filesystem {
     /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
-    pub(crate) async fn open(&self, node: Node, flags: OFlag, user: u32, drops_privileges: bool) -> Result<Handle> {
-        let handle = self.handle(node, flags, user).await?;
+    pub(crate) async fn open(
+        &self,
+        node: Node,
+        flags: OFlag,
+        caller: Caller,
+        drops_privileges: bool,
+    ) -> Result<Handle> {
+        let looked_up = self.last_answer_of_call(caller).await;
+        let handle = self
+            .handle(node, flags, caller.user.unwrap_or_default(), looked_up)
+            .await?;
         if handle.file.is_length_uncertain() {
             // A failure is reported to the writers.
             let _ = handle.file.flush().await;
@@ -64,9 +75,15 @@ impl Filesystem {
         Ok(handle)
     }
 
-    /// Returns a handle of `node`, after one round trip. Fails with `EACCES` if it is for writing and the key may not write,
-    /// because a buffered write would be denied only at `close`.
-    pub(super) async fn handle(&self, node: Node, flags: OFlag, user: u32) -> Result<Handle> {
+    /// Returns a handle of `node`, after at most one round trip. What the same call has `looked_up` may save that. Fails with
+    /// `EACCES` if it is for writing and the key may not write, because a buffered write would be denied only at `close`.
+    pub(super) async fn handle(
+        &self,
+        node: Node,
+        flags: OFlag,
+        user: u32,
+        looked_up: Option<Answer>,
+    ) -> Result<Handle> {
         let mut place = self.context.nodes.place(node)?;
         let will_write = flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC);
         if will_write {
@@ -82,10 +99,17 @@ impl Filesystem {
                 .write_back_says(|write_back| write_back.is_pending(node.ino()));
             let is_at_hand = is_queued || self.context.recent_content.contains(node);
             if is_at_hand || flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-                return Ok((None, self.context.stat(&place, AttributeFilter::for_stat()).await?));
+                if let Some((found, asked)) = looked_up.and_then(|answer| answer.about(&self.context, node)) {
+                    return Ok((None, found, asked));
+                }
+                return Ok((
+                    None,
+                    self.context.stat(&place, AttributeFilter::for_stat()).await?,
+                    asked,
+                ));
             }
             let (reader, found) = self.context.open(&place).await?;
-            Ok((Some(reader), found))
+            Ok((Some(reader), found, asked))
         };
         let checking = async {
             // Only a key that may write gets a delegation.
@@ -103,7 +127,7 @@ impl Filesystem {
                 checked => checked,
             }
         };
-        let ((reader, found), ()) = tokio::try_join!(finding, checking).map_err(by_inode)?;
+        let ((reader, found, asked), ()) = tokio::try_join!(finding, checking).map_err(by_inode)?;
         if found.parent.is_none() && !place.is_in_snapshot() && !open.as_ref().is_some_and(|file| file.is_kept()) {
             // Another client has removed it, and its name may lead to another file.
             return Err(Errno::ESTALE);

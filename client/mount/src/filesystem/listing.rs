@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use gabion_client::MetadataPage;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
-use super::names::Found;
+use super::lookup::Found;
 use super::tables::{Filesystem, Listing};
 use crate::attributes::Stat;
 use crate::errors::{Result, by_inode};

@@ -153,7 +153,7 @@ impl Filesystem {
         if let Some(length) = new.length {
             let handle = truncating.insert(match handle {
                 Some(number) => self.handles.get(number)?,
-                None => self.handle(node, OFlag::O_WRONLY, user).await?.into(),
+                None => self.handle(node, OFlag::O_WRONLY, user, None).await?.into(),
             });
             self.edit(handle, Edit::Truncate(length), EditOptions::default())
                 .await?;

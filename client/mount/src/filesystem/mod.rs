@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`tables`] | none: what is open |
 //! | [`metadata`] | attributes, extended attributes, free space |
-//! | [`names`] | looking up, creating, linking and removing |
+//! | [`lookup`], [`walking`] | looking up a name; the rest of its path |
+//! | [`names`] | creating, linking and removing |
 //! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
 //! | [`content`] | opening, reading and changing files |
@@ -21,14 +22,17 @@ mod copying;
 mod fetching;
 mod listing;
 mod locks;
+mod lookup;
 mod metadata;
 mod names;
 mod notices;
 mod renaming;
 mod tables;
+mod walking;
 
 pub(crate) use content::EditOptions;
 pub(crate) use copying::RangeCopy;
+pub(crate) use lookup::Found;
 pub(crate) use metadata::{NewAttributes, XattrMode};
-pub(crate) use names::{Found, NewEntry};
+pub(crate) use names::NewEntry;
 pub(crate) use tables::Filesystem;

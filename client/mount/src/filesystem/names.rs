@@ -1,34 +1,20 @@
-//! Looking up, creating, linking and removing. Each change is one command, and is durable when it is answered unless
-//! `--write-back` has queued it.
+//! Creating, linking and removing. Each change is one command, and is durable when it is answered unless `--write-back` has queued it.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeFilter, CreateOptions, Ino, Metadata, Precondition};
 use gabion_protocol::messages::master::{EditAction, Mutated, SpecialFile};
 
+use super::lookup::Found;
 use super::tables::Filesystem;
-use crate::attributes::{SETGID, Stat, Update};
+use crate::attributes::{SETGID, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_name};
-use crate::list_ahead::{PAGE_ENTRIES, Page};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
 /// How often a removal begins again because other clients have put something else under the name.
 pub(super) const ATTEMPTS: usize = 64;
-
-/// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
-const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// What a name leads to.
-#[derive(Debug)]
-pub(crate) struct Found {
-    pub(crate) stat: Stat,
-    /// How long the kernel may rely on the name. That is zero outside of snapshots: a program that follows an outdated name
-    /// would change the wrong file.
-    pub(crate) lifetime: Duration,
-}
 
 /// What is to be made.
 #[derive(Debug, Clone, Copy)]
@@ -49,129 +35,6 @@ impl Filesystem {
             .stat(place, AttributeFilter::for_stat())
             .await
             .map_err(by_name)
-    }
-
-    /// Looks a name up. The cache answers only if it can and `may_be_outdated` says so.
-    pub(crate) async fn look_up(
-        &self,
-        directory: Node,
-        name: &str,
-        may_be_outdated: impl Future<Output = bool>,
-    ) -> Result<Found> {
-        if let Some(write_back) = &self.context.write_back {
-            let (place, asked) = (self.child(directory, name)?, Instant::now());
-            if write_back.knows(place.base, &place.path) {
-                return Ok(self.found(directory, &place, self.find(&place).await?, asked).await);
-            }
-            if let Some(since) = write_back.fixed_since(place.base, &place.path)
-                && let Some(stat) = self.cached(directory, name)
-                && stat.lifetime >= self.context.cache.left(since)
-            {
-                return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
-            }
-        }
-        let is_cached = self.cached(directory, name).is_some();
-        let page = (!is_cached).then(|| self.page_to_read(directory, name)).flatten();
-        if (is_cached || page.is_some()) && may_be_outdated.await {
-            if let Some(page) = page {
-                self.context.list_ahead.begin(directory, &page);
-                self.list_ahead(directory, page).await;
-            }
-            // The entry is read again, because the file may be written meanwhile.
-            if let Some(stat) = self.cached(directory, name) {
-                return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
-            }
-        }
-        let (place, asked) = (self.child(directory, name)?, Instant::now());
-        let metadata = self.find(&place).await.inspect_err(|_| {
-            self.context.cache.take_name(directory, name);
-        })?;
-        if !is_cached && !place.is_in_snapshot() {
-            self.context.list_ahead.missed(directory, name, asked);
-        }
-        Ok(self.found(directory, &place, metadata, asked).await)
-    }
-
-    /// Returns the page of `directory` that is worth reading instead of looking `name` up.
-    fn page_to_read(&self, directory: Node, name: &str) -> Option<Page> {
-        let cache = &self.context.cache;
-        // The totals count everything below the directory, which is at least its own entries.
-        let entries = || {
-            cache
-                .answer(directory)
-                .map_or(u64::MAX, |(known, _)| known.entry.children)
-        };
-        let is_recent = |since| !cache.left(since).is_zero();
-        self.context.list_ahead.next_page(directory, name, entries, is_recent)
-    }
-
-    /// Fills the cache with a page of `directory`. If that fails, the lookups go to the masters.
-    async fn list_ahead(&self, directory: Node, page: Page) {
-        let Ok(place) = self.context.nodes.place(directory) else {
-            return;
-        };
-        let asked = Instant::now();
-        let page = self.context.list(&place, page.after.as_deref(), PAGE_ENTRIES).await;
-        let page = page.ok().filter(|_| !self.context.cache.has_changed(directory, asked));
-        for metadata in page.into_iter().flat_map(|page| page.entries) {
-            self.context
-                .cache
-                .keep_name(directory, &metadata.entry.name, &metadata.entry);
-            // An open file is left alone, because the kernel would not hear of its change.
-            let node = self.context.nodes.live(metadata.entry.ino);
-            self.context.cache.keep_answer(node, &metadata, asked);
-        }
-    }
-
-    /// Returns the node that had this name within the cache time. The answer about the node itself says where it was.
-    fn cached(&self, directory: Node, name: &str) -> Option<Stat> {
-        let nodes = &self.context.nodes;
-        let stat = self.known(nodes.live(self.context.cache.name(directory, name)?.ino))?;
-        let parent = nodes.live(stat.metadata.parent?);
-        (parent == directory && stat.metadata.entry.name == name).then_some(stat)
-    }
-
-    /// Returns the answer to a lookup in `directory`, once the kernel's pages and names agree with it.
-    async fn for_kernel(&self, directory: Node, mut stat: Stat, lifetime: Duration) -> Found {
-        if let Some(file) = self.files.get(stat.node) {
-            file.prepare_lookup(&mut stat).await;
-        }
-        let entry = &stat.metadata.entry;
-        if entry.is_directory()
-            && let Some((parent, name)) = self.context.cache.moved_from(stat.node, directory, &entry.name)
-            && !self.context.is_ending()
-        {
-            // Another client has moved the directory. The kernel cannot follow that during a rename of its own, and would fail
-            // with `ESTALE`.
-            let (context, dropping) = (Arc::clone(&self.context), self.dropping_names.clone());
-            dropping.send_modify(|count| *count += 1);
-            tokio::task::spawn_blocking(move || {
-                context.kernel.drop_name(parent, &name);
-                dropping.send_modify(|count| *count -= 1);
-            });
-        }
-        // If the rename has locked the old parent, the notice must wait until it has failed. The kernel then tries again, and
-        // first looks up the parents without a lock. Those lookups wait here, so that the notice is not overtaken.
-        if *self.dropping_names.borrow() > 0 {
-            let mut dropping = self.dropping_names.subscribe();
-            drop(tokio::time::timeout(DROP_NAME_TIMEOUT, dropping.wait_for(|count| *count == 0)).await);
-        }
-        Found { stat, lifetime }
-    }
-
-    /// Takes what the masters have at `place` in `directory`, and counts a lookup of it.
-    pub(super) async fn found(&self, directory: Node, place: &Place, metadata: Metadata, asked: Instant) -> Found {
-        let node = self.context.nodes.look_up(place, &metadata);
-        if let Some(name) = place.path.name().filter(|_| !place.is_in_snapshot()) {
-            self.context.cache.keep_name(directory, name, &metadata.entry);
-        }
-        // A snapshot may be replaced by another of the same name. Its files notice that when they are opened.
-        let lifetime = match place.is_in_snapshot() && metadata.entry.target().is_none() {
-            true => self.context.cache.left(asked),
-            false => Duration::ZERO,
-        };
-        self.for_kernel(directory, self.learn(node, metadata, asked), lifetime)
-            .await
     }
 
     /// Makes `change` at `place`, which changes the entries of `directories`.

@@ -10,6 +10,8 @@ use gabion_client::MetadataPage;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
+use super::walking::Answer;
+use crate::caller::{Callers, Walks};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
@@ -27,6 +29,8 @@ pub(crate) struct Filesystem {
     pub(crate) handles: Numbered<Handle>,
     pub(crate) listings: Numbered<tokio::sync::Mutex<Listing>>,
     pub(super) files: Arc<OpenFiles>,
+    pub(super) callers: Callers,
+    pub(super) walks: Walks<Answer>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
@@ -79,6 +83,8 @@ impl Filesystem {
             handles: Numbered::new(),
             listings: Numbered::new(),
             files: Arc::default(),
+            callers: Callers::new(),
+            walks: Walks::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }

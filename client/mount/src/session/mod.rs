@@ -26,7 +26,7 @@ use nix::sys::stat::makedev;
 
 use crate::args::{Arguments, KernelFlag};
 use crate::attributes::Stat;
-use crate::caller::Callers;
+use crate::caller::Caller;
 use crate::file::Handle;
 use crate::filesystem::{Filesystem, Found, NewEntry};
 use crate::locks::{LockCall, Locker};
@@ -79,7 +79,6 @@ pub(crate) fn mount(
     config.n_threads = Some(gabion_protocol::process::byte_threads().min(4) + IN_PLACE_MAX);
     let requests = Requests {
         fs: Arc::clone(filesystem),
-        callers: Callers::new(),
         is_sync: arguments.flags.contains(&KernelFlag::Sync),
     };
     let adapter = Dispatcher::new(requests, runtime);
@@ -95,7 +94,6 @@ pub(crate) fn mount(
 #[derive(Clone)]
 struct Requests {
     fs: Arc<Filesystem>,
-    callers: Callers,
     /// Whether every write is to be durable when it returns.
     is_sync: bool,
 }
@@ -132,6 +130,13 @@ fn open_flags(flags: OpenFlags) -> OFlag {
 /// Returns the user on whose behalf `request` is sent.
 fn user(request: &Request) -> u32 {
     request.uid().unwrap_or_default()
+}
+
+fn caller(request: &Request) -> Caller {
+    Caller {
+        thread: request.pid(),
+        user: request.uid(),
+    }
 }
 
 fn lock_response(range: LockRange, pid: u32) -> LockResponse {

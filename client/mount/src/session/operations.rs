@@ -22,7 +22,9 @@ use gabion_protocol::messages::master::{DeviceNumber, SpecialFile};
 use nix::fcntl::OFlag;
 use nix::sys::stat::{major, minor};
 
-use super::{BLOCK_BYTES, LockArguments, Requests, errno, killable, lock_response, open_flags, stored, text, user};
+use super::{
+    BLOCK_BYTES, LockArguments, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user,
+};
 use crate::file::Edit;
 use crate::filesystem::{EditOptions, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
 use crate::name_encoding;
@@ -64,9 +66,8 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        let may_be_outdated = self.callers.only_reads_attributes(request.pid());
         let name = stored(name)?;
-        let looking = self.fs.look_up(Node(parent.0), &name, may_be_outdated);
+        let looking = self.fs.look_up(Node(parent.0), &name, caller(request));
         Ok(self.entry(&self.serve(request, looking).await?))
     }
 
@@ -277,7 +278,7 @@ impl AsyncFilesystem for Requests {
     ) -> Result<OpenResponse> {
         let opening = self
             .fs
-            .open(Node(node.0), open_flags(flags), user(request), drops_privileges);
+            .open(Node(node.0), open_flags(flags), caller(request), drops_privileges);
         Ok(self.opened(self.serve(request, opening).await?))
     }
 

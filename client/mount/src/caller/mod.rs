@@ -1,40 +1,33 @@
-//! Tells whether a thread that walks a path only wants to read attributes.
+//! Finds out why a thread walks a path, and which path that is.
 //!
 //! FUSE does not say why a name is looked up, and the kernel tells us nothing at all about a `chdir` or an `O_PATH` open
-//! along names that it has cached. So the kernel caches no names, and the mount answers a lookup from its own cache only
-//! if `/proc` shows that the thread is in `stat` or a similar call. In any doubt, the masters are asked.
+//! along names that it has cached. So the kernel caches no names, and the mount saves queries only if `/proc` shows the thread's
+//! system call. In any doubt, the masters are asked for each name. This module reads `/proc`, [`call`] interprets what it shows, and
+//! [`walk`] keeps answers for the rest of a call.
+//!
+//! A program can change its path after the kernel has copied it. It then misleads only its own lookups, whose answers are still no
+//! older than the cache time.
 
+mod call;
+mod walk;
+
+use std::ffi::OsString;
 use std::fs::File;
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::libc::{self, c_long};
+use nix::libc::PATH_MAX;
+use nix::unistd::geteuid;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
-use crate::kernel;
+use crate::{kernel, name_encoding};
+pub(crate) use call::Call;
+pub(crate) use walk::{PathCall, Walk, Walks};
 
-/// The system calls that only report attributes.
-const READS_ATTRIBUTES: &[c_long] = &[
-    libc::SYS_statx,
-    libc::SYS_faccessat,
-    libc::SYS_faccessat2,
-    libc::SYS_getxattr,
-    libc::SYS_lgetxattr,
-    libc::SYS_listxattr,
-    libc::SYS_llistxattr,
-    #[cfg(target_pointer_width = "64")]
-    libc::SYS_newfstatat,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_stat,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_lstat,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_access,
-];
-
-/// How long a lookup waits for a kernel that may block the reader of `/proc` until the thread runs again. The answer to the
-/// lookup ends that wait.
+/// How long a request waits for a read of `/proc` that may block, for example until the request has been answered.
 const TIMEOUT: Duration = Duration::from_millis(10);
 
 /// The bit of `CAP_SYS_PTRACE` in a set of capabilities.
@@ -46,11 +39,27 @@ const ATTEMPTS: usize = 4;
 /// The most threads whose file in `/proc` is kept open.
 const OPEN_FILES: usize = 32;
 
+/// The most threads that may be left waiting for the memory of programs.
+const MEMORY_READERS: usize = 8;
+
+/// The bytes of a path that are read at once. A read never crosses a multiple of this, so it touches no page without a part of the path.
+const PATH_PIECE_BYTES: usize = 256;
+
+/// A thread that waits for the answer to its request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Caller {
+    pub(crate) thread: u32,
+    pub(crate) user: Option<u32>,
+}
+
 /// The threads that send requests.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Callers {
     are_visible: bool,
+    /// The user who runs the mount.
+    owner: u32,
     files: Arc<ProcFiles>,
+    memory_readers: Arc<Semaphore>,
 }
 
 impl Callers {
@@ -58,23 +67,48 @@ impl Callers {
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
         Self {
             are_visible: are_visible(&read("/proc/sys/kernel/yama/ptrace_scope"), &read("/proc/self/status")),
+            owner: geteuid().as_raw(),
             files: Arc::default(),
+            memory_readers: Arc::new(Semaphore::new(MEMORY_READERS)),
         }
     }
 
-    /// Returns whether `thread`, which waits for an answer, is known to do nothing but read attributes.
-    pub(crate) async fn only_reads_attributes(&self, thread: u32) -> bool {
+    /// Returns the system call of `caller`.
+    pub(crate) async fn call(&self, caller: Caller) -> Option<Call> {
         if !self.are_visible {
-            return false;
+            return None;
         }
-        // The oldest kernels block during `execve`, and the others if the thread sleeps in a throttled cgroup.
-        if matches!(*kernel::VERSION, (..=4, _) | (5, ..=9) | (6, 12..=17)) {
-            let files = Arc::clone(&self.files);
-            let inspected = tokio::task::spawn_blocking(move || inspect(&files, thread));
-            return matches!(tokio::time::timeout(TIMEOUT, inspected).await, Ok(Ok(true)));
-        }
-        inspect(&self.files, thread)
+        let files = Arc::clone(&self.files);
+        inspect(false, move || read_call(&files, caller.thread)).await
     }
+
+    /// Returns the `call` of `caller` with its path, if it walks exactly one.
+    pub(crate) async fn with_path(&self, caller: Caller, call: Call) -> Option<PathCall> {
+        let address = call.path_address()?;
+        // The read waits while another thread of the program has locked its memory, perhaps for a write to this mount. A task must not
+        // block the runtime, which that write needs. Other users must not be able to block the mount's threads at all.
+        let is_trusted = caller.user.is_some_and(|user| user == 0 || user == self.owner);
+        let turn = match is_trusted && tokio::task::try_id().is_none() {
+            true => None,
+            false => Some(Arc::clone(&self.memory_readers).try_acquire_owned().ok()?),
+        };
+        let path = inspect(turn.is_some(), move || {
+            let _turn = turn;
+            read_path(caller.thread, address)
+        });
+        let path = name_encoding::encode(&path.await?).ok()?.into_owned();
+        Some(PathCall { call, path })
+    }
+}
+
+/// Runs `read`, which reads `/proc`. If that `may_block`, it runs on another thread, and is given up after [`TIMEOUT`].
+async fn inspect<T: Send + 'static>(may_block: bool, read: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
+    // The oldest kernels block during `execve`, and the others if the thread sleeps in a throttled cgroup.
+    if may_block || matches!(*kernel::VERSION, (..=4, _) | (5, ..=9) | (6, 12..=17)) {
+        let reading = tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(read));
+        return reading.await.ok()?.ok()?;
+    }
+    read()
 }
 
 /// The open files `/proc/THREAD/syscall` of recent callers. Opening one costs more than reading it.
@@ -98,16 +132,33 @@ impl ProcFiles {
     }
 }
 
-fn inspect(files: &ProcFiles, thread: u32) -> bool {
+fn read_call(files: &ProcFiles, thread: u32) -> Option<Call> {
     let mut buffer = [0; 256];
     for _ in 0..ATTEMPTS {
         match files.read(thread, &mut buffer) {
             Ok(_) if buffer.starts_with(b"running") => std::thread::yield_now(),
-            Ok(length) => return str::from_utf8(&buffer[..length]).is_ok_and(reads_attributes),
+            Ok(length) => return Call::parse(str::from_utf8(&buffer[..length]).ok()?),
             Err(_) => break,
         }
     }
-    false
+    None
+}
+
+/// Returns the path at `address` in the memory of `thread`.
+fn read_path(thread: u32, address: u64) -> Option<OsString> {
+    // The file cannot be kept open, because it would show the wrong memory after `execve`.
+    let memory = File::open(format!("/proc/{thread}/mem")).ok()?;
+    let (mut path, mut buffer) = (Vec::new(), [0; PATH_PIECE_BYTES]);
+    while path.len() < PATH_MAX as usize {
+        let at = address.checked_add(path.len() as u64)?;
+        let piece = &mut buffer[at as usize % PATH_PIECE_BYTES..];
+        memory.read_exact_at(piece, at).ok()?;
+        path.extend(piece.iter().take_while(|byte| **byte != 0));
+        if piece.contains(&0) {
+            return Some(OsString::from_vec(path));
+        }
+    }
+    None
 }
 
 /// Returns whether the threads of other programs can be inspected, given Yama's `ptrace_scope` and this process's status.
@@ -128,39 +179,9 @@ fn are_visible(ptrace_scope: &str, status: &str) -> bool {
     is_allowed && field("NSpid:").split_whitespace().count() == 1
 }
 
-/// Returns whether the line of `/proc/THREAD/syscall` shows a call that only reports attributes. The line has the number
-/// of the call, six arguments, the stack pointer and the program counter.
-fn reads_attributes(line: &str) -> bool {
-    match line.split_whitespace().collect::<Vec<_>>()[..] {
-        // A 32-bit program numbers its calls differently, so its stack must be out of reach of 32 bits. That also excludes a
-        // worker of io_uring, which has no such stack and shows the call during which it was created.
-        [number, _, _, _, _, _, _, stack, _] if stack.len() > "0xffffffff".len() => {
-            number.parse().is_ok_and(|number| READS_ATTRIBUTES.contains(&number))
-        }
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_program_that_is_in_stat_counts() {
-        let line = |number, stack| format!("{number} 0x1 0x2 0x3 0x4 0x5 0x6 {stack} 0x7f01\n");
-        assert!(reads_attributes(&line(libc::SYS_statx, "0x7ffd12345678")));
-        assert!(!reads_attributes(&line(libc::SYS_statx, "0x0")));
-        assert!(!reads_attributes(&line(libc::SYS_statx, "0xffd12345")));
-        for other in [
-            libc::SYS_openat,
-            libc::SYS_chdir,
-            libc::SYS_readlinkat,
-            libc::SYS_execve,
-        ] {
-            assert!(!reads_attributes(&line(other, "0x7ffd12345678")));
-        }
-        assert!(!reads_attributes("-1 0x7ffd 0x7f01\n") && !reads_attributes(""));
-    }
 
     #[test]
     fn a_kept_file_shows_the_current_call_and_ends_with_its_thread() {
@@ -193,6 +214,19 @@ mod tests {
         child.wait().unwrap();
         *files.0[own_thread() as usize % OPEN_FILES].lock() = Some((own_thread(), ended));
         assert_eq!(own_call(0x300), "0x300");
+    }
+
+    #[test]
+    fn a_path_is_read_up_to_its_end_wherever_it_lies() {
+        let read = |bytes: &[u8]| read_path(std::process::id(), bytes.as_ptr().addr() as u64);
+        let mut memory = vec![b'x'; 2 * PATH_MAX as usize];
+        assert_eq!(read(&memory), None, "it is too long");
+        let end = 3 * PATH_PIECE_BYTES;
+        memory[end] = 0;
+        for start in 0..=end {
+            assert_eq!(read(&memory[start..]).unwrap().into_vec(), memory[start..end]);
+        }
+        assert_eq!(read_path(std::process::id(), 0), None);
     }
 
     #[test]

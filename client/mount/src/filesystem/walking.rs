@@ -1,0 +1,134 @@
+//! Asks for all names of a path at once, and uses the answers for the rest of the system call. [`crate::caller`] explains how a call
+//! is recognised.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
+use gabion_client::{AttributeFilter, Error, Metadata};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::tables::Filesystem;
+use crate::caller::{Caller, PathCall, Walk};
+use crate::context::Context;
+use crate::errors::{Errno, Result};
+use crate::nodes::{Node, Place};
+
+/// The masters' answer about a name.
+#[derive(Debug, Clone)]
+pub(super) struct Answer {
+    directory: Node,
+    pub(super) place: Place,
+    pub(super) asked: Instant,
+    pub(super) found: std::result::Result<Metadata, Error>,
+}
+
+impl Answer {
+    /// Asks what is at `place`, which is a name in `directory`.
+    pub(super) async fn ask(context: &Context, directory: Node, place: Place) -> Self {
+        let asked = Instant::now();
+        let found = context.stat(&place, AttributeFilter::for_stat()).await;
+        Self {
+            directory,
+            place,
+            asked,
+            found,
+        }
+    }
+
+    /// Returns the node that has the name, unless it is in a snapshot.
+    fn node(&self, context: &Context) -> Option<Node> {
+        let found = self.found.as_ref().ok().filter(|_| !self.place.is_in_snapshot())?;
+        Some(context.nodes.live(found.entry.ino))
+    }
+
+    /// Returns whether this is within the cache time, and no change that the mount knows of has overtaken it.
+    fn is_current(&self, context: &Context) -> bool {
+        let mut nodes = self.node(context).into_iter().chain([self.directory]);
+        nodes.all(|node| !context.cache.left_of(node, self.asked).is_zero())
+    }
+
+    /// Returns the metadata and the time of the question, if this is current and about `node`.
+    pub(super) fn about(self, context: &Context, node: Node) -> Option<(Metadata, Instant)> {
+        let is_usable = self.node(context) == Some(node) && self.is_current(context);
+        Some((self.found.ok().filter(|_| is_usable)?, self.asked))
+    }
+}
+
+impl Filesystem {
+    /// Returns the answer about `place` for the call `of`. The `earlier` walk of `thread` may have it already.
+    pub(super) async fn continue_walk(
+        &self,
+        thread: u32,
+        of: PathCall,
+        earlier: Option<Walk<Answer>>,
+        directory: Node,
+        place: Place,
+    ) -> Result<Answer> {
+        let is_next = |answer: &Answer| answer.place == place;
+        let answers = match earlier.filter(|walk| walk.of == of && walk.answers.get(1).is_some_and(is_next)) {
+            Some(Walk { mut answers, .. }) => {
+                answers.pop_front();
+                // Only this name is asked for again. Slow masters would otherwise get the rest of the path once for each name.
+                if !answers[0].is_current(&self.context) {
+                    answers[0] = Answer::ask(&self.context, directory, place).await;
+                }
+                answers
+            }
+            None => {
+                // From a task, all questions leave in one write, and their answers wake this thread only once.
+                let asking = ask_together(Arc::clone(&self.context), self.guess_places(&of, directory, place));
+                AbortOnDropHandle::new(tokio::spawn(asking))
+                    .await
+                    .map_err(|_| Errno::EIO)?
+            }
+        };
+        let answer = answers[0].clone();
+        if answer.found.is_ok() {
+            self.walks.keep(thread, Walk { of, answers });
+        }
+        Ok(answer)
+    }
+
+    /// Returns `place` and the places of the names after it, each with its directory, as far as the cache can guess those.
+    fn guess_places(&self, call: &PathCall, mut directory: Node, place: Place) -> Vec<(Node, Place)> {
+        let mut name = place.path.name().unwrap_or_default();
+        let mut places = vec![(directory, place.clone())];
+        for next in call.names_after(name) {
+            let guess = self.context.cache.name(directory, name);
+            let Some(guess) = guess.filter(|guess| guess.is_directory) else {
+                break;
+            };
+            (directory, name) = (self.context.nodes.live(guess.ino), next);
+            let Ok(place) = self.child(directory, name) else {
+                break;
+            };
+            places.push((directory, place));
+        }
+        places
+    }
+
+    /// Returns the answer to the latest lookup of `caller`, if that was part of its current call.
+    pub(super) async fn last_answer_of_call(&self, caller: Caller) -> Option<Answer> {
+        let mut walk = self.walks.take(caller.thread)?;
+        let call = self.callers.call(caller).await?;
+        let is_same_call = self.callers.with_path(caller, call).await? == walk.of;
+        walk.answers.pop_front().filter(|_| is_same_call)
+    }
+}
+
+/// Asks for all `places` at the same time. Returns the answers up to the first that does not lead to the next directory.
+async fn ask_together(context: Arc<Context>, places: Vec<(Node, Place)>) -> VecDeque<Answer> {
+    let ask = |(directory, place): &(Node, Place)| Answer::ask(&context, *directory, place.clone());
+    let (mut questions, mut answers) = (FuturesOrdered::from_iter(places.iter().map(ask)), VecDeque::new());
+    while let Some(answer) = questions.next().await {
+        let node = answer.node(&context);
+        answers.push_back(answer);
+        if node != places.get(answers.len()).map(|(directory, _)| *directory) {
+            break;
+        }
+    }
+    answers
+}
