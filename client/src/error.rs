@@ -256,14 +256,15 @@ fn parts(message: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// Returns an error as the reason why `what`, done with `path`, failed. What a master said about a single step is left
-/// out.
+/// Returns an error as the reason why `what`, done with `path`, failed. What a server said about a single step is left
+/// out, unless the step is about another path, or the reason would seem to be about `path` without it.
 pub(crate) fn retold(what: String, path: &FsPath, error: impl Into<Error>) -> Error {
     let mut error: Error = error.into();
     let is_of_path = |step: &str| !step.contains('/') || step.ends_with(path.as_str());
     if let (Some(step), why) = parts(&error.0.details.message)
         && !why.is_empty()
         && is_of_path(step)
+        && !(step.contains("chunk") && matches!(why.split(' ').next(), Some("it" | "its")))
     {
         error.0.details.message = why.to_owned();
     }
@@ -356,6 +357,8 @@ mod tests {
         assert_eq!(write("cannot upload to /a: /a exists"), "cannot write /a: /a exists");
         assert_eq!(write("/a exists"), "cannot write /a: /a exists");
         assert_eq!(write("cannot find /b: gone"), "cannot write /a: cannot find /b: gone");
+        let expired = "cannot use the token for chunk 0-1-2: it has expired";
+        assert_eq!(write(expired), format!("cannot write /a: {expired}"));
         let list = |message: &str| Err::<(), _>(refused(message)).context(|| "cannot list /a").unwrap_err();
         assert_eq!(list("cannot list /a: gone").to_string(), "cannot list /a: gone");
         assert_eq!(
