@@ -219,11 +219,8 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     for seed in 0..300 {
         content::file(&tree.join(format!("f{seed}")), seed, 100_000);
     }
-    let upload = |cluster: &Cluster, remote: &str| {
-        let tool = cluster.gabion().args(["--wait", "5s", "upload", "-r"]);
-        tool.arg(&tree).arg(remote).run()
-    };
-    let failed = upload(&cluster, "/tree");
+    let upload = |cluster: &Cluster| cluster.gabion().args(["upload", "-r"]).arg(&tree).arg("/tree");
+    let failed = upload(&cluster).args(["--wait", "5s"]).run();
     assert!([8, 9].contains(&failed.code()), "30 MB fit: {failed}");
     let original = |name: String| (format!("/tree/{name}"), std::fs::read(tree.join(&name)).unwrap());
     let stored: Vec<_> = cluster.names("/tree").into_iter().map(original).collect();
@@ -256,7 +253,7 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
         let tool = cluster.gabion().args(["--wait", "5s", "upload", "-", &remote]);
         (tool.run_with(&bytes).code() == 0).then_some(())
     });
-    cluster.assert_stored(upload(&cluster, "/tree"));
+    cluster.assert_stored(upload(&cluster).run());
     cluster.assert_all_run();
     cluster.assert_undamaged();
     cluster.await_no_finding("SPACE_FULL");

@@ -34,8 +34,16 @@ fn await_healthy(cluster: &Cluster) {
 
 /// Uploads a small file that contains its own path, so that [`assert_readable`] can check it.
 fn upload(cluster: &Cluster, path: &str, replicas: u8) -> Outcome {
-    let arguments = ["--wait", "5s", "upload", "--replicas", &replicas.to_string(), "-", path];
+    let arguments = ["upload", "--replicas", &replicas.to_string(), "-", path];
     cluster.gabion().args(arguments).run_with(path.as_bytes())
+}
+
+/// Asserts that no chunkserver takes such a file.
+#[track_caller]
+fn assert_upload_fails(cluster: &Cluster, path: &str, replicas: u8) {
+    let arguments = ["--wait", "5s", "upload", "--replicas", &replicas.to_string(), "-", path];
+    let upload = cluster.gabion().args(arguments);
+    upload.run_with(path.as_bytes()).fails(5, &[path]);
 }
 
 #[track_caller]

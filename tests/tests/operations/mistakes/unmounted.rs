@@ -6,7 +6,7 @@ use gabion_protocol::mounts::FSTAB_VARIABLE;
 use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use super::{admin, assert_mentions, assert_readable, await_healthy, small_cluster, upload};
+use super::{admin, assert_mentions, assert_readable, assert_upload_fails, await_healthy, small_cluster, upload};
 use crate::operations::monitoring::http::shows;
 
 const ALL: [&str; 3] = ["c1", "c2", "c3"];
@@ -52,7 +52,7 @@ fn no_write_is_acknowledged_while_no_disk_is_mounted() {
         let waiting = &finding["subjects"][0].as_str().unwrap()[..2];
         shows(&cluster, waiting, "/ready", 503, &["without its previous disks"]);
         for replicas in [1, 3] {
-            upload(&cluster, "/new", replicas).fails(5, &["/new"]);
+            assert_upload_fails(&cluster, "/new", replicas);
         }
         let original = cluster
             .status()
@@ -86,7 +86,7 @@ fn what_one_server_writes_beneath_its_mount_point_has_other_replicas() {
         cluster.assert_stored(upload(&cluster, &paths[number], replicas));
     }
     cluster.begin_maintenance(&["c2", "c3"]);
-    upload(&cluster, "/single", 1).fails(5, &["/single"]);
+    assert_upload_fails(&cluster, "/single", 1);
     cluster.end_maintenance(&["c2", "c3"]);
 
     mount(&mut cluster, "c1");
