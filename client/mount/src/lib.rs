@@ -19,7 +19,7 @@
 //!
 //! Invariants:
 //! * Outside of delegations, the masters resolve every component of a path that a program opens, enters or changes. Only `stat`
-//!   uses cached names.
+//!   gives results from cached names.
 //! * The changes of a file are committed in the order in which they were flushed, and none after one that failed.
 //! * `fsync` and `close` succeed only if all that was written through their handle is durable. With `--write-back`, `close`
 //!   needs it only to be queued.
