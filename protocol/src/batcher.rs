@@ -15,6 +15,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::limits::{BATCH_RECORDS_MAX, SMALL_CHUNK_BYTES};
+use crate::solitude::Solitude;
 
 /// Batches in flight to one destination that need not be full: while one is written to disks, another goes through the
 /// log.
@@ -40,11 +41,17 @@ pub trait BatchItem: Send + 'static {
 
 /// The items that wait and the batches in flight, by destination.
 #[derive(Debug)]
-pub struct Batcher<K, T>(Mutex<BTreeMap<K, BatchQueue<T>>>);
+pub struct Batcher<K, T> {
+    queues: Mutex<BTreeMap<K, BatchQueue<T>>>,
+    solitude: Mutex<Solitude>,
+}
 
 impl<K, T> Default for Batcher<K, T> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self {
+            queues: Mutex::default(),
+            solitude: Mutex::default(),
+        }
     }
 }
 
@@ -131,20 +138,20 @@ impl<T: BatchItem> BatchQueue<T> {
     }
 }
 
-/// Sends a batch to its destination. It runs in a task of its own, because no single caller owns a batch.
+/// Sends a batch to its destination. It usually runs in a task of its own, because no single caller owns a batch.
 pub type SendBatch<T> = Arc<dyn Fn(Vec<T>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
     /// Returns whether no item waits and none is in flight.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
+        self.queues.lock().is_empty()
     }
 
     /// Returns whether `count` items wait for the destination `key`, or none waits and none is in flight.
     #[must_use]
     pub fn has_refilled(&self, key: &K, count: usize) -> bool {
-        self.0.lock().get(key).is_none_or(|of| of.waiting.len() >= count)
+        self.queues.lock().get(key).is_none_or(|of| of.waiting.len() >= count)
     }
 
     /// Queues `thing` for the destination `key`, and starts a batch if one may start. `carry` is called once for each
@@ -156,10 +163,33 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
         self.submit_all(key, [thing], carry);
     }
 
+    /// Does what [`Self::submit`] does, unless recent items have all been alone and nothing else is in flight. It then saves a task by
+    /// sending `thing` itself, and returns when that is finished. If the call is dropped, so is that batch.
+    pub async fn submit_or_send(self: &Arc<Self>, key: &K, thing: T, carry: &SendBatch<T>) {
+        if !self.try_start_alone(key) {
+            return self.submit(key, thing, carry);
+        }
+        self.in_flight(key, carry, Some(1)).send(vec![thing]).await;
+    }
+
+    /// Returns whether an item may be sent without a task; if so, it counts as in flight from then on.
+    fn try_start_alone(&self, key: &K) -> bool {
+        let mut queues = self.queues.lock();
+        let may = queues.is_empty() && self.solitude.lock().is_alone();
+        if may {
+            let queue = queues.entry(key.clone()).or_default();
+            (queue.batches_in_flight, queue.items_in_flight) = (1, 1);
+        }
+        may
+    }
+
     /// As [`Self::submit`] for several items, which are not parted unless a batch is full.
     pub fn submit_all(self: &Arc<Self>, key: &K, things: impl IntoIterator<Item = T>, carry: &SendBatch<T>) {
-        let mut queues = self.0.lock();
+        let mut queues = self.queues.lock();
         for thing in things {
+            if !queues.is_empty() {
+                self.solitude.lock().record(false);
+            }
             queues.entry(key.clone()).or_default().push(thing);
         }
         drop(queues);
@@ -168,19 +198,23 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
 
     /// Starts a batch for the destination `key` if one may start.
     fn try_start_batch(self: &Arc<Self>, key: &K, carry: &SendBatch<T>) {
-        if self.0.lock().get_mut(key).is_some_and(BatchQueue::try_start_batch) {
-            let trip = BatchInFlight {
-                gatherings: Arc::clone(self),
-                key: key.clone(),
-                carry: Arc::clone(carry),
-                left: None,
-            };
-            tokio::spawn(trip.run());
+        if self.queues.lock().get_mut(key).is_some_and(BatchQueue::try_start_batch) {
+            tokio::spawn(self.in_flight(key, carry, None).run());
+        }
+    }
+
+    fn in_flight(self: &Arc<Self>, key: &K, carry: &SendBatch<T>, left: Option<usize>) -> BatchInFlight<K, T> {
+        BatchInFlight {
+            gatherings: Arc::clone(self),
+            key: key.clone(),
+            carry: Arc::clone(carry),
+            left,
+            is_sent: false,
         }
     }
 
     fn take_batch(&self, key: &K) -> Vec<T> {
-        self.0
+        self.queues
             .lock()
             .get_mut(key)
             .map(BatchQueue::take_batch)
@@ -189,7 +223,7 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
 
     /// Ends a batch of `left` items, or one that never took its items if `left` is `None`.
     fn finish_batch(&self, key: &K, left: Option<usize>) {
-        let mut gatherings = self.0.lock();
+        let mut gatherings = self.queues.lock();
         let Some(gathering) = gatherings.get_mut(key) else {
             return;
         };
@@ -208,12 +242,15 @@ struct BatchInFlight<K: Ord + Clone + Send + 'static, T: BatchItem> {
     carry: SendBatch<T>,
     /// Number of its items; `None` until it has taken them.
     left: Option<usize>,
+    /// Whether it has been sent to the end.
+    is_sent: bool,
 }
 
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> BatchInFlight<K, T> {
     async fn run(mut self) {
         // Tasks that are about to submit an item get their turn, so that it is part of this batch.
-        for _ in 0..TURNS_TO_JOIN {
+        let is_alone = self.gatherings.solitude.lock().is_alone();
+        for _ in 0..if is_alone { 0 } else { TURNS_TO_JOIN } {
             tokio::task::yield_now().await;
         }
         let group = self.gatherings.take_batch(&self.key);
@@ -221,13 +258,23 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> BatchInFlight<K, T> {
         // Not all waiting items may have fitted.
         self.gatherings.try_start_batch(&self.key, &self.carry);
         if !group.is_empty() {
-            (self.carry)(group).await;
+            self.send(group).await;
         }
+    }
+
+    async fn send(mut self, group: Vec<T>) {
+        (self.carry)(group).await;
+        self.is_sent = true;
     }
 }
 
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> Drop for BatchInFlight<K, T> {
     fn drop(&mut self) {
+        // A batch that was dropped may still load its destination, so the next ones must not skip the limits.
+        self.gatherings
+            .solitude
+            .lock()
+            .record(self.is_sent && self.left == Some(1));
         self.gatherings.finish_batch(&self.key, self.left);
         // A batch that never took its items was dropped with its runtime, and so would the next one be, and the next.
         if self.left.is_some() && tokio::runtime::Handle::try_current().is_ok() {
@@ -321,6 +368,33 @@ mod tests {
         drop(runtime);
         drop(carry);
         assert_eq!(departed.iter().count(), 0, "the others have waited to the end");
+    }
+
+    #[tokio::test]
+    async fn a_lone_caller_needs_no_task_and_others_are_still_batched() {
+        let (batcher, batches) = (Arc::new(Batcher::default()), Arc::new(Mutex::new(Vec::new())));
+        let seen = Arc::clone(&batches);
+        let carry: SendBatch<Record> = Arc::new(move |group| {
+            seen.lock().push((group.len(), tokio::task::try_id().is_some()));
+            Box::pin(async move {
+                tokio::task::yield_now().await;
+                drop(group);
+            })
+        });
+        let send = async |number| {
+            let (record, answer) = record(1, number);
+            batcher.submit_or_send(&(), record, &carry).await;
+            let _ = answer.await;
+        };
+        for number in 0..10 {
+            send(number).await;
+        }
+        assert_eq!(batches.lock().split_off(7), [(1, true), (1, false), (1, false)]);
+        for expected in [&[(1, false), (4, true)][..], &[(5, true)]] {
+            tokio::join!(send(0), send(1), send(2), send(3), send(4));
+            assert_eq!(batches.lock().split_off(7), expected);
+        }
+        assert!(batcher.is_empty());
     }
 
     #[test]

@@ -17,7 +17,7 @@
 //! | [`messages`] | the messages to masters and to chunkservers |
 //! | [`net`] | connections that carry many streams |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
-//! | [`batcher`] | sends small items for one destination in batches |
+//! | [`batcher`], `solitude` | sends small items for one destination in batches; whether an item should wait for others |
 //! | [`inventory`] | digests of a chunkserver's replicas |
 //! | [`hint`] | what is stored beside a chunk for salvage |
 //! | [`backup`], `timeline` | backups of the masters' state in a directory; the numbers with which a restore begins |
@@ -48,6 +48,7 @@ pub mod locks;
 pub mod messages;
 pub mod net;
 pub mod path;
+mod solitude;
 pub mod text;
 mod timeline;
 pub mod tls;

@@ -73,7 +73,10 @@ impl Masters {
             wait,
             reply,
         };
-        self.batches.submit(&(), waiting, &carry);
+        let answer = async {
+            self.batches.submit_or_send(&(), waiting, &carry).await;
+            answer.await
+        };
         // Longer than the timeout of the request, so that only one of the two ends it.
         let answer = tokio::time::timeout(wait + SILENT, answer).await;
         answer.inspect_err(|_| doubts.add()).ok()?.ok()?

@@ -26,7 +26,7 @@ impl RaftHandle {
             return logged.unwrap_or_else(|_| Err(unanswered()));
         }
         let (proposal, receipt) = Proposal::new(command, Instant::now() + deadline)?;
-        self.submit(vec![proposal]);
+        self.0.proposals.submit_or_send(&(), proposal, &self.sender()).await;
         receipt.outcome().await
     }
 
@@ -40,7 +40,7 @@ impl RaftHandle {
                 receipt
             }));
         }
-        self.submit(proposals);
+        self.0.proposals.submit_all(&(), proposals, &self.sender());
         let mut outcomes = Vec::with_capacity(receipts.len());
         for receipt in receipts {
             outcomes.push(async { receipt?.outcome().await }.await);
@@ -48,10 +48,9 @@ impl RaftHandle {
         outcomes
     }
 
-    fn submit(&self, proposals: Vec<Proposal>) {
+    fn sender(&self) -> SendBatch<Proposal> {
         let handle = self.clone();
-        let send: SendBatch<Proposal> = Arc::new(move |batch| Box::pin(handle.clone().log_batch(batch)));
-        self.0.proposals.submit_all(&(), proposals, &send);
+        Arc::new(move |batch| Box::pin(handle.clone().log_batch(batch)))
     }
 
     /// Logs a batch with one append, and answers each proposer that still waits. One that gets no answer, because Raft stops or
