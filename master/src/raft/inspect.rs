@@ -7,10 +7,10 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use bytes::Bytes;
 use openraft::EntryPayload;
-use rocksdb::{DB, DBRecoveryMode, Options};
 
+use super::log_scan::ReadOnlyLog;
 use super::types::MasterNode;
-use super::{LOG_DIR, STATE_DIR, log_scan};
+use super::{LOG_DIR, STATE_DIR};
 use crate::store::memory::{Memory, MemoryLimits};
 use crate::store::state_db::{StateDb, View};
 use crate::store::states;
@@ -40,13 +40,10 @@ pub(crate) fn inspect(dir: &Path, mut select: impl FnMut(&[u8]) -> bool) -> anyh
     let from = applied.last.map_or(0, |id| id.index + 1);
     let mut membership = applied.membership.membership().clone();
 
-    let path = dir.join(LOG_DIR);
-    let mut options = Options::default();
-    options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-    let log = DB::open_for_read_only(&options, &path, false).context("cannot open the raft log")?;
+    let log = ReadOnlyLog::open(&dir.join(LOG_DIR)).context("cannot open the raft log")?;
     let mut commands = Vec::new();
     // The scan skips older entries only if its first one exists, which the last applied one does unless it was purged.
-    log_scan::scan(&log, &path, from.saturating_sub(1), &mut |entry| {
+    log.scan(from.saturating_sub(1), &mut |entry| {
         match &entry.payload {
             _ if entry.log_id.index < from => {}
             EntryPayload::Membership(newer) => membership = newer.clone(),

@@ -48,6 +48,17 @@ pub enum LogError {
         /// What is missing.
         why: String,
     },
+    /// The journal is missing, unreadable or damaged.
+    #[error(
+        "cannot use the raft log's journal {path}: {source}; if the disk is healthy, replace this master with a new \
+         one that has an empty directory and a new id (see `gabion admin raft add --help`)"
+    )]
+    Journal {
+        /// The journal's file.
+        path: PathBuf,
+        /// What is wrong with it.
+        source: io::Error,
+    },
     /// A thread that writes or reads the log could not be started.
     #[error("cannot start a thread for the raft log: {0}")]
     Thread(io::Error),
@@ -75,6 +86,10 @@ impl LogError {
         match self {
             Self::Damaged { .. } | Self::Hole { .. } => true,
             Self::Database { source, .. } => source.kind() == rocksdb::ErrorKind::Corruption,
+            Self::Journal { source, .. } => matches!(
+                source.kind(),
+                io::ErrorKind::InvalidData | io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
+            ),
             Self::Thread(_) => false,
         }
     }

@@ -3,6 +3,8 @@
 pub(crate) const VOTE: [u8; 1] = [0x01];
 pub(crate) const COMMITTED: [u8; 1] = [0x02];
 pub(crate) const PURGED: [u8; 1] = [0x03];
+/// The number of the last record of the journal that the database has, big-endian. It is missing in a log without a journal.
+pub(crate) const JOURNAL: [u8; 1] = [0x04];
 const ENTRY: u8 = 0x10;
 
 /// Returns the key of the entry at `index`.

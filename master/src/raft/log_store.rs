@@ -18,11 +18,12 @@ use rocksdb::{DB, Options};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::codec::{self};
+use super::journal::Journal;
 use super::log_chain::LogError;
 use super::log_scan::scan;
 use super::log_sizes::LogSizes;
 use super::log_tail::Shared;
-use super::log_writer::{self, Operation, WriterStats};
+use super::log_writer::{self, Disk, Operation, WriterStats};
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::space::Space;
 
@@ -84,8 +85,11 @@ impl LogStore {
             }
             opened => opened,
         };
-        let db = db.map_err(database)?;
-        let tail = scan(&db, path, verify_from, &mut |_| Ok(()))?;
+        let db = db.map_err(&database)?;
+        let journal = Journal::recover(&db, path)?;
+        let mut disk = Disk::new(journal, space);
+        disk.empty_journal(&db).map_err(database)?;
+        let tail = scan(&db, &[], path, verify_from, &mut |_| Ok(()))?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
             db,
@@ -95,13 +99,14 @@ impl LogStore {
             cache_bytes_max,
             readable: watch::Sender::new(0),
             is_damaged: Arc::default(),
+            may_use_journal: Arc::default(),
         });
         let (queue, operations) = mpsc::channel(log_writer::QUEUE_MAX);
         let owned = Arc::clone(&shared);
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || {
-                log_writer::run(&owned.db, operations, &owned.stats, space.as_deref());
+                log_writer::run(&owned.db, disk, operations, &owned.stats);
                 owned.store_committed();
             })
             .map_err(LogError::Thread)?;
@@ -115,6 +120,11 @@ impl LogStore {
     /// Returns the flag that is set once a read has found the log damaged.
     pub(super) fn damage_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.shared.is_damaged)
+    }
+
+    /// Returns the flag that allows the log to use a journal.
+    pub(super) fn journal_permit(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.may_use_journal)
     }
 
     /// Returns whether this master has never voted or logged anything.

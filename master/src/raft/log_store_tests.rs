@@ -1,5 +1,6 @@
 use std::io::Write;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine as _};
@@ -8,6 +9,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::raft::log_keys;
+use crate::raft::log_scan::ReadOnlyLog;
 use crate::raft::machine::{Machine, StateMachine};
 use crate::raft::replay::replay_committed;
 use crate::raft::snapshots::Snapshots;
@@ -35,7 +37,15 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let (log, _writer) = LogStore::open(&dir.path().join("raft"), &options(), 0, 4096, None).unwrap();
         let states = States::open(&dir.path().join("state"), &memory).unwrap();
         let snapshots = Snapshots::open(&dir.path().join("snapshots"), &memory).unwrap();
-        let machine = StateMachine::new(Arc::new(NoCommands), states, snapshots, false, None).unwrap();
+        let machine = StateMachine::new(
+            Arc::new(NoCommands),
+            states,
+            snapshots,
+            false,
+            None,
+            log.journal_permit(),
+        )
+        .unwrap();
         Ok((dir, log, machine))
     }
 }
@@ -124,6 +134,91 @@ async fn a_reopened_log_holds_what_was_acknowledged() {
     let state = log.get_log_state().await.unwrap();
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 1, 49)));
     assert_eq!(state.last_log_id, Some(log_id(2, 1, 149)));
+}
+
+/// Returns a copy of a log that is open, which is what `kill -9` would leave.
+fn crashed(dir: &TempDir) -> TempDir {
+    let copy = TempDir::new().unwrap();
+    crate::store::durable::clone_database(dir.path(), copy.path()).unwrap();
+    copy
+}
+
+#[tokio::test]
+async fn a_log_with_a_journal_holds_what_was_acknowledged_after_a_crash() {
+    let (dir, mut random) = (TempDir::new().unwrap(), fastrand::Rng::with_seed(1));
+    let (mut log, _writer) = open(&dir).unwrap();
+    log.journal_permit().store(true, Ordering::Relaxed);
+    let (mut model, mut term) = (vec![command(1, 0)], 1);
+    log.blocking_append(model.clone()).await.unwrap();
+    for round in 0..24 {
+        match round % 4 {
+            1 if model.len() > 9 => {
+                model.truncate(model.len() - random.usize(1..9));
+                log.truncate_after(model.last().map(|last| last.log_id)).await.unwrap();
+                term += 1;
+            }
+            2 if model.len() > 1 => {
+                let purged = model.drain(..random.usize(1..model.len())).next_back();
+                log.purge(purged.unwrap().log_id).await.unwrap();
+            }
+            _ => {}
+        }
+        let committed = model.first().map(|first| first.log_id);
+        log.save_committed(committed).await.unwrap();
+        for _ in 0..[1, 9, 20, 300][random.usize(..4)] {
+            // Twenty entries are too large for the journal.
+            let (next, count) = (log.last_index() + 1, if random.u32(..200) == 0 { 20 } else { 1 });
+            let entries = Vec::from_iter((next..next + count).map(|index| command(term, index)));
+            log.blocking_append(entries.clone()).await.unwrap();
+            model.extend(entries);
+        }
+        assert_eq!(read(&mut log, 0..u64::MAX).await, model);
+
+        let copy = crashed(&dir);
+        let mut scanned = Vec::new();
+        let mut collect = |entry: &Entry| {
+            scanned.push(entry.clone());
+            Ok(())
+        };
+        let tail = ReadOnlyLog::open(copy.path()).unwrap().scan(0, &mut collect).unwrap();
+        assert!(scanned == model && tail.committed == committed, "round {round}");
+        let (mut reopened, writer) = open(&copy).unwrap();
+        assert_eq!(read(&mut reopened, 0..u64::MAX).await, model);
+        assert_eq!(reopened.read_committed().await.unwrap(), committed);
+        drop(reopened);
+        writer.join();
+    }
+}
+
+#[tokio::test]
+async fn a_log_does_not_open_without_the_entries_in_its_journal() {
+    let dir = TempDir::new().unwrap();
+    let (mut log, _writer) = open(&dir).unwrap();
+    log.journal_permit().store(true, Ordering::Relaxed);
+    for index in 0..3 {
+        log.blocking_append([command(1, index)]).await.unwrap();
+    }
+    assert_eq!(log.shared.db.get(log_keys::entry(2)).unwrap(), None);
+    let harms: [fn(&Path, Vec<u8>); 4] = [
+        |path, _| std::fs::remove_file(path).unwrap(),
+        |path, bytes| std::fs::write(path, &bytes[..8192]).unwrap(),
+        |path, bytes| std::fs::write(path, vec![0; bytes.len()]).unwrap(),
+        |path, mut bytes| {
+            bytes[8192 + 40] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        },
+    ];
+    for harm in harms {
+        let copy = crashed(&dir);
+        let path = copy.path().join("journal");
+        harm(&path, std::fs::read(&path).unwrap());
+        for refused in [ReadOnlyLog::open(copy.path()).err(), open(&copy).err()] {
+            assert!(
+                matches!(&refused, Some(error @ LogError::Journal { .. }) if error.is_damage()),
+                "{refused:?}"
+            );
+        }
+    }
 }
 
 #[tokio::test]

@@ -84,6 +84,8 @@ pub(super) struct Shared {
     pub(super) readable: watch::Sender<u64>,
     /// Set once a read has found the log damaged: openraft passes the error on as text alone.
     pub(super) is_damaged: Arc<AtomicBool>,
+    /// Set once the state machine has applied an entry that allows a journal.
+    pub(super) may_use_journal: Arc<AtomicBool>,
 }
 
 /// Returns how many bytes a cached entry takes, about.
@@ -192,7 +194,7 @@ impl Shared {
             }
             let (bytes, crc) = codec::encode_entry(&entry, tail.last_crc).map_err(io::Error::other)?;
             tail.sizes.append(id.index, bytes.len() as u64);
-            rows.push((log_keys::entry(id.index), bytes));
+            rows.push((log_keys::entry(id.index).to_vec(), bytes));
             let stored = StoredEntry {
                 previous: tail.last_crc,
                 crc,
@@ -205,10 +207,15 @@ impl Shared {
             tail.last_crc = crc;
         }
         self.shrink(&mut tail);
+        let last_index = tail.last.filter(|_| !rows.is_empty()).map(|last| last.index);
+        rows.extend(tail.new_committed().map(|value| (log_keys::COMMITTED.to_vec(), value)));
         Ok(Appended {
             rows,
-            committed: tail.new_committed(),
+            last_index,
             number: append,
+            // This is read under the lock, so the database learns that the permitting entry is committed before the journal is used.
+            // An older release then stops at that entry when it starts.
+            may_use_journal: self.may_use_journal.load(Ordering::Acquire),
         })
     }
 

@@ -1,7 +1,7 @@
 //! The one thread that writes the Raft log's database.
 //!
-//! All writes go through one queue and one write-ahead log, in the order of the queue, so a vote is never reordered with
-//! entries. Operations that queue up during a sync become the next batch and share one sync: the running sync is the batching
+//! All writes go through one queue and become durable in its order, so a vote is never reordered with entries. Small appends go
+//! to the [journal](super::journal) first. Operations that queue up during a sync become the next batch and share one sync: the running sync is the batching
 //! window, and there is no timer.
 //!
 //! Invariants: an entry's callback and a vote's answer fire only after the sync that covers them. After a failed write or
@@ -10,6 +10,7 @@
 //! batch again.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use tokio::sync::{mpsc, oneshot};
 
+use super::journal::{Journal, Row};
 use super::log_keys;
 use super::types::TypeConfig;
 use crate::space::Space;
@@ -33,11 +35,13 @@ pub(crate) const QUEUE_MAX: usize = 1024;
 
 /// What one append stores.
 pub(crate) struct Appended {
-    /// Encoded entries under their keys.
-    pub(crate) rows: Vec<([u8; 9], Vec<u8>)>,
-    /// The encoded committed log id, of entries before these, if it has changed. A write of its own for each change would
+    /// Encoded entries under their keys, and the committed log id if it has changed. A write of its own for each change of that id would
     /// cost every command a thread switch, and a master that starts learns the id from the leader anyway.
-    pub(crate) committed: Option<Vec<u8>>,
+    pub(super) rows: Vec<Row>,
+    /// The index of the last of these entries.
+    pub(super) last_index: Option<u64>,
+    /// Whether the log may use a journal from now on.
+    pub(super) may_use_journal: bool,
     /// Number of the append, by which the cache knows which entries the database has.
     pub(crate) number: u64,
 }
@@ -109,25 +113,116 @@ impl WriterStats {
 }
 
 /// Writes what comes through `queue`, until the queue is closed and empty.
-pub(crate) fn run(db: &DB, mut queue: mpsc::Receiver<Operation>, stats: &Arc<WriterStats>, space: Option<&Space>) {
+pub(super) fn run(db: &DB, mut disk: Disk, mut queue: mpsc::Receiver<Operation>, stats: &WriterStats) {
     while let Some(first) = queue.blocking_recv() {
         #[cfg(test)]
         drop(stats.gate.blocking_lock());
         let mut pending = Pending::default();
         pending.add(first);
-        while pending.batch.size_in_bytes() < BATCH_BYTES_MAX
+        while pending.bytes < BATCH_BYTES_MAX
             && let Ok(operation) = queue.try_recv()
         {
             pending.add(operation);
         }
-        pending.write(db, stats, space);
+        pending.write(db, &mut disk, stats);
+    }
+    if let Err(error) = disk.empty_journal(db) {
+        tracing::warn!(%error, path = %db.path().display(), "cannot empty the raft log's journal; the next start will do so");
+    }
+}
+
+/// What one write changes.
+#[derive(Default)]
+struct Changes {
+    /// Rows to store, each followed by the removal of a range of keys.
+    with_removals: Vec<(Vec<Row>, Range<[u8; 9]>)>,
+    /// Rows to store after those.
+    rows: Vec<Row>,
+    needs_sync: bool,
+    /// Whether there are other operations than appends. Those always go to the database.
+    has_others: bool,
+    may_use_journal: bool,
+}
+
+impl Changes {
+    fn remove(&mut self, keys: Range<[u8; 9]>) {
+        self.with_removals.push((std::mem::take(&mut self.rows), keys));
+    }
+}
+
+/// Where a write has gone.
+#[derive(PartialEq, Eq)]
+enum Target {
+    Journal,
+    Database,
+}
+
+/// Writes changes to the journal or the database.
+pub(super) struct Disk {
+    journal: Option<Journal>,
+    has_tried_to_create_journal: bool,
+    space: Option<Arc<Space>>,
+}
+
+impl Disk {
+    pub(super) fn new(journal: Option<Journal>, space: Option<Arc<Space>>) -> Self {
+        Self {
+            has_tried_to_create_journal: journal.is_some(),
+            journal,
+            space,
+        }
+    }
+
+    /// Moves the rows of the journal to the database. After an error, nothing else may be written.
+    pub(super) fn empty_journal(&mut self, db: &DB) -> Result<(), rocksdb::Error> {
+        self.write_to_database(db, Changes::default())
+    }
+
+    fn write(&mut self, db: &DB, mut changes: Changes) -> io::Result<Target> {
+        if changes.may_use_journal && !std::mem::replace(&mut self.has_tried_to_create_journal, true) {
+            let warn = |error: &io::Error| {
+                tracing::warn!(%error, "cannot create the raft log's journal; changes will be slower until the next start");
+            };
+            self.journal = Journal::create(db.path()).inspect_err(warn).ok();
+        }
+        if let Some(journal) = self.journal.as_mut().filter(|_| !changes.has_others)
+            && journal.append(&mut changes.rows)?
+        {
+            return Ok(Target::Journal);
+        }
+        self.write_to_database(db, changes).map_err(io::Error::other)?;
+        Ok(Target::Database)
+    }
+
+    fn write_to_database(&mut self, db: &DB, changes: Changes) -> Result<(), rocksdb::Error> {
+        let mut batch = WriteBatch::default();
+        let has_records = self
+            .journal
+            .as_mut()
+            .is_some_and(|journal| journal.hand_over(&mut batch));
+        for (rows, keys) in changes.with_removals {
+            rows.into_iter().for_each(|(key, value)| batch.put(key, value));
+            batch.delete_range(keys.start, keys.end);
+        }
+        changes.rows.into_iter().for_each(|(key, value)| batch.put(key, value));
+        if batch.is_empty() && !changes.needs_sync {
+            return Ok(());
+        }
+        let mut options = WriteOptions::default();
+        options.set_sync(changes.needs_sync || has_records);
+        let bytes = batch.data();
+        let write = || db.write_opt(WriteBatch::from_data(bytes), &options);
+        self.space
+            .as_ref()
+            .map_or_else(write, |space| space.retry_when_full(write))
     }
 }
 
 #[derive(Default)]
 struct Pending {
-    batch: WriteBatch,
-    needs_sync: bool,
+    changes: Changes,
+    /// The bytes of the appended rows.
+    bytes: usize,
     written_append: Option<u64>,
     last_index: Option<u64>,
     flushed: Vec<IOFlushed<TypeConfig>>,
@@ -136,69 +231,64 @@ struct Pending {
 
 impl Pending {
     fn add(&mut self, operation: Operation) {
+        let changes = &mut self.changes;
+        changes.needs_sync |= !matches!(operation, Operation::Purge { .. });
+        changes.has_others |= !matches!(operation, Operation::Append { .. });
         match operation {
             Operation::Append { appended, flushed } => {
-                let last = appended.rows.last();
-                self.last_index = last.and_then(|(key, _)| log_keys::entry_index(key));
-                for (key, value) in appended.rows {
-                    self.batch.put(key, value);
-                }
-                if let Some(value) = appended.committed {
-                    self.batch.put(log_keys::COMMITTED, value);
-                }
+                self.last_index = appended.last_index;
+                self.bytes += appended
+                    .rows
+                    .iter()
+                    .map(|(key, value)| key.len() + value.len())
+                    .sum::<usize>();
+                changes.rows.extend(appended.rows);
+                changes.may_use_journal |= appended.may_use_journal;
                 self.written_append = Some(appended.number);
                 self.flushed.push(flushed);
-                self.needs_sync = true;
             }
             Operation::Vote { value, durable } => {
-                self.batch.put(log_keys::VOTE, value);
+                changes.rows.push((log_keys::VOTE.to_vec(), value));
                 self.durable.push(durable);
-                self.needs_sync = true;
             }
             Operation::TruncateFrom { from, durable } => {
-                self.batch.delete_range(log_keys::entry(from), log_keys::entry_end());
+                changes.remove(log_keys::entry(from)..log_keys::entry_end());
                 self.durable.push(durable);
-                self.needs_sync = true;
             }
             Operation::Purge { from, upto, value } => {
-                self.batch.put(log_keys::PURGED, value);
-                self.batch
-                    .delete_range(log_keys::entry(from), log_keys::entry(upto.saturating_add(1)));
+                changes.rows.push((log_keys::PURGED.to_vec(), value));
+                changes.remove(log_keys::entry(from)..log_keys::entry(upto.saturating_add(1)));
             }
-            Operation::Barrier { done } => {
-                self.durable.push(done);
-                self.needs_sync = true;
-            }
+            Operation::Barrier { done } => self.durable.push(done),
         }
     }
 
-    /// Writes the batch, synced if anything in it needs that, and then answers all that wait for it. Aborts the process if
+    /// Writes the changes, synced if any of them needs that, and then answers all that wait for them. Aborts the process if
     /// that fails.
-    fn write(self, db: &DB, stats: &WriterStats, space: Option<&Space>) {
+    fn write(self, db: &DB, disk: &mut Disk, stats: &WriterStats) {
         let started = Instant::now();
         let since = Span(monotonic()).millis();
         stats.writing_since.store(since.max(1), Ordering::Relaxed);
-        let mut options = WriteOptions::default();
-        options.set_sync(self.needs_sync);
-        let bytes = self.batch.data();
-        let write = || db.write_opt(WriteBatch::from_data(bytes), &options);
-        let written = space.map_or_else(write, |space| space.retry_when_full(write));
-        if let Err(error) = written {
-            let why = format!("cannot write the raft log in {}: {error}", db.path().display());
-            for flushed in self.flushed {
-                flushed.io_completed(Err(io::Error::other(why.clone())));
+        let needs_sync = self.changes.needs_sync;
+        let target = match disk.write(db, self.changes) {
+            Ok(target) => target,
+            Err(error) => {
+                let why = format!("cannot write the raft log in {}: {error}", db.path().display());
+                for flushed in self.flushed {
+                    flushed.io_completed(Err(io::Error::other(why.clone())));
+                }
+                tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
+                std::process::abort();
             }
-            tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
-            std::process::abort();
-        }
-        if self.needs_sync {
+        };
+        if needs_sync {
             stats.sync(started.elapsed());
         }
         stats.writing_since.store(0, Ordering::Relaxed);
         if let Some(index) = self.last_index {
             stats.durable_index.store(index, Ordering::Relaxed);
         }
-        if let Some(number) = self.written_append {
+        if let Some(number) = self.written_append.filter(|_| target == Target::Database) {
             // Release order: a thread that reads the number also finds the entries in the database.
             stats.written_append.store(number, Ordering::Release);
         }

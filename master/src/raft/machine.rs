@@ -58,6 +58,15 @@ pub trait Machine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns whether `rows` show that no older program will run this master again, so that its log may use a journal.
+    ///
+    /// # Errors
+    /// As for [`Self::apply`].
+    fn allows_journal(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
+        let _ = rows;
+        Ok(true)
+    }
+
     /// Is called before `write`, which has the changes of entries up to log index `index`, is stored. It is meant for data about
     /// the rows that is kept in memory; if the write then fails, the process ends.
     ///
@@ -108,6 +117,8 @@ pub(crate) struct Inner {
     prompt_batches: AtomicU16,
     /// Frees the disk's reserve when the disk is full.
     space: Option<Arc<Space>>,
+    /// Set once the rows allow the log to use a journal.
+    journal_permit: Arc<AtomicBool>,
 }
 
 impl Inner {
@@ -189,6 +200,12 @@ impl Inner {
                 self.store(&mut write)?;
                 self.hashes.request(index, db.view());
             }
+        }
+        if !self.journal_permit.load(Ordering::Relaxed) {
+            let is_allowed = self.machine.allows_journal(&Batch::new(&write));
+            let is_allowed =
+                is_allowed.map_err(|error| io::Error::other(format!("cannot read the feature level: {error}")))?;
+            self.journal_permit.store(is_allowed, Ordering::Release);
         }
         let count_down = |left: u16| left.checked_sub(1);
         let is_prompt = self
@@ -330,6 +347,7 @@ impl StateMachine {
         snapshots: Snapshots,
         gapless: bool,
         space: Option<Arc<Space>>,
+        journal_permit: Arc<AtomicBool>,
     ) -> io::Result<Self> {
         let applied = states.current().applied()?;
         let (jobs, queued) = mpsc::channel();
@@ -346,6 +364,7 @@ impl StateMachine {
             is_write_requested: AtomicBool::new(false),
             prompt_batches: AtomicU16::new(0),
             space,
+            journal_permit,
         });
         let weak = Arc::downgrade(&inner);
         let thread = std::thread::Builder::new().name("apply".to_owned());

@@ -9,6 +9,7 @@
 //! | [`types`] | the types that Raft is instantiated with; errors |
 //! | [`codec`], `applied` | how the log's entries are encoded on disk; the log position that is stored with the rows |
 //! | `log_store`, `log_tail`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
+//! | `journal` | a small file in front of that database, which syncs faster |
 //! | `log_retention`, `log_sizes`, `old_entries` | how many old entries the log keeps, and their verification |
 //! | [`machine`], `replay`, `state_hashes` | applies committed entries to the state rows; recovers after a start; hashes them |
 //! | [`snapshots`] | complete copies of the rows, for masters that lag too far behind the log |
@@ -35,6 +36,7 @@ mod exports;
 pub mod handle;
 pub(crate) mod inspect;
 mod installation;
+mod journal;
 mod levels;
 pub(crate) mod log_chain;
 mod log_keys;
@@ -77,6 +79,7 @@ pub use addresses::book::{OwnAddress, Profile};
 pub use addresses::record::AddressReport;
 pub use codec::CodecError;
 pub use handle::{Leadership, RaftHandle};
+pub(crate) use journal::LEVEL_JOURNAL;
 pub use levels::PeerLevel;
 pub use log_chain::LogError;
 pub use machine::Machine;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use openraft::EntryPayload;
 
 use super::log_chain::LogError;
-use super::log_scan;
+use super::log_scan::ReadOnlyLog;
 use crate::state::rows::RowsError;
 use crate::store::hash::state_hash;
 use crate::store::memory::{Memory, MemoryLimits};
@@ -82,11 +82,10 @@ pub fn verify(
     mut row: impl FnMut(&[u8], &[u8]) -> Result<(), RowsError>,
     mut command: impl FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<Report, OfflineError> {
-    let log_path = dir.join(super::LOG_DIR);
-    let log = log_scan::open_read_only(&log_path)?;
+    let log = ReadOnlyLog::open(&dir.join(super::LOG_DIR))?;
     let (mut first, mut entries, mut commands) = (None, 0, 0);
     let mut undecodable = None;
-    let verified = log_scan::scan(&log, &log_path, 0, &mut |entry| {
+    let verified = log.scan(0, &mut |entry| {
         first.get_or_insert(entry.log_id.index);
         entries += 1;
         if let EntryPayload::Normal(logged) = &entry.payload {

@@ -15,11 +15,12 @@ use rocksdb::{DB, WriteBatch, WriteOptions};
 use super::codec::{self, AppliedState};
 use super::directory::{self, COMPLETE};
 use super::log_chain::LogError;
+use super::log_scan::ReadOnlyLog;
 use super::log_tail::Tail;
 use super::node::StartError;
 use super::snapshots::Snapshots;
 use super::types::{Entry, LogId, MasterNode, Membership, StoredMembership, Vote, log_id};
-use super::{LOG_DIR, SNAPSHOT_DIR, STATE_DIR, installation, log_keys, log_scan};
+use super::{LOG_DIR, SNAPSHOT_DIR, STATE_DIR, installation, log_keys};
 use crate::state::rows::{Batch, Rows};
 use crate::state::{LogAt, Reply, apply_bytes, level};
 use crate::store::memory::Memory;
@@ -43,7 +44,7 @@ pub(crate) struct Survivor {
     /// The last entry that these rows contain.
     applied: Option<LogId>,
     /// Its log, unless that is missing.
-    log: Option<DB>,
+    log: Option<ReadOnlyLog>,
     log_path: PathBuf,
 }
 
@@ -117,17 +118,17 @@ impl Survivor {
 
     fn scan(&self, from: u64, each: &mut dyn FnMut(&Entry) -> Result<(), LogError>) -> Result<Tail, LogError> {
         match &self.log {
-            Some(log) => log_scan::scan(log, &self.log_path, from, each),
+            Some(log) => log.scan(from, each),
             None => Ok(Tail::default()),
         }
     }
 }
 
 /// Opens a log for reading. As a start would, this first removes the zeros that a power cut may have left at its end.
-fn open_log(path: &Path) -> Result<DB, LogError> {
-    match log_scan::open_read_only(path) {
+fn open_log(path: &Path) -> Result<ReadOnlyLog, LogError> {
+    match ReadOnlyLog::open(path) {
         Err(error) if error.is_damage() && matches!(wal_tail::trim_zero_tail(path), Ok(Some(_))) => {
-            log_scan::open_read_only(path)
+            ReadOnlyLog::open(path)
         }
         opened => opened,
     }

@@ -38,7 +38,7 @@ use crate::replica_digests::ReplicaDigests;
 use crate::roots::{Keyring, RootsError};
 use crate::space::is_full;
 use crate::state::rows::{Batch, Rows, RowsError, says_newer};
-use crate::state::{LogAt, Reply, apply_bytes, level};
+use crate::state::{LogAt, Reply, apply_bytes, level, read};
 use crate::store::memory::MemoryLimits;
 use crate::store::staged_write::StagedWrite;
 
@@ -128,6 +128,10 @@ impl Machine for Applier {
 
     fn check(&self, rows: &dyn Rows) -> Result<(), RowsError> {
         level::check_rows(rows)
+    }
+
+    fn allows_journal(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
+        Ok(read::level(rows)? >= raft::LEVEL_JOURNAL)
     }
 
     fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
