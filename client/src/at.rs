@@ -99,6 +99,15 @@ impl At {
         answer.and_then(metadata).context(|| format!("cannot stat {path}"))
     }
 
+    /// Returns what is at each name of `path`, in one request. It follows no symlink, and needs feature level 3.
+    ///
+    /// The entries end after one that is not a directory, or before a name that does not exist. If they end early for any other reason,
+    /// [`MetadataPage::more`] is set. The call fails only if [`Self::stat`] would fail for the first name.
+    pub async fn walk(&self, path: &FsPath, filter: AttributeFilter) -> Result<MetadataPage, Error> {
+        let answer = self.query(path, filter, MetadataRead::Walk).await;
+        unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot stat {path}"))
+    }
+
     /// Returns at most `limit` entries of the directory `path` whose names follow `after`.
     pub async fn list(
         &self,

@@ -6,12 +6,14 @@
 //! | [`memory`] | one memory limit for all RocksDB databases of the process |
 //! | [`state_db`] | the state rows of one directory, and consistent views of them |
 //! | `query_cache` | the rows that queries have read lately |
+//! | `entry_stamps` | numbers that show whether the entries of a directory have changed |
 //! | [`staged_write`] | one write of rows while commands put it together |
 //! | `row_cache`, `last_keys` | what spares such a write most lookups in the database |
 //! | [`states`] | `state/<n>/` directories and the pointer to the current one |
 //! | [`hash`] | the hash that masters compare at the same log index |
 
 pub mod durable;
+mod entry_stamps;
 pub mod hash;
 mod last_keys;
 pub mod memory;

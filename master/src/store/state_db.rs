@@ -12,10 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use gabion_protocol::access::Rights;
+use gabion_protocol::ids::Ino;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, Direction, ErrorKind, IteratorMode, ReadOptions, ReadTier, Snapshot, WriteBatch};
 
+use super::entry_stamps::EntryStamps;
 use super::last_keys::{Group, LastKey, LastKeys};
 use super::memory::Memory;
 use super::query_cache::{QueryCache, Version};
@@ -29,7 +31,7 @@ use crate::state::write_back::footprint::Footprint;
 pub(crate) const APPLIED: [u8; 2] = [0x00, 0x01];
 /// The first key that belongs to the state machine.
 pub(crate) const FIRST_ROW: [u8; 1] = [0x01];
-/// Most deleted and replaced rows that the search for the last key of a group steps over.
+/// Most deleted and replaced rows in a row that a search steps over if it must be quick.
 const SKIPPED_ROWS_MAX: u64 = 256;
 /// Most bytes that a row takes in a batch of RocksDB besides its key and value: its type and two lengths.
 const ROW_FRAME_BYTES: usize = 11;
@@ -41,6 +43,7 @@ pub struct StateDb {
     db: DB,
     writer_memory: Mutex<WriterMemory>,
     query_cache: QueryCache,
+    entry_stamps: EntryStamps,
     memory: Memory,
     cleanup: Cleanup,
 }
@@ -105,6 +108,7 @@ impl StateDb {
             db,
             writer_memory: Mutex::default(),
             query_cache: QueryCache::default(),
+            entry_stamps: EntryStamps::default(),
             memory: memory.clone(),
             cleanup,
         }
@@ -155,9 +159,9 @@ impl StateDb {
                 None => batch.delete(key),
             }
         }
-        self.query_cache
-            .write(changes, || self.db.write_without_wal(batch))
-            .map_err(StoreError::database("write", self.path()))
+        let written = self.query_cache.write(changes, || self.db.write_without_wal(batch));
+        changes.iter().for_each(|(key, _)| self.entry_stamps.written(key));
+        written.map_err(StoreError::database("write", self.path()))
     }
 
     /// Returns where the rows of `group` end. Fails if they cannot be read.
@@ -399,6 +403,10 @@ impl Rows for View {
         self.rights.as_deref()
     }
 
+    fn entries_stamp(&self, directory: Ino) -> Option<u64> {
+        Some(self.rows.borrow_owner().entry_stamps.of(directory))
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
         self.read(key, <[u8]>::to_vec)
     }
@@ -413,6 +421,9 @@ impl Rows for View {
         }
         let mut options = range_options(to);
         options.set_read_tier(self.tier());
+        if self.memory_only {
+            options.set_max_skippable_internal_keys(SKIPPED_ROWS_MAX);
+        }
         let rows = self.rows.borrow_dependent().iterator_opt(forward(from), options);
         let found = rows.take(limit).map(|row| {
             row.map_err(|error| self.error(&error))

@@ -1,11 +1,14 @@
 use std::sync::Arc;
 
+use gabion_protocol::ids::Ino;
+
 use super::memory::{Memory, MemoryLimits};
 use super::state_db::StateDb;
 use super::states::States;
 use super::{StoreError, durable};
 use crate::raft::codec::AppliedState;
 use crate::raft::types::log_id;
+use crate::state::key::{DentryKey, InodeKey, Key as _};
 use crate::state::rows::{Changes, RowKey, Rows};
 
 mod model;
@@ -41,6 +44,27 @@ fn a_view_does_not_see_later_writes() {
     assert_eq!(now.scan(&[1], &[9], 9).unwrap().len(), 2);
     assert_eq!(now.scan(&[1], &[9], 1).unwrap().len(), 1);
     assert!(now.scan(&[9], &[1], 9).unwrap().is_empty());
+}
+
+#[test]
+fn the_stamp_of_a_directory_changes_with_its_entries_and_with_the_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Arc::new(StateDb::open(dir.path(), &memory()).unwrap());
+    let stamps = |db: &Arc<StateDb>| [7, 8].map(|directory| db.view().entries_stamp(Ino(directory)).unwrap());
+    let (db, entry) = (open(), DentryKey::new(Ino(7), "name").row_key());
+    let mut seen = vec![stamps(&db)];
+    for (index, value) in [(1, Some(vec![1])), (2, None)] {
+        db.store([(entry.clone(), value)].into(), &applied(index)).unwrap();
+        let now = stamps(&db);
+        assert!(seen.iter().all(|earlier| earlier[0] != now[0] && earlier[1] == now[1]));
+        seen.push(now);
+    }
+    db.store([(InodeKey(Ino(7)).row_key(), None)].into(), &applied(3))
+        .unwrap();
+    assert_eq!(stamps(&db), seen[2]);
+    drop(db);
+    let reopened = stamps(&open());
+    assert!(seen.iter().all(|earlier| earlier[0] != reopened[0]));
 }
 
 /// A view's position is read from its snapshot, so it says which value the cache must give.

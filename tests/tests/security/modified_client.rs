@@ -287,6 +287,7 @@ fn a_reader_gets_no_s3_secret_even_from_a_copy() {
         metadata("/shared/notes", MetadataRead::Stat),
         metadata("/shared/notes", MetadataRead::Open { session: raw.session }),
         metadata("/shared", list()),
+        metadata("/shared/notes", MetadataRead::Walk),
     ] {
         let for_operator = format!("{:?}", cluster.query(&query).unwrap());
         assert!(for_operator.contains(S3_SECRET_ATTRIBUTE), "{for_operator}");

@@ -1,6 +1,7 @@
 //! Queries that are answered with entries together with their versions and attributes.
 
 use gabion_protocol::error::WireError;
+use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{ATTRIBUTE_NAMES_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{AttributeFilter, KeyQuery, MetadataQuery, MetadataRead, Response};
@@ -13,6 +14,9 @@ use crate::state::Refusal;
 use crate::state::read::{self, key_listing, metadata};
 use crate::store::state_db::View;
 
+/// The most entries of a directory that is listed at once. Handing the work to another thread would take about as long.
+const SMALL_DIRECTORY_ENTRIES: u64 = 64;
+
 impl Master {
     /// Answers `query` from `view`.
     ///
@@ -21,7 +25,7 @@ impl Master {
     pub(in crate::server) async fn metadata(
         &self,
         asker: &Identity,
-        view: View,
+        mut view: View,
         query: MetadataQuery,
     ) -> Result<Response, WireError> {
         check_filter(&query.filter)?;
@@ -33,12 +37,22 @@ impl Master {
                 });
                 read_view(view, stat).await
             }
+            MetadataRead::Walk => {
+                let walk = reading("find", query, |view, query| {
+                    metadata::walk(view, query, PAGE_BYTES_MAX).map(Response::MetadataPage)
+                });
+                read_view(view, walk).await
+            }
             MetadataRead::List { after, limit } => {
+                let is_small = query.path.is_root() && view.in_memory(|view| is_small(view, query.base)) == Some(true);
                 let list = reading("list", query, move |view, query| {
                     let path = read::absolute(view, query.base, &query.path)?;
                     metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)
                         .map(Response::MetadataPage)
                 });
+                if is_small && let Some(page) = view.in_memory(&list) {
+                    return page;
+                }
                 self.read_listing(view, list).await
             }
             MetadataRead::Open { session } => {
@@ -79,6 +93,12 @@ impl Master {
         let list = move |view: &View, path: &FsPath| key_listing::list(view, path, &query, budget).map(Response::Keys);
         self.read_listing(view, at_path("list", path, list)).await
     }
+}
+
+/// Returns whether `directory` has at most [`SMALL_DIRECTORY_ENTRIES`] below it.
+fn is_small(view: &View, directory: Ino) -> bool {
+    let found = metadata::stat(view, directory, &FsPath::root(), &AttributeFilter::None);
+    found.is_ok_and(|found| found.entry.is_directory() && found.entry.children <= SMALL_DIRECTORY_ENTRIES)
 }
 
 /// Returns a function that checks `query` and has `read` answer it. A refusal says that the masters cannot `verb` its path.

@@ -68,9 +68,11 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Write: CheckRight { path: file(), right: Right::Write },
         Manage: CheckRight { path: directory(), right: Right::Manage },
     };
-    let reads = samples! { MetadataRead: Read: Stat, Read: List { after: None, limit: 9 }, Read: Open { session }, };
-    all.extend(reads.into_iter().map(|(needs, read)| {
-        let at = if matches!(read, MetadataRead::List { .. }) { directory() } else { file() };
+    let reads = samples! { MetadataRead: Read: Stat, Read: List { after: None, limit: 9 }, Read: Open { session }, Read: Walk, };
+    // A walk is denied only at its first name.
+    let reads = reads.into_iter().filter(|(_, read)| *read != MetadataRead::Walk || directory().names().count() == 1);
+    all.extend(reads.map(|(needs, read)| {
+        let at = if matches!(read, MetadataRead::List { .. } | MetadataRead::Walk) { directory() } else { file() };
         (needs, Query::Metadata(metadata(at, read)))
     }));
     let (freshness, options) = (Freshness::Linearizable, QueryOptions { base });

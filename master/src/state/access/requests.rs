@@ -78,7 +78,7 @@ fn query_rule(query: &Query) -> Rule {
         | Is::Keys { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
         | Is::CheckRight { .. } => Rule::Paths,
         Is::Metadata(query) => match query.read {
-            MetadataRead::Stat | MetadataRead::List { .. } | MetadataRead::Open { .. } => Rule::Paths,
+            MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::Open { .. } => Rule::Paths,
         },
     }
 }

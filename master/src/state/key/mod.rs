@@ -235,7 +235,13 @@ pub fn require<K: Key>(rows: &dyn Rows, key: &K) -> Result<K::Value, RowsError> 
 /// # Errors
 /// [`RowsError`] if the store fails or a row does not decode.
 pub fn scan<K: Key>(rows: &dyn Rows, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(K, K::Value)>, RowsError> {
-    rows.scan(from, to, limit)?.into_iter().map(typed).collect()
+    let found = rows.scan(from, to, limit)?;
+    // Collecting results would grow the vector step by step, and some values are large.
+    let mut decoded = Vec::with_capacity(found.len());
+    for row in found {
+        decoded.push(typed(row)?);
+    }
+    Ok(decoded)
 }
 
 /// Returns at most `limit` typed rows whose key begins with `prefix`.

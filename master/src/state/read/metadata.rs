@@ -1,21 +1,22 @@
 //! Entries together with their versions, times and attributes.
 
 use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, FileTime, HOLES_ATTRIBUTE, LEVEL_POSIX, Metadata, MetadataPage, MetadataQuery,
-    MetadataRead, POSIX_ATTRIBUTE, PosixStat,
+    AttributeFilter, Attributes, ENTRIES_ATTRIBUTE, FileTime, HOLES_ATTRIBUTE, LEVEL_POSIX, Metadata, MetadataPage,
+    MetadataQuery, MetadataRead, POSIX_ATTRIBUTE, PosixStat,
 };
 use gabion_protocol::path::FsPath;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
 use crate::state::access::inodes;
-use crate::state::key::{self, AttributesKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
+use crate::state::key::{self, AttributesKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
 use crate::state::namespace::snapshots::{self, ResolvedEntry};
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::rows::{Rows, RowsError};
-use crate::state::{history, lookup};
+use crate::state::{Refusal, history, lookup};
 
 /// Returns the metadata of an inode, live or in a snapshot, under the name `name`.
 ///
@@ -68,6 +69,9 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         .file()
         .filter(|content| content.holes > 0 && is_named(HOLES_ATTRIBUTE))
         .map(|content| (HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()));
+    let has_stamp = has_posix && inode.is_directory() && at.is_none() && is_named(ENTRIES_ATTRIBUTE);
+    let stamp = has_stamp.then(|| rows.entries_stamp(ino)).flatten();
+    let stamp = stamp.map(|stamp| (ENTRIES_ATTRIBUTE.to_owned(), stamp.to_be_bytes().to_vec()));
     Ok(Metadata {
         generation: inode.generation,
         changed_ms: stat.changed.ms(),
@@ -75,7 +79,12 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,
-            extended: holes.into_iter().chain(computed(stat)).chain(extended).collect(),
+            extended: stamp
+                .into_iter()
+                .chain(holes)
+                .chain(computed(stat))
+                .chain(extended)
+                .collect(),
         },
         entry,
     })
@@ -133,6 +142,53 @@ pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter)
     })
 }
 
+/// Answers [`MetadataRead::Walk`] with at most `bytes_max` encoded bytes, but at least one entry.
+///
+/// # Errors
+/// As [`stat`] for the first name.
+pub fn walk(rows: &dyn Rows, query: &MetadataQuery, bytes_max: usize) -> Result<MetadataPage, ReadError> {
+    let (mut entries, mut directory, mut bytes) = (Vec::new(), query.base, 0);
+    for name in query.path.names() {
+        let is_first = entries.is_empty();
+        // The first name has shown that the directory is in the tree. Only a confined key needs more checks for the others.
+        let dentry = match is_first || rows.rights().is_some() {
+            true => None,
+            false => key::get(rows, &DentryKey::new(directory, name))?,
+        };
+        let found = match dentry {
+            Some(dentry) => {
+                let place = Place::read(rows, dentry.ino, None)?.named(directory, name);
+                Ok(of_place(rows, name, &place, &query.filter)?)
+            }
+            None => match FsPath::root().join(name) {
+                Ok(path) => stat(rows, directory, &path, &query.filter),
+                Err(_) => Err(Refusal::PathsTooLong.into()),
+            },
+        };
+        let found = match found {
+            Ok(found) => found,
+            Err(ReadError::Refused(refusal)) if !is_first => {
+                let more = !matches!(refusal, Refusal::NotFound { .. });
+                return Ok(MetadataPage { entries, more });
+            }
+            Err(error) => return Err(error),
+        };
+        bytes += encode(&found).len();
+        if bytes > bytes_max && !is_first {
+            return Ok(MetadataPage { entries, more: true });
+        }
+        let is_directory = found.entry.is_directory();
+        directory = found.entry.ino;
+        entries.push(found);
+        // The list of snapshots has no inode number of its own.
+        let more = name == SNAPSHOT_DIRECTORY && entries.len() < query.path.names().count();
+        if more || !is_directory {
+            return Ok(MetadataPage { entries, more });
+        }
+    }
+    Ok(MetadataPage { entries, more: false })
+}
+
 /// Returns a page of the directory at `path` as [`super::list`] does, of at most `bytes_max` encoded bytes.
 ///
 /// # Errors
@@ -160,10 +216,11 @@ pub fn list(
 /// Refuses a query that forbids symlinks and would follow one.
 ///
 /// # Errors
-/// [`crate::state::Refusal::Symlink`], or as [`stat`].
+/// [`Refusal::Symlink`], or as [`stat`].
 pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), ReadError> {
     let last = match query.read {
         _ if !query.no_symlinks => return Ok(()),
+        MetadataRead::Walk => return Ok(()),
         MetadataRead::Stat | MetadataRead::Open { .. } if query.path.is_root() => return Ok(()),
         MetadataRead::Stat => FinalSymlink::Keep,
         MetadataRead::List { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use gabion_protocol::access::Rights;
+use gabion_protocol::ids::Ino;
 
 pub use row_key::RowKey;
 
@@ -85,6 +86,12 @@ pub trait Rows {
     /// The rights travel with the rows so that no function that resolves a path or an inode can be called without them. See
     /// [`super::access`].
     fn rights(&self) -> Option<&Rights> {
+        None
+    }
+
+    /// Returns a number that changes whenever the entries of the live `directory` do. Masters differ in it, so only queries get one.
+    fn entries_stamp(&self, directory: Ino) -> Option<u64> {
+        let _ = directory;
         None
     }
 }

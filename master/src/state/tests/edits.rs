@@ -6,7 +6,7 @@ use gabion_protocol::checksum::crc;
 use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{
     AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, HOLES_ATTRIBUTE, Metadata,
-    Precondition, QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
+    MetadataQuery, MetadataRead, Precondition, QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -570,4 +570,70 @@ fn a_copied_range_has_the_bytes_of_its_source_or_is_refused() {
     world.edit(ROOT, "/source", EditAction::Remove, plain()).unwrap();
     world.wait(KEEP_OPEN_MS);
     assert_eq!(world.read(ROOT, "/copy"), b"i");
+}
+
+/// Checks that a walk along `path` finds what a `stat` of each name would, and returns its answer as text.
+pub(super) fn checked_walk(rows: &dyn Rows, base: Ino, path: &FsPath) -> String {
+    let query = MetadataQuery {
+        base,
+        path: path.clone(),
+        filter: AttributeFilter::All,
+        no_symlinks: false,
+        read: MetadataRead::Walk,
+    };
+    let stat =
+        |directory, name| read::metadata::stat(rows, directory, &FsPath::root().join(name).unwrap(), &query.filter);
+    let (walked, mut names, mut directory) = (read::metadata::walk(rows, &query, usize::MAX), path.names(), base);
+    let Ok(page) = &walked else {
+        let expected = stat(base, names.next().unwrap()).err();
+        assert_eq!(format!("{:?}", walked.as_ref().err()), format!("{expected:?}"));
+        return format!("{walked:?}");
+    };
+    for found in &page.entries {
+        assert_eq!(*found, stat(directory, names.next().unwrap()).unwrap(), "{path}");
+        directory = found.entry.ino;
+    }
+    if let Some(next) = names.next() {
+        let last = &page.entries.last().unwrap().entry;
+        let is_missing = matches!(
+            stat(directory, next),
+            Err(read::ReadError::Refused(Refusal::NotFound { .. }))
+        );
+        let is_complete = !last.is_directory() || last.name != ".snapshot" && is_missing;
+        assert_eq!(page.more, !is_complete, "{path}");
+        assert!(
+            !page.more || last.name == ".snapshot" || stat(directory, next).is_err(),
+            "{path}"
+        );
+    }
+    format!("{walked:?}")
+}
+
+#[test]
+fn a_walk_finds_what_a_stat_of_each_name_does() {
+    let mut world = World::new();
+    let mkdir = EditAction::Mkdir {
+        parents: true,
+        mode: 0o700,
+    };
+    world.edit(ROOT, "/d/d/d", mkdir, plain()).unwrap();
+    for at in ["", "/d", "/d/d"] {
+        world.create(&format!("{at}/f"));
+        world.edit(ROOT, &format!("{at}/l"), link_to("d"), plain()).unwrap();
+    }
+    let (at, name) = (path("/d"), "d".to_owned());
+    world.run(ClientCommand::CreateSnapshot { path: at, name }).unwrap();
+    let bases = ["/", "/d", "/f"].map(|at| world.stat(ROOT, at).unwrap().entry.ino);
+    let mut paths = vec![String::new()];
+    for _ in 0..4 {
+        let names = ["d", "f", "l", "missing", ".snapshot"];
+        paths = Vec::from_iter(
+            paths
+                .iter()
+                .flat_map(|above| names.map(|name| format!("{above}/{name}"))),
+        );
+        for (at, base) in paths.iter().flat_map(|at| bases.map(|base| (at, base))) {
+            checked_walk(&world.machine.rows, base, &path(at));
+        }
+    }
 }

@@ -27,5 +27,6 @@ pub(super) fn posix() -> Vec<String> {
     let metadata = Metadata { entry: entry(), generation: 2, changed_ms: 300, parent: None, attributes: Attributes::default() };
     let mutated = Mutated { entry: Some(metadata.clone()), directories: vec![metadata], is_kept_open: true, shared_bytes: 6, is_without_quota: true };
     let stats = kinds.map(|kind| PosixStat { links: 2, special: Some(kind), accessed, modified, changed: now });
-    [lines("op", &ops), lines("master response", &[Response::Mutated(Box::new(mutated))]), lines("posix stat", &stats)].concat()
+    [lines("op", &ops), lines("master response", &[Response::Mutated(Box::new(mutated))]), lines("posix stat", &stats),
+     lines("metadata read", &[master::MetadataRead::Walk])].concat()
 }

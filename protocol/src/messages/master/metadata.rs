@@ -9,6 +9,8 @@ use crate::path::FsPath;
 /// The name of a computed attribute: how many bytes of a file are in holes, as a big-endian `u64`. Only
 /// [`AttributeFilter::Named`] returns it. No stored attribute can have this name, because it contains a NUL.
 pub const HOLES_ATTRIBUTE: &str = "\0holes";
+/// The name of the computed attribute that holds [`Metadata::entries_stamp`], as a big-endian `u64`.
+pub const ENTRIES_ATTRIBUTE: &str = "\0entries";
 
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +54,15 @@ impl Metadata {
     pub fn hole_bytes(&self) -> u64 {
         let value = self.attribute(HOLES_ATTRIBUTE).and_then(|value| value.try_into().ok());
         value.map_or(0, u64::from_be_bytes)
+    }
+
+    /// Returns a number that changes whenever the directory gains or loses an entry, and sometimes without that. If two queries return
+    /// the same one, a listing between them has the names that the directory had at the second.
+    ///
+    /// Only live directories have one, from feature level 3 on, and if [`ENTRIES_ATTRIBUTE`] was asked for.
+    #[must_use]
+    pub fn entries_stamp(&self) -> Option<u64> {
+        Some(u64::from_be_bytes(self.attribute(ENTRIES_ATTRIBUTE)?.try_into().ok()?))
     }
 }
 
@@ -108,4 +119,10 @@ pub enum MetadataRead {
         /// The client's session, for which the tokens to read are signed.
         session: SessionId,
     },
+    /// What is at each name of the path, as [`Self::Stat`] would find it in the directory before. Since feature level 3.
+    ///
+    /// Answer: `Response::MetadataPage`, with an entry for each of the first names. It ends after an entry that is not a directory,
+    /// or before a name that does not exist. If it ends early for any other reason, it has `more` set. Only an error at the first
+    /// name refuses the query.
+    Walk,
 }

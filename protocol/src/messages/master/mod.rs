@@ -90,7 +90,9 @@ pub use locks::{
     GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LEVEL_LOCKS, LockProbe, LockRequest,
     Recall, Recalls,
 };
-pub use metadata::{AttributeFilter, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead};
+pub use metadata::{
+    AttributeFilter, ENTRIES_ATTRIBUTE, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+};
 pub use namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Seal, UploadOptions,
 };

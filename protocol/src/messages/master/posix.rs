@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeFilter, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata};
+use super::{AttributeFilter, ENTRIES_ATTRIBUTE, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata};
 use crate::ids::Ino;
 use crate::messages::decode;
 
@@ -107,7 +107,11 @@ impl AttributeFilter {
     /// Returns the filter for the computed attributes that `stat` needs in a mount.
     #[must_use]
     pub fn for_stat() -> Self {
-        Self::Named(vec![HOLES_ATTRIBUTE.to_owned(), POSIX_ATTRIBUTE.to_owned()])
+        Self::Named(
+            [HOLES_ATTRIBUTE, POSIX_ATTRIBUTE, ENTRIES_ATTRIBUTE]
+                .map(str::to_owned)
+                .into(),
+        )
     }
 }
 

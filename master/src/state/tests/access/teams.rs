@@ -11,6 +11,7 @@ use super::*;
 use crate::state::key::{
     Attributes, AttributesKey, DentryKey, Kind, SnapshotKey, TrashKey, TrashPathKey, TrashRecord, Value as _,
 };
+use crate::state::tests::edits::checked_walk;
 use crate::state::tests::random::Random;
 
 /// The keys and the directories in which they mostly work.
@@ -530,6 +531,8 @@ fn answers(rows: &dyn Rows, target: &Target) -> Vec<String> {
         format!("{:?}", read::open(rows, Some(*base), below)),
         format!("{:?}", read::absolute(rows, *base, below)),
         format!("{:?}", read::metadata::stat(rows, *base, below, filter)),
+        checked_walk(rows, *base, below),
+        checked_walk(rows, Ino::ROOT, &target.file),
         format!("{:?}", read::rights::check_right(rows, *base, below, Right::Write)),
         format!("{:?}", read::trash(rows, None, 2)),
         format!("{:?}", read::trashed(rows, &target.trash.1)),
