@@ -9,6 +9,8 @@
 //! requested; an error of the store below stops Raft on this master, because a skipped entry would make its state differ from
 //! the others'.
 
+mod preparation;
+
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
@@ -27,12 +29,13 @@ use super::state_hashes::StateHashes;
 use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::blocking::blocking;
 use crate::space::Space;
-use crate::state::rows::{Batch, Rows, RowsError};
+use crate::state::rows::{Batch, Changes, Rows, RowsError};
 use crate::state::{LogAt, Outcome, Reply};
 use crate::store::StoreError;
 use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::View;
 use crate::store::states::States;
+pub(super) use preparation::prepare_lone_entries;
 
 /// Most entries that are applied before they are answered.
 const BATCH_ENTRIES: usize = 1024;
@@ -43,11 +46,17 @@ const BATCHES_AFTER_READ: u16 = 256;
 /// A deterministic state machine.
 pub trait Machine: Send + Sync + 'static {
     /// Applies one command and returns its reply, for the proposer. A bad command must not be an error but a reply that says
-    /// so, and the result must depend on nothing but the arguments.
+    /// so, and the result must depend on nothing but the arguments. It must change nothing but `batch`, because it may be
+    /// called for a command that is never committed.
     ///
     /// # Errors
     /// [`RowsError`] if the rows cannot be read; this master then stops.
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError>;
+
+    /// Is called with the `changes` of the committed command at log index `index`, before it is answered. It must not block.
+    fn observe(&self, changes: &Changes, index: u64) {
+        let _ = (changes, index);
+    }
 
     /// Checks whether this program can continue with `rows`, which another version of it may have written.
     ///
@@ -82,6 +91,12 @@ pub trait Machine: Send + Sync + 'static {
 }
 
 type Item = (Entry, Option<ApplyResponder<TypeConfig>>);
+
+/// What an entry changes, and its reply.
+struct Effect {
+    changes: Changes,
+    reply: Reply,
+}
 
 /// Numbers of batches of entries since the start.
 #[derive(Default)]
@@ -119,6 +134,8 @@ pub(crate) struct Inner {
     space: Option<Arc<Space>>,
     /// Set once the rows allow the log to use a journal.
     journal_permit: Arc<AtomicBool>,
+    /// The effect of an entry that may be committed next. It changes only during a [`StagedWrite`].
+    prepared: Mutex<Option<(LogId, Effect)>>,
 }
 
 impl Inner {
@@ -127,9 +144,7 @@ impl Inner {
     pub(crate) async fn view(&self) -> View {
         let Writes { answered, stored } = *self.writes.borrow();
         if stored < answered {
-            if !self.is_write_requested.swap(true, Ordering::SeqCst) {
-                drop(self.queue(Work::Write));
-            }
+            self.request_write();
             // It cannot fail while the sender exists.
             let _ = self
                 .writes
@@ -138,6 +153,13 @@ impl Inner {
                 .await;
         }
         self.states.current().view()
+    }
+
+    /// Has the apply thread write the staged rows, without waiting for that.
+    fn request_write(&self) {
+        if !self.is_write_requested.swap(true, Ordering::SeqCst) {
+            drop(self.queue(Work::Write));
+        }
     }
 
     /// Has the next batches written at once, because a client reads and is likely to read again.
@@ -201,17 +223,27 @@ impl Inner {
                 self.hashes.request(index, db.view());
             }
         }
+        self.finish(write, self.count_batch() > 0)
+    }
+
+    /// Counts a batch, and returns how many were still to be written at once.
+    fn count_batch(&self) -> u16 {
+        let count_down = |left: u16| left.checked_sub(1);
+        let counted = self
+            .prompt_batches
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+        counted.unwrap_or(0)
+    }
+
+    /// Ends the apply thread's work on `write`. Its rows are stored if a reader `is_expected` or memory is short.
+    fn finish(&self, mut write: StagedWrite<'_>, is_expected: bool) -> io::Result<()> {
         if !self.journal_permit.load(Ordering::Relaxed) {
             let is_allowed = self.machine.allows_journal(&Batch::new(&write));
             let is_allowed =
                 is_allowed.map_err(|error| io::Error::other(format!("cannot read the feature level: {error}")))?;
             self.journal_permit.store(is_allowed, Ordering::Release);
         }
-        let count_down = |left: u16| left.checked_sub(1);
-        let is_prompt = self
-            .prompt_batches
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
-        if is_prompt.is_ok() || !write.may_be_put_off() {
+        if is_expected || !write.may_be_put_off() {
             return self.store(&mut write);
         }
         write.put_off();
@@ -232,29 +264,20 @@ impl Inner {
                     "entry {id} is applied after {last}"
                 );
             }
-            // An entry without a command is done when its turn has come.
-            let mut reply = Reply(Ok(Outcome::Done));
-            match &entry.payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Membership(membership) => {
-                    applied.seen.extend(membership.nodes().map(|(id, _)| *id));
-                    applied.membership = StoredMembership::new(Some(id), membership.clone());
-                }
-                EntryPayload::Normal(command) => {
-                    let at = LogAt {
-                        index: id.index,
-                        term: id.leader_id.term,
-                        leader: MasterId(id.leader_id.node_id),
-                    };
-                    let mut batch = Batch::new(write);
-                    reply = self
-                        .machine
-                        .apply(&mut batch, at, &command.0)
-                        .map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?;
-                    write.stage(batch.into_changes());
-                    mark = reply.marks_hash().then_some(id.index);
-                }
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                applied.seen.extend(membership.nodes().map(|(id, _)| *id));
+                applied.membership = StoredMembership::new(Some(id), membership.clone());
             }
+            let prepared = self.prepared.lock().take().filter(|(other, _)| *other == id);
+            let Effect { changes, reply } = match prepared {
+                Some((_, effect)) => effect,
+                None => self.effect_of(write, &entry)?,
+            };
+            if let EntryPayload::Normal(_) = entry.payload {
+                self.machine.observe(&changes, id.index);
+            }
+            write.stage(changes);
+            mark = reply.marks_hash().then_some(id.index);
             applied.last = Some(id);
             if let Some(responder) = responder {
                 replies.push((responder, reply));
@@ -270,6 +293,25 @@ impl Inner {
             responder.send(reply);
         }
         Ok(mark)
+    }
+
+    /// Returns what `entry` does to the rows of `write`, without changing them.
+    fn effect_of(&self, write: &StagedWrite<'_>, entry: &Entry) -> io::Result<Effect> {
+        let (id, mut batch) = (entry.log_id, Batch::new(write));
+        let at = LogAt {
+            index: id.index,
+            term: id.leader_id.term,
+            leader: MasterId(id.leader_id.node_id),
+        };
+        let reply = match &entry.payload {
+            EntryPayload::Normal(command) => self.machine.apply(&mut batch, at, &command.0),
+            // An entry without a command is done when its turn has come.
+            EntryPayload::Blank | EntryPayload::Membership(_) => Ok(Reply(Ok(Outcome::Done))),
+        };
+        Ok(Effect {
+            reply: reply.map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?,
+            changes: batch.into_changes(),
+        })
     }
 
     /// Writes the rows that are staged in `write`, unless all that was answered is written.
@@ -300,6 +342,8 @@ impl Inner {
 /// What the apply thread is to do.
 enum Work {
     Apply(VecDeque<Item>),
+    /// Work out the effect of an entry that is not committed yet.
+    Prepare(Entry),
     /// Write the staged rows.
     Write,
     End,
@@ -321,6 +365,7 @@ fn run_jobs(inner: &Weak<Inner>, jobs: mpsc::Receiver<Job>) {
             (Work::End, _) => return,
             (_, Some(failure)) => Err(io::Error::other(failure)),
             (Work::Apply(items), None) => inner.apply_all(items),
+            (Work::Prepare(entry), None) => inner.prepare(&entry),
             (Work::Write, None) => inner.write_now(),
         };
         if let Err(error) = &result {
@@ -365,6 +410,7 @@ impl StateMachine {
             prompt_batches: AtomicU16::new(0),
             space,
             journal_permit,
+            prepared: Mutex::default(),
         });
         let weak = Arc::downgrade(&inner);
         let thread = std::thread::Builder::new().name("apply".to_owned());
@@ -393,8 +439,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut chunks = entries.ready_chunks(BATCH_ENTRIES);
         while let Some(chunk) = chunks.next().await {
-            let items = chunk.into_iter().collect::<Result<VecDeque<Item>, io::Error>>()?;
-            self.inner.queue(Work::Apply(items)).await?;
+            let mut items = chunk.into_iter().collect::<Result<VecDeque<Item>, io::Error>>()?;
+            if !self.inner.apply_prepared(&mut items)? {
+                self.inner.queue(Work::Apply(items)).await?;
+            }
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ use super::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age}
 use super::log_chain::LogError;
 use super::log_retention::{self, Retention};
 use super::log_store::{LogStore, Writer};
-use super::machine::{Machine, StateMachine};
+use super::machine::{Machine, StateMachine, prepare_lone_entries};
 use super::network::Network;
 use super::old_entries;
 use super::peers::Peers;
@@ -365,6 +365,12 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         receiver: Arc::new(Mutex::new(SnapshotReceiver::new(directory.join(INCOMING_DIR)))),
     };
     tokio::spawn(Arc::new(service).run(listener));
+    tokio::spawn(prepare_lone_entries(
+        options.id,
+        Arc::clone(&inner),
+        log.reader(),
+        log.readable(),
+    ));
     tokio::spawn(exchange::run(raft.clone(), Arc::clone(&links)));
     tokio::spawn(Arc::clone(&links).close_retired());
     let (told, watched) = watch::channel(Leadership::default());

@@ -37,7 +37,7 @@ use crate::raft::{
 use crate::replica_digests::ReplicaDigests;
 use crate::roots::{Keyring, RootsError};
 use crate::space::is_full;
-use crate::state::rows::{Batch, Rows, RowsError, says_newer};
+use crate::state::rows::{Batch, Changes, Rows, RowsError, says_newer};
 use crate::state::{LogAt, Reply, apply_bytes, level, read};
 use crate::store::memory::MemoryLimits;
 use crate::store::staged_write::StagedWrite;
@@ -117,13 +117,15 @@ struct Applier {
 
 impl Machine for Applier {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
-        let reply = apply_bytes(batch, at, command)?;
-        self.grant_rows.observe(batch.changes(), at.index);
-        self.orders.observe(batch.changes(), at.index);
+        apply_bytes(batch, at, command)
+    }
+
+    fn observe(&self, changes: &Changes, index: u64) {
+        self.grant_rows.observe(changes, index);
+        self.orders.observe(changes, index);
         if self.watchers.is_active() {
-            self.watchers.observe(batch.changes(), at.index, monotonic());
+            self.watchers.observe(changes, index, monotonic());
         }
-        Ok(reply)
     }
 
     fn check(&self, rows: &dyn Rows) -> Result<(), RowsError> {

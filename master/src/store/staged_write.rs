@@ -32,6 +32,15 @@ impl<'a> StagedWrite<'a> {
         }
     }
 
+    /// Does what [`Self::begin`] does, unless another write is under way.
+    pub(crate) fn try_begin(db: &'a StateDb) -> Option<Self> {
+        Some(Self {
+            db,
+            memory: RefCell::new(db.try_writer_memory()?),
+            is_put_off: false,
+        })
+    }
+
     /// Leaves the changes to the next write.
     pub(crate) fn put_off(mut self) {
         self.is_put_off = true;

@@ -138,6 +138,11 @@ impl StateDb {
         self.writer_memory.lock()
     }
 
+    /// Returns the writer's memory unless someone holds it.
+    pub(super) fn try_writer_memory(&self) -> Option<MutexGuard<'_, WriterMemory>> {
+        self.writer_memory.try_lock()
+    }
+
     /// Stores the changed rows together with `position`, which says how far the log is applied. A row without a value is deleted.
     ///
     /// # Errors

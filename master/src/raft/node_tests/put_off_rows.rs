@@ -4,16 +4,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use super::*;
 
-/// Like [`KeyValue`], but counts the writes of rows, and fails one if it is told to.
+/// Like [`KeyValue`], but counts its calls, and fails a write of rows if it is told to.
 #[derive(Default)]
 struct Watched {
+    applied: AtomicU64,
+    observed: AtomicU64,
     writes: AtomicU64,
     fails_once: AtomicBool,
 }
 
 impl Machine for Watched {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
+        self.applied.fetch_add(1, Ordering::Relaxed);
         KeyValue.apply(batch, at, command)
+    }
+
+    fn observe(&self, _: &crate::state::rows::Changes, _: u64) {
+        self.observed.fetch_add(1, Ordering::Relaxed);
     }
 
     fn before_write(&self, _: &StagedWrite<'_>, _: u64) -> Result<(), RowsError> {
@@ -52,11 +59,34 @@ async fn rows_are_written_for_a_reader_and_promptly_while_more_are_expected() {
     tokio::join!(assert_has_all_rows(&cluster), assert_has_all_rows(&cluster));
     assert_eq!(watched.writes.load(Ordering::Relaxed), 1);
     cluster.leader().await.expect_reads();
-    for _ in 0..10 {
-        cluster.propose("k0=again").await;
+    for commands in [1, 1, 1, 10, 10] {
+        let before = watched.writes.load(Ordering::Relaxed);
+        for _ in 0..commands {
+            cluster.propose("k0=again").await;
+        }
+        until("the rows are written", || {
+            watched.writes.load(Ordering::Relaxed) > before
+        })
+        .await;
     }
-    // The last one may be under way.
-    assert!(watched.writes.load(Ordering::Relaxed) >= 10);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_command_runs_during_its_sync_and_takes_effect_after_it() {
+    let (cluster, watched, _) = with_staged_rows().await;
+    let calls = || [&watched.applied, &watched.observed].map(|count| count.load(Ordering::Relaxed));
+    let (leader, [applied, observed]) = (cluster.leader().await, calls());
+    let stalled_disk = leader.0.stats.gate.lock().await;
+    let check = async {
+        until("the command has run", || calls()[0] > applied).await;
+        assert_eq!(row(&leader.stale_view().await, "new"), None);
+        assert_eq!(calls(), [applied + 1, observed]);
+        drop(stalled_disk);
+    };
+    tokio::join!(cluster.propose("new=1"), check);
+    assert_eq!(calls(), [applied + 1, observed + 1]);
+    assert_eq!(row(&leader.stale_view().await, "new").as_deref(), Some("1"));
     cluster.stop().await;
 }
 
