@@ -21,6 +21,7 @@ use fuser::{
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::readers::{Origin, Readers};
 use super::{GENERATION, Requests};
 use crate::name_encoding;
 use crate::nodes::Node;
@@ -33,16 +34,18 @@ pub(super) struct Dispatcher {
     in_place: AsyncAdapter<Requests>,
     tasks: AsyncAdapter<Requests>,
     places: Semaphore,
+    readers: Readers,
     runtime: Handle,
 }
 
 impl Dispatcher {
-    pub(super) fn new(requests: Requests, runtime: &Handle) -> Self {
+    pub(super) fn new(requests: Requests, runtime: &Handle, threads: usize) -> Self {
         Self {
             requests: requests.clone(),
             in_place: AsyncAdapter::on_session_threads(requests.clone()),
             tasks: AsyncAdapter::with_runtime(requests, runtime.clone()),
             places: Semaphore::new(IN_PLACE_MAX),
+            readers: Readers::new(threads),
             runtime: runtime.clone(),
         }
     }
@@ -52,16 +55,30 @@ impl Dispatcher {
         run(if place.is_ok() { &self.in_place } else { &self.tasks });
     }
 
+    /// Runs a request that changes names. Unless write-back can queue it, it waits for the masters. A task then saves a thread switch,
+    /// because the thread that receives their answer also replies to the kernel.
+    fn change(&self, run: impl FnOnce(&AsyncAdapter<Requests>)) {
+        match self.requests.fs.context.write_back.is_some() {
+            true => self.anywhere(run),
+            false => self.as_task(run),
+        }
+    }
+
     fn as_task(&self, run: impl FnOnce(&AsyncAdapter<Requests>)) {
         run(&self.tasks);
     }
 }
 
-/// Defines methods of [`Filesystem`] that pass their arguments to the adapter that `$choose` picks.
+fn from_caller(request: &Request) -> Origin {
+    Origin::Thread(request.pid())
+}
+
+/// Defines methods of [`Filesystem`] that pass their arguments to the adapter that `$choose` picks. `$origin` classifies the request.
 macro_rules! forward {
-    ($choose:ident: $($method:ident($($name:ident: $type:ty),*);)*) => {$(
+    ($choose:ident, $origin:expr; $($method:ident($($name:ident: $type:ty),*);)*) => {$(
         fn $method(&self, request: &Request, $($name: $type),*) {
-            self.$choose(|adapter| adapter.$method(request, $($name),*));
+            let serve = || self.$choose(|adapter| adapter.$method(request, $($name),*));
+            self.readers.serve($origin(request), serve);
         }
     )*};
 }
@@ -89,18 +106,17 @@ impl Filesystem for Dispatcher {
     /// A program that calls `stat` sends a lookup for each name of each path. Most of them need neither a future nor a place.
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let at_once = |name: Cow<'_, str>| self.requests.fs.look_up_at_once(Node(parent.0), &name, request.pid());
-        match name_encoding::encode(name).ok().and_then(at_once) {
+        let serve = || match name_encoding::encode(name).ok().and_then(at_once) {
             Some(stat) => {
                 let attributes = self.requests.attributes(&stat);
                 reply.entry_with_ttls(&stat.lifetime, &Duration::ZERO, &attributes, GENERATION);
             }
             None => self.anywhere(|adapter| adapter.lookup(request, parent, name, reply)),
-        }
+        };
+        self.readers.serve(from_caller(request), serve);
     }
 
-    forward! { anywhere:
-        forget(node: INodeNo, lookups: u64);
-        batch_forget(nodes: &[Forget]);
+    forward! { anywhere, from_caller;
         getattr(node: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr);
         setattr(
             node: INodeNo, mode: Option<u32>, uid: Option<u32>, gid: Option<u32>, size: Option<u64>,
@@ -110,6 +126,38 @@ impl Filesystem for Dispatcher {
         );
         access(node: INodeNo, mask: AccessFlags, reply: ReplyEmpty);
         readlink(node: INodeNo, reply: ReplyData);
+        open(node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen);
+        write(
+            node: INodeNo, handle: FileHandle, offset: u64, data: &[u8], how: WriteFlags, flags: OpenFlags,
+            owner: Option<LockOwner>, reply: ReplyWrite
+        );
+        flush(node: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty);
+        lseek(node: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek);
+        poll(node: INodeNo, handle: FileHandle, notifier: PollNotifier, events: PollEvents, flags: PollFlags, reply: ReplyPoll);
+        ioctl(node: INodeNo, handle: FileHandle, flags: IoctlFlags, command: u32, data: &[u8], size: u32, reply: ReplyIoctl);
+        bmap(node: INodeNo, block_size: u32, index: u64, reply: ReplyBmap);
+        opendir(node: INodeNo, flags: OpenFlags, reply: ReplyOpen);
+        readdir(node: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory);
+        readdirplus(node: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus);
+        statfs(node: INodeNo, reply: ReplyStatfs);
+        getxattr(node: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr);
+        listxattr(node: INodeNo, size: u32, reply: ReplyXattr);
+        setxattr(node: INodeNo, name: &OsStr, value: &[u8], flags: i32, position: u32, reply: ReplyEmpty);
+        removexattr(node: INodeNo, name: &OsStr, reply: ReplyEmpty);
+    }
+
+    forward! { anywhere, |_| Origin::Kernel;
+        forget(node: INodeNo, lookups: u64);
+        batch_forget(nodes: &[Forget]);
+        release(node: INodeNo, handle: FileHandle, flags: OpenFlags, owner: Option<LockOwner>, flush: bool, reply: ReplyEmpty);
+        releasedir(node: INodeNo, handle: FileHandle, flags: OpenFlags, reply: ReplyEmpty);
+    }
+
+    forward! { anywhere, |_| Origin::Parallel;
+        read(node: INodeNo, handle: FileHandle, offset: u64, size: u32, flags: OpenFlags, owner: Option<LockOwner>, reply: ReplyData);
+    }
+
+    forward! { change, from_caller;
         mknod(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, device: u32, owner: Owner, reply: ReplyEntry);
         mkdir(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, owner: Owner, reply: ReplyEntry);
         symlink(parent: INodeNo, name: &OsStr, target: &Path, owner: Owner, reply: ReplyEntry);
@@ -125,31 +173,10 @@ impl Filesystem for Dispatcher {
             parent: INodeNo, name: &OsStr, new_parent: INodeNo, new_name: &OsStr, flags: RenameFlags, owner: Option<Owner>,
             reply: ReplyEmpty
         );
-        open(node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen);
-        read(node: INodeNo, handle: FileHandle, offset: u64, size: u32, flags: OpenFlags, owner: Option<LockOwner>, reply: ReplyData);
-        write(
-            node: INodeNo, handle: FileHandle, offset: u64, data: &[u8], how: WriteFlags, flags: OpenFlags,
-            owner: Option<LockOwner>, reply: ReplyWrite
-        );
-        flush(node: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty);
-        release(node: INodeNo, handle: FileHandle, flags: OpenFlags, owner: Option<LockOwner>, flush: bool, reply: ReplyEmpty);
-        lseek(node: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek);
-        poll(node: INodeNo, handle: FileHandle, notifier: PollNotifier, events: PollEvents, flags: PollFlags, reply: ReplyPoll);
-        ioctl(node: INodeNo, handle: FileHandle, flags: IoctlFlags, command: u32, data: &[u8], size: u32, reply: ReplyIoctl);
-        bmap(node: INodeNo, block_size: u32, index: u64, reply: ReplyBmap);
-        opendir(node: INodeNo, flags: OpenFlags, reply: ReplyOpen);
-        readdir(node: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory);
-        readdirplus(node: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus);
-        releasedir(node: INodeNo, handle: FileHandle, flags: OpenFlags, reply: ReplyEmpty);
-        statfs(node: INodeNo, reply: ReplyStatfs);
-        getxattr(node: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr);
-        listxattr(node: INodeNo, size: u32, reply: ReplyXattr);
-        setxattr(node: INodeNo, name: &OsStr, value: &[u8], flags: i32, position: u32, reply: ReplyEmpty);
-        removexattr(node: INodeNo, name: &OsStr, reply: ReplyEmpty);
     }
 
     // These usually wait. A wait for a lock may even last for ever, and only a task is interrupted when the mount ends.
-    forward! { as_task:
+    forward! { as_task, from_caller;
         getlk(node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, reply: ReplyLock);
         setlk(
             node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, waits: bool,

@@ -2,6 +2,7 @@
 
 mod dispatch;
 mod operations;
+mod readers;
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -78,12 +79,13 @@ pub(crate) fn mount(
     } else {
         SessionACL::Owner
     };
-    config.n_threads = Some(gabion_protocol::process::byte_threads().min(4) + IN_PLACE_MAX);
+    let threads = gabion_protocol::process::byte_threads().min(4) + IN_PLACE_MAX;
+    config.n_threads = Some(threads);
     let requests = Requests {
         fs: Arc::clone(filesystem),
         is_sync: arguments.flags.contains(&KernelFlag::Sync),
     };
-    let adapter = Dispatcher::new(requests, runtime);
+    let adapter = Dispatcher::new(requests, runtime, threads);
     let session = match device {
         Some(device) => Session::from_fd(adapter, device, config.acl, config)?,
         None => Session::new(adapter, mountpoint, &config)?,
