@@ -1,5 +1,6 @@
 //! What `stat` shows of a file, and how the cluster's owners, which are names, map to the numbers of this machine.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_client::terminal::people::{Names, UserNames};
@@ -20,7 +21,7 @@ const NOBODY: u32 = 65534;
 #[derive(Debug, Clone)]
 pub(crate) struct Stat {
     pub(crate) node: Node,
-    pub(crate) metadata: Metadata,
+    pub(crate) metadata: Arc<Metadata>,
     /// How long the kernel may use it.
     pub(crate) lifetime: Duration,
     /// The link count. For a directory, 1 tells `find` that the number of subdirectories is unknown.
@@ -36,7 +37,8 @@ pub(crate) struct Stat {
 
 impl Stat {
     /// Returns the answer about a node that is not open.
-    pub(crate) fn new(node: Node, metadata: Metadata, lifetime: Duration) -> Self {
+    pub(crate) fn new(node: Node, metadata: impl Into<Arc<Metadata>>, lifetime: Duration) -> Self {
+        let metadata = metadata.into();
         let posix = metadata.posix();
         Self {
             node,

@@ -2,6 +2,7 @@
 
 use std::hash::Hash;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Entry, Ino, Metadata};
@@ -51,7 +52,7 @@ struct Changes {
     /// When this mount last changed a node of each stripe.
     times: Vec<Instant>,
     /// The masters' answers about nodes, each with the time of its question.
-    answers: LruCache<Node, (Metadata, Instant)>,
+    answers: LruCache<Node, (Arc<Metadata>, Instant)>,
 }
 
 impl Changes {
@@ -135,7 +136,7 @@ impl Cache {
         if last_change >= sent || last_question >= Some(sent) || metadata.posix().is_none() {
             return Duration::ZERO;
         }
-        changes.answers.put(node, (metadata.clone(), sent));
+        changes.answers.put(node, (Arc::new(metadata.clone()), sent));
         self.left(sent)
     }
 
@@ -145,6 +146,7 @@ impl Cache {
         let mut changes = self.changes.lock();
         *changes.time(directory) = Instant::now();
         if let Some((known, _)) = changes.answers.get_mut(&directory) {
+            let known = Arc::make_mut(known);
             (known.entry.modified_ms, known.changed_ms) = (time_ms, time_ms);
         }
     }
@@ -172,17 +174,17 @@ impl Cache {
     }
 
     /// Returns the last answer about `node`, and how much longer it counts.
-    pub(crate) fn answer(&self, node: Node) -> Option<(Metadata, Duration)> {
+    pub(crate) fn answer(&self, node: Node) -> Option<(Arc<Metadata>, Duration)> {
         let mut changes = self.changes.lock();
         let (known, asked) = changes.answers.get(&node)?;
-        Some((known.clone(), self.left(*asked)))
+        Some((Arc::clone(known), self.left(*asked)))
     }
 
     /// Keeps an answer about `node`, unless a change or a later answer may have overtaken it.
-    pub(crate) fn keep_answer(&self, node: Node, metadata: &Metadata, asked: Instant) {
+    pub(crate) fn keep_answer(&self, node: Node, metadata: Arc<Metadata>, asked: Instant) {
         let mut changes = self.changes.lock();
         if *changes.time(node) < asked && changes.answers.peek(&node).is_none_or(|(_, other)| *other < asked) {
-            changes.answers.put(node, (metadata.clone(), asked));
+            changes.answers.put(node, (metadata, asked));
         }
     }
 
@@ -190,7 +192,7 @@ impl Cache {
     pub(crate) fn closed(&self, node: Node, metadata: &Metadata, asked: Instant, last_contact: Instant) {
         let mut changes = self.changes.lock();
         match *changes.time(node) <= last_contact {
-            true => changes.answers.put(node, (metadata.clone(), asked)),
+            true => changes.answers.put(node, (Arc::new(metadata.clone()), asked)),
             false => changes.answers.pop(&node),
         };
     }

@@ -22,6 +22,7 @@ use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place, ROOT};
 use crate::recent_content::RecentContent;
+use crate::recent_listings::RecentListings;
 use crate::space::Space;
 use crate::times::Clock;
 use crate::write_back::WriteBack;
@@ -71,6 +72,7 @@ pub(crate) struct Context {
     pub(crate) list_ahead: ListAhead,
     pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
+    pub(crate) recent_listings: RecentListings,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) locks: Arc<Locks>,
@@ -93,7 +95,7 @@ impl Context {
         // Half of the memory is for writes, a quarter for reads, and an eighth each for the writing client and the cache.
         let eighth = arguments.memory / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
-        let recent_bytes = share(2) / 8;
+        let (recent_bytes, listing_bytes) = (share(2) / 8, share(1) / 8);
         let mut config = arguments.config()?;
         config.memory_bytes_max = eighth;
         let wait = config.wait;
@@ -143,10 +145,11 @@ impl Context {
             wait,
             nodes: Nodes::new(root),
             owners: Owners::new(arguments.uid, arguments.gid),
-            cache: Cache::new(arguments.cache.0, share(1)),
+            cache: Cache::new(arguments.cache.0, share(1) - listing_bytes),
             list_ahead: ListAhead::default(),
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
+            recent_listings: RecentListings::new(listing_bytes),
             clock,
             kernel: Kernel::default(),
             space: Space::new(arguments.cache.0),

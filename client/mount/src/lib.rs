@@ -14,7 +14,7 @@
 //! | [`write_back`] | delegated directories, in which changes are queued |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
-//! | [`list_ahead`], [`files_ahead`], [`recent_content`] | saving the queries of `stat`, and the wait for small files |
+//! | [`list_ahead`], [`files_ahead`], [`recent_content`], [`recent_listings`] | saving the queries of `stat`, the wait for small files, and repeated listings |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
@@ -43,6 +43,7 @@ mod mount_table;
 mod name_encoding;
 mod nodes;
 mod recent_content;
+mod recent_listings;
 mod serve;
 mod session;
 mod space;

@@ -102,10 +102,17 @@ fn a_lookup_asks_for_the_rest_of_its_path_and_serves_the_open() {
     let (cluster, mount) = start();
     mount.run("set +x; for n in {1..100}; do mkdir -p $n/a/b/c; echo $n | tee $n/a/b/c/f > f$n; done");
     assert!(costs(&cluster, &mount, "cat f{1..100} > /dev/null").queries <= 1.5);
-    assert!(costs(&cluster, &mount, "cat {1..100}/a/b/c/f > /dev/null").queries <= 5.9);
-    // If the names were asked for one by one, each of these walks would end after the kernel's two lookups of its first name.
-    mount.run("gabion mkdir /moved; gabion mv /{1..100} /moved");
-    assert!(costs(&cluster, &mount, "fails 'No such' cat {1..100}/a/b/c/f").queries >= 3.0);
+    assert!(costs(&cluster, &mount, "cat {1..100}/a/b/c/f > /dev/null").queries <= 1.5);
+    assert!(costs(&cluster, &mount, "fails 'No such' cat {1..100}/a/b/c/missing").queries <= 1.5);
+}
+
+#[test]
+fn an_unchanged_directory_is_not_listed_again() {
+    needs!();
+    let (cluster, mount) = start();
+    mount.run("mkdir d; touch d/{1..9}");
+    let list = "python3 -c 'import os; assert all(len(os.listdir(\"d\")) == 9 for _ in range(100))'";
+    assert!(costs(&cluster, &mount, list).queries <= 1.5);
 }
 
 #[test]

@@ -49,6 +49,30 @@ fn a_directory_that_was_moved_elsewhere_can_be_moved_again() {
     );
 }
 
+/// Each change leaves the directory's size and modification time as they were.
+#[test]
+fn a_listing_shows_the_names_that_the_directory_has_now() {
+    needs!();
+    run_on_two_machines(
+        r#"mkdir d e; touch d/a e/c; touch -d 2020-01-01 d e
+        names() { ls d > /dev/null; "$@"; touch -d 2020-01-01 $OTHER/d; ls d; }
+        [ $(names mv $OTHER/d/a $OTHER/d/b) = b ]
+        [ $(names mv d/b d/a) = a ]
+        mv $OTHER/d $OTHER/old; mv $OTHER/e $OTHER/d
+        [ $(ls d) = c ]
+        python3 -c 'if 1:
+            import os
+            os.listdir("d")
+            fd = os.open("d", os.O_RDONLY)
+            os.rename("d/c", "d/x")
+            assert os.listdir(fd) == ["x"]
+            fd = os.open("d", os.O_RDONLY)
+            assert os.listdir(fd) == ["x"]
+            os.rename(os.environ["OTHER"] + "/d/x", os.environ["OTHER"] + "/d/y")
+            assert os.listdir(fd) == ["y"], "a second pass asks the masters"'"#,
+    );
+}
+
 #[test]
 fn descriptors_and_the_working_directory_follow_their_files() {
     needs!();

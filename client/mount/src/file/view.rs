@@ -3,6 +3,7 @@
 //! The kernel's pages get the edits of this machine by themselves. They are stale if anybody else has changed the file,
 //! which shows in a generation that is higher than the own batches explain.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Entry, Metadata};
@@ -177,12 +178,13 @@ impl View {
     /// Returns what programs see of the file, which is `node`.
     pub(super) fn shown(&mut self, node: Node, lifetime: Duration) -> Stat {
         let mut shown = Stat::new(node, self.known.clone(), lifetime);
-        (shown.metadata.entry.length, shown.hole_bytes) = (self.length(), self.hole_bytes);
+        let entry = &mut Arc::make_mut(&mut shown.metadata).entry;
+        (entry.length, shown.hole_bytes) = (self.length(), self.hole_bytes);
         if let Some(unstored) = &mut self.unstored {
             unstored.is_seen = true;
             (shown.times, shown.accessed) = (unstored.times, unstored.accessed.or(shown.accessed));
             // Nobody knows yet how many chunks it will have.
-            shown.metadata.entry.children = u64::MAX;
+            entry.children = u64::MAX;
         }
         shown
     }

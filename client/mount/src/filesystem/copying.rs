@@ -30,7 +30,7 @@ pub(crate) struct RangeCopy {
 impl Filesystem {
     /// Copies the range, or its beginning, and returns how many bytes that was. They are durable then.
     pub(crate) async fn copy_range(&self, source: &Handle, target: &Handle, copy: RangeCopy) -> Result<u64> {
-        let entry = source.file.stat().metadata.entry;
+        let entry = &source.file.stat().metadata.entry;
         let is_long = copy.length.min(entry.length.saturating_sub(copy.source_offset)) >= SHARED_BYTES_MIN;
         let is_whole = (copy.source_offset, copy.offset) == (0, 0) && copy.length >= entry.length;
         // A buffered write is stored together with the truncation before it, so other machines never see a small file empty.

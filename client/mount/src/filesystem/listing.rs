@@ -1,21 +1,69 @@
 //! Reading directories. Each page is asked for by the name before it, so entries that come and go meanwhile make no
 //! other one appear twice or not at all.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::MetadataPage;
+use gabion_client::{Error, MetadataPage};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::lookup::Found;
 use super::tables::{Filesystem, Listing};
 use crate::attributes::Stat;
+use crate::caller::Caller;
 use crate::errors::{Result, by_inode};
 use crate::nodes::{Node, Place};
+use crate::recent_listings::RecentListing;
 
 /// The position of the first entry after `.` and `..`.
 const FIRST: u64 = 2;
 
 impl Filesystem {
+    /// Opens `directory`, and returns the handle.
+    pub(crate) async fn open_directory(&self, directory: Node, caller: Caller) -> u64 {
+        let confirmed = async {
+            let (stamp, recent) = self.context.recent_listings.get(directory)?;
+            let (now, _) = self
+                .last_answer_of_call(caller)
+                .await?
+                .about(&self.context, directory)?;
+            (now.entries_stamp() == Some(stamp)).then_some(recent)
+        };
+        let listing = Listing {
+            recent: confirmed.await,
+            ..Listing::default()
+        };
+        self.listings.add(listing.into())
+    }
+
+    /// Returns whether `recent` is within the cache time, and no change that the mount knows of has overtaken any part of it.
+    fn is_current(&self, directory: Node, recent: &RecentListing) -> bool {
+        let (cache, nodes) = (&self.context.cache, &self.context.nodes);
+        let mut entries = recent.page.entries.iter().map(|found| nodes.live(found.entry.ino));
+        !cache.left_of(directory, recent.asked).is_zero() && !entries.any(|node| cache.has_changed(node, recent.asked))
+    }
+
+    /// Asks for at most `limit` entries of `directory` after the name `after`. Returns them with the time of the question.
+    pub(super) async fn read_page(
+        &self,
+        (directory, place): (Node, &Place),
+        after: Option<&str>,
+        limit: u32,
+    ) -> std::result::Result<(Arc<MetadataPage>, Instant), Error> {
+        let context = &self.context;
+        // Write-back changes entries without the masters.
+        let known = context.cache.answer(directory).filter(|_| context.write_back.is_none());
+        let (stamp, asked) = (known.and_then(|(known, _)| known.entries_stamp()), Instant::now());
+        let page = Arc::new(context.list(place, after, limit).await?);
+        if let Some(stamp) = stamp.filter(|_| after.is_none() && !page.more) {
+            let page = Arc::clone(&page);
+            context
+                .recent_listings
+                .keep(directory, stamp, RecentListing { page, asked });
+        }
+        Ok((page, asked))
+    }
+
     /// Passes entries of `directory` from `position` on to `add`, each with the position after it, until that returns
     /// `false`. Passes none at the end of the directory.
     pub(crate) async fn list(
@@ -29,7 +77,7 @@ impl Filesystem {
         let listing = self.listings.get(handle)?;
         let mut listing = listing.lock().await;
         if position < FIRST {
-            *listing = Listing::default();
+            (listing.page, listing.cursors) = Default::default();
             let own = self.stat(directory).await?;
             let parent = own
                 .metadata
@@ -48,7 +96,7 @@ impl Filesystem {
         }
         let position = position.max(FIRST);
         // An answer never spans two pages, because the kernel may ask again for any part of it.
-        let (start, page, asked) = self.page_at(&place, &mut listing, position).await?;
+        let (start, page, asked) = self.page_at((directory, &place), &mut listing, position).await?;
         for (metadata, next) in page
             .entries
             .iter()
@@ -70,10 +118,10 @@ impl Filesystem {
     /// Returns the page that holds `position`, or else the last one.
     async fn page_at<'a>(
         &self,
-        place: &Place,
+        (directory, place): (Node, &Place),
         listing: &'a mut Listing,
         position: u64,
-    ) -> Result<&'a (u64, MetadataPage, Instant)> {
+    ) -> Result<&'a (u64, Arc<MetadataPage>, Instant)> {
         loop {
             let held = listing.page.take().filter(|(start, page, _)| {
                 let count = page.entries.len() as u64;
@@ -84,13 +132,18 @@ impl Filesystem {
             }
             let cursor = listing.cursors.range(..=position).next_back();
             let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
-            let asked = Instant::now();
-            // The C library takes `ENOENT` for the end of the listing, so a directory that is out of reach would look empty.
-            let page = self
-                .context
-                .list(place, after, LIST_PAGE_MAX as u32)
-                .await
-                .map_err(by_inode)?;
+            let (page, asked) = match listing
+                .recent
+                .take()
+                .filter(|recent| self.is_current(directory, recent))
+            {
+                Some(RecentListing { page, asked }) => (page, asked),
+                // The C library takes `ENOENT` for the end of the listing, so a directory that is out of reach would look empty.
+                None => self
+                    .read_page((directory, place), after, LIST_PAGE_MAX as u32)
+                    .await
+                    .map_err(by_inode)?,
+            };
             self.expect_reads(place, after.is_none(), &page);
             if let Some(last) = page.entries.last() {
                 self.context.clock.learn(last);

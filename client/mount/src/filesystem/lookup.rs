@@ -34,7 +34,9 @@ pub(crate) struct Found {
 impl Filesystem {
     /// Returns what [`Self::look_up`] would find in the cache for `thread`, if that needs no waiting at all.
     pub(crate) fn look_up_at_once(&self, directory: Node, name: &str, thread: u32) -> Option<Stat> {
-        if self.context.write_back.is_some() || !self.callers.is_surely_reading_attributes(thread) {
+        if self.context.write_back_says(|write_back| !write_back.is_idle())
+            || !self.callers.is_surely_reading_attributes(thread)
+        {
             return None;
         }
         let stat = self.cached(directory, name)?;
@@ -161,16 +163,22 @@ impl Filesystem {
         let Ok(place) = self.context.nodes.place(directory) else {
             return;
         };
-        let asked = Instant::now();
-        let page = self.context.list(&place, page.after.as_deref(), PAGE_ENTRIES).await;
-        let page = page.ok().filter(|_| !self.context.cache.has_changed(directory, asked));
-        for metadata in page.into_iter().flat_map(|page| page.entries) {
+        let page = self
+            .read_page((directory, &place), page.after.as_deref(), PAGE_ENTRIES)
+            .await;
+        let Some((page, asked)) = page
+            .ok()
+            .filter(|(_, asked)| !self.context.cache.has_changed(directory, *asked))
+        else {
+            return;
+        };
+        for metadata in &page.entries {
             self.context
                 .cache
                 .keep_name(directory, &metadata.entry.name, &metadata.entry);
             // An open file is left alone, because the kernel would not hear of its change.
             let node = self.context.nodes.live(metadata.entry.ino);
-            self.context.cache.keep_answer(node, &metadata, asked);
+            self.context.cache.keep_answer(node, Arc::new(metadata.clone()), asked);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Attributes, extended attributes and free space.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use gabion_client::{AttributeChange, AttributeFilter, Health, Metadata};
@@ -117,7 +118,8 @@ impl Filesystem {
             file.learn(&metadata, asked, None);
             return file.stat();
         }
-        self.context.cache.keep_answer(node, &metadata, asked);
+        let metadata = Arc::new(metadata);
+        self.context.cache.keep_answer(node, Arc::clone(&metadata), asked);
         self.closed(node, metadata, self.context.cache.left_of(node, asked))
     }
 
@@ -130,12 +132,12 @@ impl Filesystem {
                 file.answered(metadata, sent);
                 file.stat()
             }
-            None => self.closed(node, metadata, lifetime),
+            None => self.closed(node, Arc::new(metadata), lifetime),
         }
     }
 
     /// Returns what programs see of a node that is not open.
-    fn closed(&self, node: Node, metadata: Metadata, lifetime: Duration) -> Stat {
+    fn closed(&self, node: Node, metadata: Arc<Metadata>, lifetime: Duration) -> Stat {
         let stat = Stat::new(node, metadata, lifetime);
         if stat.special.is_some() {
             self.context.cache.keep_special_file(node, &stat.metadata);

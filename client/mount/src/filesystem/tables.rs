@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
 use crate::nodes::Node;
+use crate::recent_listings::RecentListing;
 
 /// Time between two looks at all handles.
 const SWEEP: Duration = Duration::from_millis(500);
@@ -40,7 +41,9 @@ pub(crate) struct Filesystem {
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     /// The page that was read last, with its position and the time at which it was asked for.
-    pub(super) page: Option<(u64, MetadataPage, Instant)>,
+    pub(super) page: Option<(u64, Arc<MetadataPage>, Instant)>,
+    /// An earlier listing that was complete when the directory was opened. It can serve the first read.
+    pub(super) recent: Option<RecentListing>,
     /// The name before each page but the first, by the page's position.
     pub(super) cursors: BTreeMap<u64, String>,
 }

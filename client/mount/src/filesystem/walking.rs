@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use gabion_client::{AttributeFilter, Error, Metadata};
+use gabion_client::{AttributeFilter, Error, ErrorCode, Metadata};
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::tables::Filesystem;
@@ -77,6 +78,7 @@ impl Filesystem {
                 }
                 answers
             }
+            None if self.can_walk(&place) => ask_along(&self.context, &of, directory, place).await,
             None => {
                 // From a task, all questions leave in one write, and their answers wake this thread only once.
                 let asking = ask_together(Arc::clone(&self.context), self.guess_places(&of, directory, place));
@@ -90,6 +92,13 @@ impl Filesystem {
             self.walks.keep(thread, Walk { of, answers });
         }
         Ok(answer)
+    }
+
+    /// Returns whether the masters can resolve `place` and the names after it in one query.
+    fn can_walk(&self, place: &Place) -> bool {
+        self.context.has_posix()
+            && !place.is_in_snapshot()
+            && !self.context.write_back_says(|write_back| !write_back.is_idle())
     }
 
     /// Returns `place` and the places of the names after it, each with its directory, as far as the cache can guess those.
@@ -117,6 +126,51 @@ impl Filesystem {
         let is_same_call = self.callers.with_path(caller, call).await? == walk.of;
         walk.answers.pop_front().filter(|_| is_same_call)
     }
+}
+
+/// Asks for `place` and the names after it in `call` with one query. Returns the answers as far as the masters have got.
+async fn ask_along(context: &Context, call: &PathCall, directory: Node, place: Place) -> VecDeque<Answer> {
+    let first = place.path.name().unwrap_or_default();
+    let mut path = place.path.clone();
+    for name in call
+        .names_after(first)
+        .into_iter()
+        .take_while(|name| *name != SNAPSHOT_DIRECTORY)
+    {
+        let Ok(longer) = path.join(name) else { break };
+        path = longer;
+    }
+    let asked = Instant::now();
+    let answer = |(directory, place), found| Answer {
+        directory,
+        place,
+        asked,
+        found,
+    };
+    let page = match context
+        .client
+        .at(place.base)
+        .walk(&path, AttributeFilter::for_stat())
+        .await
+    {
+        Ok(page) if !page.entries.is_empty() => page,
+        Ok(_) => return [Answer::ask(context, directory, place).await].into(),
+        Err(error) => return [answer((directory, place), Err(error))].into(),
+    };
+    let (mut answers, mut next) = (VecDeque::new(), Some((directory, place)));
+    let mut names = path.names().skip(1);
+    for found in page.entries {
+        let Some(here) = next else { break };
+        context.clock.learn(&found);
+        next = names.next().filter(|_| found.entry.is_directory()).and_then(|name| {
+            let directory = context.nodes.live(found.entry.ino);
+            Some((directory, context.nodes.place(directory).ok()?.child(name).ok()?))
+        });
+        answers.push_back(answer(here, Ok(found)));
+    }
+    let missing = || Err(Error::new(ErrorCode::NotFound, "no such file or directory"));
+    answers.extend(next.filter(|_| !page.more).map(|here| answer(here, missing())));
+    answers
 }
 
 /// Asks for all `places` at the same time. Returns the answers up to the first that does not lead to the next directory.

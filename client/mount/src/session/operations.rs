@@ -485,8 +485,8 @@ impl AsyncFilesystem for Requests {
         Err(Errno::ENOTTY)
     }
 
-    async fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
-        let handle = self.fs.listings.add(tokio::sync::Mutex::default());
+    async fn opendir(&self, request: &Request, node: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        let handle = self.fs.open_directory(Node(node.0), caller(request)).await;
         Ok(OpenResponse::new(FileHandle(handle), FopenFlags::empty()))
     }
 

@@ -16,6 +16,12 @@ impl WriteBack {
         state.is_trusted() && state.tree.find(base, path).is_some()
     }
 
+    /// Returns whether the mount has no delegation, so that the masters know everything.
+    pub(crate) fn is_idle(&self) -> bool {
+        let state = self.state.lock();
+        state.tree.roots.is_empty() && state.returning.is_empty() && !state.has_failed
+    }
+
     /// Returns whether the masters lack a change of `ino`.
     pub(crate) fn is_pending(&self, ino: Ino) -> bool {
         self.state.lock().queue.last_of(ino) > 0

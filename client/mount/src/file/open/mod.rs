@@ -201,7 +201,7 @@ impl OpenFile {
         drop(turn);
         match length {
             // The next read asks again, and the notice follows then.
-            Some(length) => (stat.metadata.entry.length, stat.lifetime) = (length, Duration::ZERO),
+            Some(length) => (Arc::make_mut(&mut stat.metadata).entry.length, stat.lifetime) = (length, Duration::ZERO),
             None => self.drop_stale_pages().await,
         }
         self.state.lock().view.tell(&mut stat, true);
