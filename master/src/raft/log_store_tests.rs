@@ -190,6 +190,26 @@ async fn a_log_with_a_journal_holds_what_was_acknowledged_after_a_crash() {
     }
 }
 
+/// A snapshot replaces the whole log. If a power cut undid that purge and kept the next entry, the log would have a gap.
+#[tokio::test]
+async fn a_purge_is_synced_before_the_journal_takes_the_next_entry() {
+    let (dir, mut options) = (TempDir::new().unwrap(), options());
+    options.enable_statistics();
+    let (mut log, _writer) = LogStore::open(dir.path(), &options, 0, 4096, None).unwrap();
+    log.journal_permit().store(true, Ordering::Relaxed);
+    log.blocking_append([command(1, 0)]).await.unwrap();
+    let syncs = || options.get_ticker_count(rocksdb::statistics::Ticker::WalFileSynced);
+    let before = syncs();
+    log.purge(log_id(1, 1, 1000)).await.unwrap();
+    // Otherwise the append could share a write with the purge.
+    while log.shared.db.get(log_keys::PURGED).unwrap().is_none() {
+        tokio::task::yield_now().await;
+    }
+    log.blocking_append([command(1, 1001)]).await.unwrap();
+    assert_eq!(log.shared.db.get(log_keys::entry(1001)).unwrap(), None);
+    assert!(syncs() > before);
+}
+
 #[tokio::test]
 async fn a_log_does_not_open_without_the_entries_in_its_journal() {
     let dir = TempDir::new().unwrap();

@@ -196,10 +196,9 @@ impl Disk {
 
     fn write_to_database(&mut self, db: &DB, changes: Changes) -> Result<(), rocksdb::Error> {
         let mut batch = WriteBatch::default();
-        let has_records = self
-            .journal
-            .as_mut()
-            .is_some_and(|journal| journal.hand_over(&mut batch));
+        if let Some(journal) = &mut self.journal {
+            journal.hand_over(&mut batch);
+        }
         for (rows, keys) in changes.with_removals {
             rows.into_iter().for_each(|(key, value)| batch.put(key, value));
             batch.delete_range(keys.start, keys.end);
@@ -209,7 +208,8 @@ impl Disk {
             return Ok(());
         }
         let mut options = WriteOptions::default();
-        options.set_sync(changes.needs_sync || has_records);
+        // A sync of the journal would not cover an earlier purge, and the log would have a gap after a power cut.
+        options.set_sync(changes.needs_sync || self.journal.is_some());
         let bytes = batch.data();
         let write = || db.write_opt(WriteBatch::from_data(bytes), &options);
         self.space

@@ -53,7 +53,8 @@ pub trait Machine: Send + Sync + 'static {
     /// [`RowsError`] if the rows cannot be read; this master then stops.
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError>;
 
-    /// Is called with the `changes` of the committed command at log index `index`, before it is answered. It must not block.
+    /// Is called with the `changes` of the committed command at log index `index`, before it is answered. It may run on Raft's
+    /// runtime, so it must be quick.
     fn observe(&self, changes: &Changes, index: u64) {
         let _ = (changes, index);
     }

@@ -6,7 +6,8 @@
 //! Invariants:
 //! * The log is the database followed by the records after [`log_keys::JOURNAL`]. That key is written atomically with their rows.
 //! * Every other write to the database includes all records, so the order of changes is kept.
-//! * A record is overwritten only after the database has synced its rows.
+//! * Every write to the database is synced before the next record is written. So no record overtakes it, or replaces rows that it could
+//!   still lose.
 
 mod format;
 #[cfg(test)]
@@ -140,15 +141,13 @@ impl Journal {
         }
     }
 
-    /// Moves all that the database lacks into `batch`, and returns whether there was anything. If so, the caller must write and sync the
-    /// batch before it appends again.
-    pub(super) fn hand_over(&mut self, batch: &mut WriteBatch) -> bool {
+    /// Moves all that the database lacks into `batch`. The caller must write and sync the batch before it appends again.
+    pub(super) fn hand_over(&mut self, batch: &mut WriteBatch) {
         if self.stored.replace(self.last) == Some(self.last) {
-            return false;
+            return;
         }
         self.rows.drain(..).for_each(|(key, value)| batch.put(key, value));
         batch.put(log_keys::JOURNAL, self.last.to_be_bytes());
-        true
     }
 }
 

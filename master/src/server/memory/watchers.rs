@@ -179,7 +179,15 @@ impl Watchers {
             return;
         };
         let state = &mut *self.state.lock();
-        self.sweep(state, now);
+        // A sweep may take milliseconds, so it is left to the watchers' own requests for as long as there are any.
+        if now >= state.next_sweep
+            && state
+                .watchers
+                .values()
+                .all(|watcher| now >= watcher.polled + SILENCE_MAX)
+        {
+            self.sweep(state, now);
+        }
         for directory in &change.directories {
             let interested = state.interests.range((*directory, Incarnation([0; 16]))..);
             for ((_, process), until) in interested.take_while(|((other, _), _)| other == directory) {
