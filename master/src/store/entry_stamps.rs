@@ -15,15 +15,16 @@ use crate::state::key::Kind;
 const COUNTERS: usize = 1 << 16;
 
 pub(super) struct EntryStamps {
-    /// A random number, which tells these stamps from those of other databases and processes.
-    base: u64,
+    /// A random key. It tells these stamps from those of other databases and processes, and hides from clients which directories share a
+    /// counter, and how far that has moved.
+    key: RandomState,
     counters: Box<[AtomicU32]>,
 }
 
 impl Default for EntryStamps {
     fn default() -> Self {
         Self {
-            base: RandomState::new().hash_one(()),
+            key: RandomState::new(),
             counters: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
         }
     }
@@ -37,13 +38,15 @@ impl std::fmt::Debug for EntryStamps {
 
 impl EntryStamps {
     fn counter(&self, directory: Ino) -> &AtomicU32 {
-        &self.counters[directory.0 as usize % COUNTERS]
+        // Directories that were created at about the same time never share one.
+        let shift = self.key.hash_one(directory.0 / COUNTERS as u64);
+        &self.counters[directory.0.wrapping_add(shift) as usize % COUNTERS]
     }
 
     /// Returns the current stamp of `directory`.
     pub(super) fn of(&self, directory: Ino) -> u64 {
-        self.base
-            .wrapping_add(self.counter(directory).load(Ordering::Acquire).into())
+        self.key
+            .hash_one((directory, self.counter(directory).load(Ordering::Acquire)))
     }
 
     /// Records that the row at `key` has been written or deleted.

@@ -12,11 +12,16 @@ use gabion_protocol::path::FsPath;
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
 use crate::state::access::inodes;
-use crate::state::key::{self, AttributesKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
+use crate::state::key::{
+    self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
+};
 use crate::state::namespace::snapshots::{self, ResolvedEntry};
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::rows::{Rows, RowsError};
 use crate::state::{Refusal, history, lookup};
+
+/// The most entries in the answer to a walk. For a confined key, each one is resolved from the root.
+const WALK_ENTRIES_MAX: usize = 32;
 
 /// Returns the metadata of an inode, live or in a snapshot, under the name `name`.
 ///
@@ -70,6 +75,8 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         .filter(|content| content.holes > 0 && is_named(HOLES_ATTRIBUTE))
         .map(|content| (HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()));
     let has_stamp = has_posix && inode.is_directory() && at.is_none() && is_named(ENTRIES_ATTRIBUTE);
+    // A mount may have queued changes in a delegated directory, and only a listing recalls those.
+    let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
     let stamp = has_stamp.then(|| rows.entries_stamp(ino)).flatten();
     let stamp = stamp.map(|stamp| (ENTRIES_ATTRIBUTE.to_owned(), stamp.to_be_bytes().to_vec()));
     Ok(Metadata {
@@ -174,7 +181,7 @@ pub fn walk(rows: &dyn Rows, query: &MetadataQuery, bytes_max: usize) -> Result<
             Err(error) => return Err(error),
         };
         bytes += encode(&found).len();
-        if bytes > bytes_max && !is_first {
+        if bytes > bytes_max && !is_first || entries.len() == WALK_ENTRIES_MAX {
             return Ok(MetadataPage { entries, more: true });
         }
         let is_directory = found.entry.is_directory();

@@ -12,6 +12,8 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
+use crate::state::key::{Delegation, DelegationKey, Value as _};
+use crate::state::rows::{Row, RowsError};
 
 const ROOT: Ino = Ino::ROOT;
 
@@ -635,5 +637,37 @@ fn a_walk_finds_what_a_stat_of_each_name_does() {
         for (at, base) in paths.iter().flat_map(|at| bases.map(|base| (at, base))) {
             checked_walk(&world.machine.rows, base, &path(at));
         }
+    }
+}
+
+#[test]
+fn a_delegated_directory_has_no_stamp() {
+    struct Stamped<'a>(&'a dyn Rows);
+
+    impl Rows for Stamped<'_> {
+        fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
+            self.0.get(key)
+        }
+
+        fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
+            self.0.scan(from, to, limit)
+        }
+
+        fn entries_stamp(&self, _: Ino) -> Option<u64> {
+            Some(7)
+        }
+    }
+
+    let mut machine = Machine::new();
+    machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
+    let here = Delegation::Here {
+        holder: HolderId(1),
+        process: Incarnation([0; 16]),
+    };
+    for (delegation, expected) in [(Delegation::Below(1), Some(7)), (here, None)] {
+        let mut rows = Batch::new(&machine.rows);
+        rows.put(DelegationKey(ROOT).encode(), delegation.encode());
+        let found = read::metadata::stat(&Stamped(&rows), ROOT, &path("/"), &AttributeFilter::for_stat());
+        assert_eq!(found.unwrap().entries_stamp(), expected);
     }
 }
