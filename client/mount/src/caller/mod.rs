@@ -13,7 +13,6 @@ mod walk;
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::IoSliceMut;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
@@ -21,8 +20,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use nix::libc::PATH_MAX;
-use nix::sys::uio::{RemoteIoVec, process_vm_readv};
-use nix::unistd::{Pid, geteuid};
+use nix::unistd::geteuid;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -180,14 +178,14 @@ fn read_call(files: &ProcFiles, thread: u32) -> Option<Call> {
 
 /// Returns the path at `address` in the memory of `thread`.
 fn read_path(thread: u32, address: u64) -> Option<OsString> {
-    let thread = Pid::from_raw(thread.try_into().ok()?);
+    // The file cannot be kept open, because it would show the wrong memory after `execve`. `process_vm_readv` is faster, but a
+    // thread that waits in it cannot be killed, and would keep a dead mount from ending.
+    let memory = File::open(format!("/proc/{thread}/mem")).ok()?;
     let (mut path, mut buffer) = (Vec::new(), [0; PATH_PIECE_BYTES]);
     while path.len() < PATH_MAX as usize {
         let at = address.checked_add(path.len() as u64)?;
         let piece = &mut buffer[at as usize % PATH_PIECE_BYTES..];
-        let (base, len) = (at.try_into().ok()?, piece.len());
-        let read = process_vm_readv(thread, &mut [IoSliceMut::new(piece)], &[RemoteIoVec { base, len }]);
-        read.ok().filter(|read| *read == len)?;
+        memory.read_exact_at(piece, at).ok()?;
         path.extend(piece.iter().take_while(|byte| **byte != 0));
         if piece.contains(&0) {
             return Some(OsString::from_vec(path));
