@@ -113,6 +113,11 @@ fn an_unchanged_directory_is_not_listed_again() {
     mount.run("mkdir d; touch d/{1..9}");
     let list = "python3 -c 'import os; assert all(len(os.listdir(\"d\")) == 9 for _ in range(100))'";
     assert!(costs(&cluster, &mount, list).queries <= 1.5);
+    // No notice reports this change, but an open does. The older attributes in the listing must not reach the kernel after that.
+    mount.run("echo new | gabion append - /d/1; cat d/1 > /dev/null");
+    let sizes =
+        "python3 -c 'import os; f = os.open(\"d/1\", os.O_PATH); os.listdir(\"d\"); print(os.fstat(f).st_size)'";
+    assert_eq!(mount.run(sizes).trim(), "4");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Error, MetadataPage};
+use gabion_client::{Error, Metadata, MetadataPage};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::lookup::Found;
@@ -36,11 +36,21 @@ impl Filesystem {
         self.listings.add(listing.into())
     }
 
-    /// Returns whether `recent` is within the cache time, and no change that the mount knows of has overtaken any part of it.
+    /// Returns whether `recent` is within the cache time, and nothing that the mount has done or learnt has overtaken any part of it.
     fn is_current(&self, directory: Node, recent: &RecentListing) -> bool {
         let (cache, nodes) = (&self.context.cache, &self.context.nodes);
-        let mut entries = recent.page.entries.iter().map(|found| nodes.live(found.entry.ino));
-        !cache.left_of(directory, recent.asked).is_zero() && !entries.any(|node| cache.has_changed(node, recent.asked))
+        // The kernel takes the attributes in a listing, even if it has had newer ones.
+        let is_latest = |listed: &Metadata| {
+            let node = nodes.live(listed.entry.ino);
+            let is_same = |known: &Metadata| {
+                (known.generation, known.entry.mode, known.posix())
+                    == (listed.generation, listed.entry.mode, listed.posix())
+            };
+            self.files.get(node).is_none()
+                && !cache.has_changed(node, recent.asked)
+                && cache.answer(node).is_some_and(|(known, _)| is_same(&known))
+        };
+        !cache.left_of(directory, recent.asked).is_zero() && recent.page.entries.iter().all(is_latest)
     }
 
     /// Asks for at most `limit` entries of `directory` after the name `after`. Returns them with the time of the question.
