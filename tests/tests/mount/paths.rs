@@ -74,6 +74,17 @@ fn a_listing_shows_the_names_that_the_directory_has_now() {
 }
 
 #[test]
+fn a_hard_link_does_not_keep_a_name_of_a_replaced_snapshot_alive() {
+    needs!();
+    run_on_two_machines(
+        "mkdir d; echo old > d/f; ln d/f d/link; gabion snapshot create /d@s
+        cat d/.snapshot/s/f d/.snapshot/s/link
+        rm d/f; echo new > d/f; gabion snapshot rm /d@s; gabion snapshot create /d@s
+        [ $(cat d/.snapshot/s/f) = new ]",
+    );
+}
+
+#[test]
 fn descriptors_and_the_working_directory_follow_their_files() {
     needs!();
     let cluster = Cluster::borrowed();

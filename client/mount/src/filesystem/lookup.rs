@@ -229,8 +229,10 @@ impl Filesystem {
         if let Some(name) = place.path.name().filter(|_| !place.is_in_snapshot()) {
             self.context.cache.keep_name(directory, name, &metadata.entry);
         }
-        // A snapshot may be replaced by another of the same name. Its files notice that when they are opened.
-        let lifetime = match place.is_in_snapshot() && metadata.entry.target().is_none() {
+        // A snapshot may be replaced by another of the same name. Its files notice that when they are opened, but only for one of
+        // their names.
+        let has_links = !metadata.entry.is_directory() && metadata.posix().is_some_and(|posix| posix.links > 1);
+        let lifetime = match place.is_in_snapshot() && metadata.entry.target().is_none() && !has_links {
             true => self.context.cache.left(asked),
             false => Duration::ZERO,
         };
