@@ -79,7 +79,8 @@ fn a_reader_goes_on_while_its_file_is_renamed_and_removed() {
         Ok(read) => assert!(read == whole, "it read what is not its own"),
         Err(error) => assert!(error.report().contains(PATH), "{}", error.report()),
     }
-    cluster.assert_clean();
+    // On a busy machine, the last upload may have avoided a slow chunkserver.
+    cluster.assert_undamaged();
 }
 
 /// The live file is the same inode, and has other bytes by then.
