@@ -80,7 +80,8 @@ fn a_reader_goes_on_while_its_file_is_renamed_and_removed() {
         Err(error) => assert!(error.report().contains(PATH), "{}", error.report()),
     }
     // On a busy machine, the last upload may have avoided a slow chunkserver.
-    cluster.assert_undamaged();
+    cluster.await_whole(DEADLINE);
+    cluster.assert_clean();
 }
 
 /// The live file is the same inode, and has other bytes by then.
