@@ -163,8 +163,8 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
         self.submit_all(key, [thing], carry);
     }
 
-    /// Does what [`Self::submit`] does, unless recent items have all been alone and nothing else is in flight. It then saves a task by
-    /// sending `thing` itself, and returns when that is finished. If the call is dropped, so is that batch.
+    /// Queues `thing` for the destination `key`. If recent items were all alone and nothing else is in flight, the caller sends it
+    /// directly instead, which saves a task. The call then returns when the batch is finished, and dropping the call cancels it.
     pub async fn submit_or_send(self: &Arc<Self>, key: &K, thing: T, carry: &SendBatch<T>) {
         if !self.try_start_alone(key) {
             return self.submit(key, thing, carry);

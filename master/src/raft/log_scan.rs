@@ -41,7 +41,7 @@ impl ReadOnlyLog {
         })
     }
 
-    /// Does what [`scan`] does, and fails in the same cases.
+    /// Reads and verifies this log, including its journal. See [`scan`] for the arguments and errors.
     pub(crate) fn scan(
         &self,
         from: u64,

@@ -1,8 +1,8 @@
 //! The one thread that writes the Raft log's database.
 //!
 //! All writes go through one queue and become durable in its order, so a vote is never reordered with entries. Small appends go
-//! to the [journal](super::journal) first. Operations that queue up during a sync become the next batch and share one sync: the running sync is the batching
-//! window, and there is no timer.
+//! to the [journal](super::journal) first. Operations that arrive during a sync become the next batch and share one sync, so there is
+//! no timer.
 //!
 //! Invariants: an entry's callback and a vote's answer fire only after the sync that covers them. After a failed write or
 //! sync the state of the disk is unknown, so the process aborts. The one exception is a full disk: RocksDB then refuses every

@@ -32,7 +32,7 @@ impl<'a> StagedWrite<'a> {
         }
     }
 
-    /// Does what [`Self::begin`] does, unless another write is under way.
+    /// Begins or continues a write without waiting. Returns `None` if another write is in progress.
     pub(crate) fn try_begin(db: &'a StateDb) -> Option<Self> {
         Some(Self {
             db,
