@@ -15,11 +15,12 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use rocksdb::{DB, Options};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use super::codec::{self};
 use super::journal::Journal;
 use super::log_chain::LogError;
+use super::log_queue::LogQueue;
 use super::log_scan::scan;
 use super::log_sizes::LogSizes;
 use super::log_tail::Shared;
@@ -34,7 +35,9 @@ const READ_BYTES_MAX: usize = gabion_protocol::limits::RAFT_BATCH_BYTES_MAX;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
-    queue: mpsc::Sender<Operation>,
+    queue: LogQueue<Operation>,
+    /// The id of this master, if its own entries are sent before they are written.
+    own_id: Option<u64>,
 }
 
 /// Reads the log. It does not keep the writer thread alive.
@@ -101,7 +104,7 @@ impl LogStore {
             is_damaged: Arc::default(),
             may_use_journal: Arc::default(),
         });
-        let (queue, operations) = mpsc::channel(log_writer::QUEUE_MAX);
+        let (queue, operations) = LogQueue::new(log_writer::QUEUE_MAX);
         let owned = Arc::clone(&shared);
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
@@ -110,7 +113,16 @@ impl LogStore {
                 owned.store_committed();
             })
             .map_err(LogError::Thread)?;
-        Ok((Self { shared, queue }, Writer(thread)))
+        let own_id = None;
+        Ok((Self { shared, queue, own_id }, Writer(thread)))
+    }
+
+    /// Returns a clone through which master `id` appends. As the leader, it sends its entries to the followers before it writes them.
+    pub(super) fn for_master(&self, id: u64) -> Self {
+        Self {
+            own_id: Some(id),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn stats(&self) -> &Arc<WriterStats> {
@@ -183,15 +195,10 @@ impl LogStore {
         self.shared.readable.subscribe()
     }
 
-    async fn enqueue(&self, operation: Operation) -> io::Result<()> {
-        let stopped = |_| io::Error::other("the raft log writer has stopped");
-        self.queue.send(operation).await.map_err(stopped)
-    }
-
-    /// Returns when everything that was enqueued before is durable.
+    /// Returns when everything that was queued before is durable.
     pub(crate) async fn barrier(&self) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
-        self.enqueue(Operation::Barrier { done }).await?;
+        self.queue.push(Operation::Barrier { done }).await?;
         wait.await.map_err(io::Error::other)
     }
 }
@@ -292,7 +299,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let (durable, wait) = oneshot::channel();
         let value = codec::encode_vote(vote);
-        self.enqueue(Operation::Vote { value, durable }).await?;
+        self.queue.push(Operation::Vote { value, durable }).await?;
         wait.await.map_err(io::Error::other)?;
         self.shared.tail.lock().vote = Some(*vote);
         Ok(())
@@ -316,7 +323,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let appended = self.shared.extend(entries)?;
         let flushed = callback;
-        self.enqueue(Operation::Append { appended, flushed }).await?;
+        let append = Operation::Append { appended, flushed };
+        match self
+            .last()
+            .is_some_and(|last| Some(last.leader_id.node_id) == self.own_id)
+        {
+            true => self.queue.push_postponed(append).await?,
+            false => self.queue.push(append).await?,
+        }
         self.shared.readable.send_replace(self.last_index());
         Ok(())
     }
@@ -354,7 +368,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Durable before openraft goes on to install a snapshot that contradicts the truncated entries: a crash between the
         // two must not bring them back.
         let (durable, wait) = oneshot::channel();
-        self.enqueue(Operation::TruncateFrom { from, durable }).await?;
+        self.queue.push(Operation::TruncateFrom { from, durable }).await?;
         wait.await.map_err(io::Error::other)
     }
 
@@ -385,12 +399,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             from
         };
-        self.enqueue(Operation::Purge {
-            from,
-            upto: log_id.index,
-            value: codec::encode_log_id(Some(&log_id)),
-        })
-        .await
+        self.queue
+            .push(Operation::Purge {
+                from,
+                upto: log_id.index,
+                value: codec::encode_log_id(Some(&log_id)),
+            })
+            .await
     }
 }
 

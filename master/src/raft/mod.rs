@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`types`] | the types that Raft is instantiated with; errors |
 //! | [`codec`], `applied` | how the log's entries are encoded on disk; the log position that is stored with the rows |
-//! | `log_store`, `log_tail`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
+//! | `log_store`, `log_tail`, `log_queue`, `log_writer`, `log_scan`, `log_chain`, `log_keys` | the log on RocksDB, one thread that batches syncs |
 //! | `journal` | a small file in front of that database, which syncs faster |
 //! | `log_retention`, `log_sizes`, `old_entries` | how many old entries the log keeps, and their verification |
 //! | [`machine`], `replay`, `state_hashes` | applies committed entries to the state rows; recovers after a start; hashes them |
@@ -40,6 +40,7 @@ mod journal;
 mod levels;
 pub(crate) mod log_chain;
 mod log_keys;
+mod log_queue;
 mod log_retention;
 pub(crate) mod log_scan;
 mod log_sizes;

@@ -36,6 +36,8 @@ pub(in crate::raft) async fn prepare_lone_entries(
         let next = machine.applied.lock().last.next_index();
         let is_lone = |entry: &Entry| entry.log_id.index == next && entry.log_id.leader_id.node_id == id;
         if let Some(entry) = log.last_cached().filter(is_lone) {
+            // The entry goes to the followers first.
+            tokio::task::yield_now().await;
             drop(machine.queue(Work::Prepare(entry)));
         }
     }
