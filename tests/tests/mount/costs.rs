@@ -97,6 +97,15 @@ fn unlink_needs_no_query_for_a_name_that_has_expired() {
 }
 
 #[test]
+fn rmdir_needs_no_query_for_a_name_that_is_known() {
+    needs!();
+    let (cluster, mount) = start();
+    mount.run("set +x; mkdir {1..100}");
+    let removal = costs(&cluster, &mount, "rmdir {1..100}");
+    assert!(removal.commands >= 1.0 && removal.queries <= 0.6);
+}
+
+#[test]
 fn a_lookup_asks_for_the_rest_of_its_path_and_serves_the_open() {
     needs!();
     let (cluster, mount) = start();

@@ -161,6 +161,49 @@ fn unlink_finds_what_has_the_name_now() {
 }
 
 #[test]
+fn rmdir_finds_what_has_the_name_now() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let [mount, other] = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let mut program = mount.program();
+    program.run("for name in ['gone', 'file', 'filled', 'replaced', 'moved']: mkdir(name)");
+    program.run("held = open('moved', O_RDONLY)");
+    other.run("rmdir gone file replaced; touch file filled/f; mv moved kept; mkdir moved replaced; touch replaced/f");
+    // The kernel must not take the directory that had the name before for removed.
+    program.run("rmdir('moved'); mkdir('new', dir_fd=held)");
+    for (name, error) in [
+        ("gone", "ENOENT"),
+        ("file", "ENOTDIR"),
+        ("filled", "ENOTEMPTY"),
+        ("replaced", "ENOTEMPTY"),
+    ] {
+        // After a failure, the mount uses its cache only once it knows the parent again.
+        program.run("mkdir('other'); rmdir('other')");
+        program.fails(&format!("rmdir('{name}')"), error);
+    }
+    let expected = "file filled filled/f kept kept/new replaced replaced/f\n";
+    assert_eq!(other.run("find * | xargs"), expected);
+}
+
+#[test]
+fn rmdir_never_reports_a_stale_handle_while_its_name_changes_hands() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let script = "python3 -c '
+import os, contextlib
+for _ in range(300):
+    for call in os.rmdir, os.mkdir:
+        with contextlib.suppress(FileNotFoundError, FileExistsError): call(\"d\")'";
+    std::thread::scope(|scope| {
+        for mount in mounts.iter().chain(&mounts) {
+            scope.spawn(|| mount.run(script));
+        }
+    });
+    assert_eq!(mounts[0].run("mkdir -p d; find *"), "d\n");
+}
+
+#[test]
 fn stat_is_answered_from_the_cache() {
     needs!();
     let cluster = Cluster::borrowed();

@@ -1,6 +1,6 @@
 //! The system call in which a thread waits, as `/proc/THREAD/syscall` shows it.
 
-use nix::libc::{self, c_long};
+use nix::libc::{self, c_int, c_long};
 
 /// The calls that only report attributes.
 const READS_ATTRIBUTES: &[c_long] = &[
@@ -49,6 +49,13 @@ const WALKS_ONE_PATH: &[(c_long, usize)] = &[
     (libc::SYS_chmod, 0),
 ];
 
+/// A call that removes a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Unlink,
+    Rmdir,
+}
+
 /// A system call of a 64-bit program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Call {
@@ -77,13 +84,16 @@ impl Call {
         READS_ATTRIBUTES.contains(&self.number)
     }
 
-    /// Returns whether the call removes a name that is not a directory.
-    pub(crate) fn unlinks(&self) -> bool {
-        match self.number {
-            libc::SYS_unlinkat => self.registers[2] as u32 == 0,
+    /// Returns what the call removes, if anything.
+    pub(crate) fn removal(&self) -> Option<Removal> {
+        match (self.number, self.registers[2] as c_int) {
+            (libc::SYS_unlinkat, 0) => Some(Removal::Unlink),
+            (libc::SYS_unlinkat, libc::AT_REMOVEDIR) => Some(Removal::Rmdir),
             #[cfg(target_arch = "x86_64")]
-            libc::SYS_unlink => true,
-            _ => false,
+            (libc::SYS_unlink, _) => Some(Removal::Unlink),
+            #[cfg(target_arch = "x86_64")]
+            (libc::SYS_rmdir, _) => Some(Removal::Rmdir),
+            _ => None,
         }
     }
 
@@ -115,17 +125,21 @@ mod tests {
     #[test]
     fn calls_are_told_apart() {
         for (number, third, expected) in [
-            (libc::SYS_statx, 0, (true, false, None)),
-            (libc::SYS_openat, 0, (false, false, Some(2))),
-            (libc::SYS_chdir, 0, (false, false, Some(1))),
-            (libc::SYS_readlinkat, 0, (false, false, Some(2))),
-            (libc::SYS_unlinkat, 0, (false, true, Some(2))),
-            (libc::SYS_unlinkat, libc::AT_REMOVEDIR, (false, false, Some(2))),
-            (libc::SYS_renameat2, 0, (false, false, None)),
-            (libc::SYS_execve, 0, (false, false, None)),
+            (libc::SYS_statx, 0, (true, None, None)),
+            (libc::SYS_openat, 0, (false, None, Some(2))),
+            (libc::SYS_chdir, 0, (false, None, Some(1))),
+            (libc::SYS_readlinkat, 0, (false, None, Some(2))),
+            (libc::SYS_unlinkat, 0, (false, Some(Removal::Unlink), Some(2))),
+            (
+                libc::SYS_unlinkat,
+                libc::AT_REMOVEDIR,
+                (false, Some(Removal::Rmdir), Some(2)),
+            ),
+            (libc::SYS_renameat2, 0, (false, None, None)),
+            (libc::SYS_execve, 0, (false, None, None)),
         ] {
             let call = call(number, third, "0x7ffd12345678").unwrap();
-            let found = (call.reads_attributes(), call.unlinks(), call.path_address());
+            let found = (call.reads_attributes(), call.removal(), call.path_address());
             assert_eq!(found, expected, "{number}");
         }
     }

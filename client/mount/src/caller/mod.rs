@@ -2,31 +2,29 @@
 //!
 //! FUSE does not say why a name is looked up, and the kernel tells us nothing at all about a `chdir` or an `O_PATH` open
 //! along names that it has cached. So the kernel caches no names, and the mount saves queries only if `/proc` shows the thread's
-//! system call. In any doubt, the masters are asked for each name. This module reads `/proc`, [`call`] interprets what it shows, and
+//! system call. In any doubt, the masters are asked for each name. [`proc_files`] reads `/proc`, [`call`] interprets what it shows, and
 //! [`walk`] keeps answers for the rest of a call.
 //!
 //! A program can change its path after the kernel has copied it. It then misleads only its own lookups, whose answers are still no
 //! older than the cache time.
 
 mod call;
+mod notes;
+mod proc_files;
 mod walk;
 
-use std::ffi::OsString;
-use std::fs::File;
-use std::os::unix::ffi::OsStringExt as _;
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use nix::libc::PATH_MAX;
 use nix::unistd::geteuid;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::{kernel, name_encoding};
-pub(crate) use call::Call;
-pub(crate) use walk::{PathCall, Walk, Walks};
+use crate::kernel;
+pub(crate) use call::{Call, Removal};
+pub(crate) use notes::ThreadNotes;
+use proc_files::{ProcFiles, SLOTS, slot};
+pub(crate) use walk::{PathCall, Walk};
 
 /// How long a request waits for a read of `/proc` that may block, for example until the request has been answered.
 const TIMEOUT: Duration = Duration::from_millis(10);
@@ -34,17 +32,8 @@ const TIMEOUT: Duration = Duration::from_millis(10);
 /// The bit of `CAP_SYS_PTRACE` in a set of capabilities.
 const CAP_SYS_PTRACE: u64 = 1 << 19;
 
-/// How often `/proc` is read for a thread that has sent its request and has not gone to sleep yet.
-const ATTEMPTS: usize = 4;
-
-/// The most threads whose file in `/proc` is kept open.
-const OPEN_FILES: usize = 32;
-
 /// The most threads that may be left waiting for the memory of programs.
 const MEMORY_READERS: usize = 8;
-
-/// The bytes of a path that are read at once. A read never crosses a multiple of this, so it touches no page without a part of the path.
-const PATH_PIECE_BYTES: usize = 256;
 
 /// A thread that waits for the answer to its request.
 #[derive(Debug, Clone, Copy)]
@@ -60,8 +49,8 @@ pub(crate) struct Callers {
     /// The user who runs the mount.
     owner: u32,
     files: Arc<ProcFiles>,
-    /// The threads whose previous call has only read attributes, or 0. For the others, `/proc` would mostly be read twice.
-    attribute_readers: [AtomicU32; OPEN_FILES],
+    /// The threads whose previous call read attributes or removed a name, or 0. For the others, `/proc` would mostly be read twice.
+    cache_users: [AtomicU32; SLOTS],
     memory_readers: Arc<Semaphore>,
 }
 
@@ -72,7 +61,7 @@ impl Callers {
             are_visible: are_visible(&read("/proc/sys/kernel/yama/ptrace_scope"), &read("/proc/self/status")),
             owner: geteuid().as_raw(),
             files: Arc::default(),
-            attribute_readers: Default::default(),
+            cache_users: Default::default(),
             memory_readers: Arc::new(Semaphore::new(MEMORY_READERS)),
         }
     }
@@ -83,43 +72,51 @@ impl Callers {
             return None;
         }
         let files = Arc::clone(&self.files);
-        let call = inspect(false, move || read_call(&files, caller.thread)).await;
-        self.remember(caller.thread, call);
+        let call = inspect(false, move || files.call(caller.thread)).await;
+        self.remember(caller.thread, call)
+    }
+
+    /// Records the current `call` of `thread`, and returns it.
+    fn remember(&self, thread: u32, call: Option<Call>) -> Option<Call> {
+        let may_use_cache = call.is_some_and(|call| call.reads_attributes() || call.removal().is_some());
+        self.cache_users[slot(thread)].store(if may_use_cache { thread } else { 0 }, Ordering::Relaxed);
         call
     }
 
-    /// Records the current `call` of `thread`, and returns whether it only reads attributes.
-    fn remember(&self, thread: u32, call: Option<Call>) -> bool {
-        let reads_attributes = call.is_some_and(|call| call.reads_attributes());
-        let reader = if reads_attributes { thread } else { 0 };
-        self.attribute_readers[slot(thread)].store(reader, Ordering::Relaxed);
-        reads_attributes
-    }
-
-    /// Returns whether `thread` is in a call that only reads attributes, if that is likely and can be checked without blocking.
-    pub(crate) fn is_surely_reading_attributes(&self, thread: u32) -> bool {
-        thread != 0
-            && self.attribute_readers[slot(thread)].load(Ordering::Relaxed) == thread
-            && !may_proc_block()
-            && self.remember(thread, read_call(&self.files, thread))
+    /// Returns the system call of `thread`, if its previous call read attributes or removed a name, and `/proc` cannot block.
+    pub(crate) fn call_at_once(&self, thread: u32) -> Option<Call> {
+        if thread == 0 || self.cache_users[slot(thread)].load(Ordering::Relaxed) != thread || may_proc_block() {
+            return None;
+        }
+        self.remember(thread, self.files.call(thread))
     }
 
     /// Returns the `call` of `caller` with its path, if it walks exactly one.
     pub(crate) async fn with_path(&self, caller: Caller, call: Call) -> Option<PathCall> {
-        let address = call.path_address()?;
-        // The read waits while another thread of the program has locked its memory, perhaps for a write to this mount. A task must not
-        // block the runtime, which that write needs. Other users must not be able to block the mount's threads at all.
-        let is_trusted = caller.user.is_some_and(|user| user == 0 || user == self.owner);
-        let turn = match is_trusted && tokio::task::try_id().is_none() {
+        call.path_address()?;
+        let turn = match self.may_block_here(caller) {
             true => None,
             false => Some(Arc::clone(&self.memory_readers).try_acquire_owned().ok()?),
         };
-        let path = inspect(turn.is_some(), move || {
+        let files = Arc::clone(&self.files);
+        let reading = inspect(turn.is_some(), move || {
             let _turn = turn;
-            read_path(caller.thread, address)
+            files.with_path(caller.thread, call)
         });
-        let path = name_encoding::encode(&path.await?).ok()?.into_owned();
-        Some(PathCall { call, path })
+        reading.await
+    }
+
+    /// Returns the `call` of `caller` with its path, if that may be read on this thread. The read can block.
+    pub(crate) fn with_path_here(&self, caller: Caller, call: Call) -> Option<PathCall> {
+        self.may_block_here(caller)
+            .then(|| self.files.with_path(caller.thread, call))?
+    }
+
+    /// Returns whether this thread may wait for the memory of `caller`. Another thread of that program may have locked it, perhaps for a
+    /// write to this mount. A task must not block the runtime, which that write needs. Other users must not be able to block the mount's
+    /// threads at all.
+    fn may_block_here(&self, caller: Caller) -> bool {
+        caller.user.is_some_and(|user| user == 0 || user == self.owner) && tokio::task::try_id().is_none()
     }
 }
 
@@ -129,11 +126,6 @@ fn may_proc_block() -> bool {
     matches!(*kernel::VERSION, (..=4, _) | (5, ..=9) | (6, 12..=17))
 }
 
-/// Returns the position of `thread` in the tables about recent callers.
-fn slot(thread: u32) -> usize {
-    thread as usize % OPEN_FILES
-}
-
 /// Runs `read`, which reads `/proc`. If that `may_block`, it runs on another thread, and is given up after [`TIMEOUT`].
 async fn inspect<T: Send + 'static>(may_block: bool, read: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
     if may_block || may_proc_block() {
@@ -141,57 +133,6 @@ async fn inspect<T: Send + 'static>(may_block: bool, read: impl FnOnce() -> Opti
         return reading.await.ok()?.ok()?;
     }
     read()
-}
-
-/// The open files `/proc/THREAD/syscall` of recent callers. Opening one costs more than reading it.
-#[derive(Debug, Default)]
-struct ProcFiles([Mutex<Option<(u32, File)>>; OPEN_FILES]);
-
-impl ProcFiles {
-    /// Reads the current line of `thread` into `buffer`, and returns its length.
-    fn read(&self, thread: u32, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let slot = &self.0[slot(thread)];
-        // The file is taken out, because the read may block. It belongs to a thread and not to its number: once the thread has
-        // ended, reading fails even if another one has the number.
-        let kept = slot.lock().take().filter(|(known, _)| *known == thread);
-        let read = |file: File, buffer: &mut [u8]| file.read_at(buffer, 0).map(|length| (file, length));
-        let (file, length) = match kept.map(|(_, file)| read(file, buffer)) {
-            Some(Ok(done)) => done,
-            Some(Err(_)) | None => read(File::open(format!("/proc/{thread}/syscall"))?, buffer)?,
-        };
-        *slot.lock() = Some((thread, file));
-        Ok(length)
-    }
-}
-
-fn read_call(files: &ProcFiles, thread: u32) -> Option<Call> {
-    let mut buffer = [0; 256];
-    for _ in 0..ATTEMPTS {
-        match files.read(thread, &mut buffer) {
-            Ok(_) if buffer.starts_with(b"running") => std::thread::yield_now(),
-            Ok(length) => return Call::parse(str::from_utf8(&buffer[..length]).ok()?),
-            Err(_) => break,
-        }
-    }
-    None
-}
-
-/// Returns the path at `address` in the memory of `thread`.
-fn read_path(thread: u32, address: u64) -> Option<OsString> {
-    // The file cannot be kept open, because it would show the wrong memory after `execve`. `process_vm_readv` is faster, but a
-    // thread that waits in it cannot be killed, and would keep a dead mount from ending.
-    let memory = File::open(format!("/proc/{thread}/mem")).ok()?;
-    let (mut path, mut buffer) = (Vec::new(), [0; PATH_PIECE_BYTES]);
-    while path.len() < PATH_MAX as usize {
-        let at = address.checked_add(path.len() as u64)?;
-        let piece = &mut buffer[at as usize % PATH_PIECE_BYTES..];
-        memory.read_exact_at(piece, at).ok()?;
-        path.extend(piece.iter().take_while(|byte| **byte != 0));
-        if piece.contains(&0) {
-            return Some(OsString::from_vec(path));
-        }
-    }
-    None
 }
 
 /// Returns whether the threads of other programs can be inspected, given Yama's `ptrace_scope` and this process's status.
@@ -215,52 +156,6 @@ fn are_visible(ptrace_scope: &str, status: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_kept_file_shows_the_current_call_and_ends_with_its_thread() {
-        let files = ProcFiles::default();
-        let own_thread = || -> u32 {
-            std::fs::read_link("/proc/thread-self")
-                .unwrap()
-                .file_name()
-                .unwrap()
-                .to_str()
-                .unwrap()
-                .parse()
-                .unwrap()
-        };
-        // A thread that reads its own line finds that very call in it, with the length of the buffer as its third argument.
-        let own_call = |length| {
-            let mut buffer = vec![0; length];
-            let read = files.read(own_thread(), &mut buffer).unwrap();
-            str::from_utf8(&buffer[..read])
-                .unwrap()
-                .split(' ')
-                .nth(3)
-                .unwrap()
-                .to_owned()
-        };
-        assert_eq!([own_call(0x100), own_call(0x200)], ["0x100", "0x200"]);
-        // The file of a process that has ended stands in for that of an earlier thread with this number.
-        let mut child = std::process::Command::new("true").spawn().unwrap();
-        let ended = File::open(format!("/proc/{}/stat", child.id())).unwrap();
-        child.wait().unwrap();
-        *files.0[slot(own_thread())].lock() = Some((own_thread(), ended));
-        assert_eq!(own_call(0x300), "0x300");
-    }
-
-    #[test]
-    fn a_path_is_read_up_to_its_end_wherever_it_lies() {
-        let read = |bytes: &[u8]| read_path(std::process::id(), bytes.as_ptr().addr() as u64);
-        let mut memory = vec![b'x'; 2 * PATH_MAX as usize];
-        assert_eq!(read(&memory), None, "it is too long");
-        let end = 3 * PATH_PIECE_BYTES;
-        memory[end] = 0;
-        for start in 0..=end {
-            assert_eq!(read(&memory[start..]).unwrap().into_vec(), memory[start..end]);
-        }
-        assert_eq!(read_path(std::process::id(), 0), None);
-    }
 
     #[test]
     fn a_forbidden_or_foreign_proc_is_not_used() {

@@ -7,16 +7,11 @@
 //! same name again. That name is never among the answers that are kept, so it starts a new walk.
 
 use std::collections::VecDeque;
-use std::num::NonZeroUsize;
-
-use lru::LruCache;
-use parking_lot::Mutex;
 
 use super::Call;
 
 /// The most names that are asked for together with another one.
 const AHEAD_MAX: usize = 16;
-const THREADS: NonZeroUsize = NonZeroUsize::new(64).expect("it is not zero");
 
 /// A system call with the path that it walks.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,27 +43,6 @@ pub(crate) struct Walk<Answer> {
     pub(crate) of: PathCall,
     /// The answer to the latest lookup, followed by those to the expected ones.
     pub(crate) answers: VecDeque<Answer>,
-}
-
-/// The latest walk of each thread.
-#[derive(Debug)]
-pub(crate) struct Walks<Answer>(Mutex<LruCache<u32, Walk<Answer>>>);
-
-impl<Answer> Default for Walks<Answer> {
-    fn default() -> Self {
-        Self(Mutex::new(LruCache::new(THREADS)))
-    }
-}
-
-impl<Answer> Walks<Answer> {
-    /// Removes the walk of `thread`. Every lookup must do so, because it may belong to a new call.
-    pub(crate) fn take(&self, thread: u32) -> Option<Walk<Answer>> {
-        self.0.lock().pop(&thread)
-    }
-
-    pub(crate) fn keep(&self, thread: u32, walk: Walk<Answer>) {
-        self.0.lock().put(thread, walk);
-    }
 }
 
 #[cfg(test)]

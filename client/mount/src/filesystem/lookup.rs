@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::Metadata;
+use tokio::sync::Semaphore;
 
 use super::tables::Filesystem;
 use super::walking::Answer;
@@ -17,11 +18,6 @@ use crate::nodes::{Node, Place};
 /// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
 const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The bit of a directory's mode that protects its entries from other users.
-const STICKY: u32 = 0o1000;
-/// The bits of a directory's mode that allow its owner to remove entries.
-const OWNER_REMOVES: u32 = 0o300;
-
 /// What a name leads to.
 #[derive(Debug)]
 pub(crate) struct Found {
@@ -32,14 +28,30 @@ pub(crate) struct Found {
 }
 
 impl Filesystem {
-    /// Returns what [`Self::look_up`] would find in the cache for `thread`, if that needs no waiting at all.
-    pub(crate) fn look_up_at_once(&self, directory: Node, name: &str, thread: u32) -> Option<Stat> {
-        if self.context.write_back_says(|write_back| !write_back.is_idle())
-            || !self.callers.is_surely_reading_attributes(thread)
-        {
+    /// Returns what [`Self::look_up`] would find in the cache, if that needs no other thread. Before this thread does anything that can
+    /// block, it takes one of the `places`.
+    pub(crate) fn look_up_at_once(
+        &self,
+        directory: Node,
+        name: &str,
+        caller: Caller,
+        places: &Semaphore,
+    ) -> Option<Stat> {
+        if self.context.write_back_says(|write_back| !write_back.is_idle()) {
             return None;
         }
-        let stat = self.cached(directory, name)?;
+        let call = self.callers.call_at_once(caller.thread)?;
+        let stat = match call.removal() {
+            None if call.reads_attributes() => self.cached(directory, name)?,
+            None => return None,
+            Some(removal) => {
+                let (stat, _place) = (
+                    self.known_for(removal, directory, name, caller)?,
+                    places.try_acquire().ok()?,
+                );
+                (self.callers.with_path_here(caller, call)?.path == name).then_some(stat)?
+            }
+        };
         // These are the cases in which `for_kernel` has work to do.
         if self.files.get(stat.node).is_some()
             || stat.metadata.entry.is_directory() && !self.context.cache.kernel_knows(stat.node, directory, name)
@@ -47,8 +59,11 @@ impl Filesystem {
         {
             return None;
         }
-        self.walks.take(thread);
-        self.count_hit(directory, &stat);
+        self.walks.take(caller.thread);
+        match call.removal() {
+            Some(_) => self.note_unchecked(caller.thread, directory, &stat),
+            None => self.count_hit(directory, &stat),
+        }
         Some(stat)
     }
 
@@ -77,12 +92,12 @@ impl Filesystem {
             && let Some(call) = self.callers.call(caller).await
         {
             walking = self.callers.with_path(caller, call).await;
-            let is_unlinked = call.unlinks() && walking.as_ref().is_some_and(|walking| walking.path == name);
+            let is_whole_path = walking.as_ref().is_some_and(|walking| walking.path == name);
             let known = if call.reads_attributes() {
                 self.cached_or_listed(directory, name).await
-            } else if is_unlinked {
-                let last = self.last_known(directory, name);
-                last.filter(|file| self.leaves_unlink_to_masters(directory, file, caller.user))
+            } else if let Some(removal) = call.removal().filter(|_| is_whole_path) {
+                let known = self.known_for(removal, directory, name, caller);
+                known.inspect(|stat| self.note_unchecked(caller.thread, directory, stat))
             } else {
                 None
             };
@@ -106,22 +121,6 @@ impl Filesystem {
             self.context.list_ahead.missed(directory, name, asked);
         }
         Ok(self.found(directory, &place, metadata, asked).await)
-    }
-
-    /// Returns whether the kernel would pass on an `unlink` of `file` by `user`, however outdated `file` is. The removal then finds out
-    /// what has the name now.
-    fn leaves_unlink_to_masters(&self, directory: Node, file: &Stat, user: Option<u32>) -> bool {
-        let Some(Stat { metadata, .. }) = self.known(directory) else {
-            return false;
-        };
-        let (mode, (owner, _)) = (metadata.entry.mode, self.context.owners.of(&metadata));
-        let may_remove_any = user == Some(0) || user == Some(owner) && mode & OWNER_REMOVES == OWNER_REMOVES;
-        may_remove_any
-            && mode & STICKY == 0
-            && !file.metadata.entry.is_directory()
-            // The kernel would take an open file for removed even if another one had its name. Write-back learns from each lookup.
-            && self.files.get(file.node).is_none()
-            && self.context.write_back.is_none()
     }
 
     /// Returns what [`Self::cached`] does, after reading a page of `directory` if that is worth it.
@@ -188,7 +187,7 @@ impl Filesystem {
     }
 
     /// Returns the node that had this name last, however long ago. The answer about the node itself says where it was.
-    fn last_known(&self, directory: Node, name: &str) -> Option<Stat> {
+    pub(super) fn last_known(&self, directory: Node, name: &str) -> Option<Stat> {
         let nodes = &self.context.nodes;
         let stat = self.last_answer(nodes.live(self.context.cache.name(directory, name)?.ino))?;
         let parent = nodes.live(stat.metadata.parent?);

@@ -5,7 +5,8 @@
 //! | [`tables`] | none: what is open |
 //! | [`metadata`] | attributes, extended attributes, free space |
 //! | [`lookup`], [`walking`] | looking up a name; the rest of its path |
-//! | [`names`] | creating, linking and removing |
+//! | [`names`] | creating and linking |
+//! | [`removal`] | removing |
 //! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
 //! | [`content`] | opening, reading and changing files |
@@ -26,6 +27,7 @@ mod lookup;
 mod metadata;
 mod names;
 mod notices;
+mod removal;
 mod renaming;
 mod tables;
 mod walking;

@@ -1,8 +1,8 @@
-//! Creating, linking and removing. Each change is one command, and is durable when it is answered unless `--write-back` has queued it.
+//! Creating and linking. Each change is one command, and is durable when it is answered unless `--write-back` has queued it.
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, CreateOptions, Ino, Metadata, Precondition};
+use gabion_client::{AttributeFilter, CreateOptions, Metadata};
 use gabion_protocol::messages::master::{EditAction, Mutated, SpecialFile};
 
 use super::lookup::Found;
@@ -12,9 +12,6 @@ use crate::context::Change;
 use crate::errors::{Errno, Result, by_name};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
-
-/// How often a removal begins again because other clients have put something else under the name.
-pub(super) const ATTEMPTS: usize = 64;
 
 /// What is to be made.
 #[derive(Debug, Clone, Copy)]
@@ -180,66 +177,5 @@ impl Filesystem {
         };
         self.context.cache.keep_name(directory, name, &stat.metadata.entry);
         Ok(self.for_kernel(directory, stat, Duration::ZERO).await)
-    }
-
-    /// Removes a file or symlink, or with `is_directory` an empty directory.
-    pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool, user: u32) -> Result<()> {
-        let author = self.context.locks.admit(user).await?;
-        let place = self.child(directory, name)?.writable()?;
-        let mut guess = self.context.cache.take_name(directory, name);
-        for _ in 0..ATTEMPTS {
-            let ino = match guess.take() {
-                Some(guess) if guess.is_directory == is_directory => guess.ino,
-                _ => match self.find(&place).await?.entry {
-                    entry if entry.is_directory() == is_directory => entry.ino,
-                    _ if is_directory => return Err(Errno::ENOTDIR),
-                    _ => return Err(Errno::EISDIR),
-                },
-            };
-            let removed = self.remove_inode(author, (directory, &place), ino, is_directory).await;
-            if removed != Err(Errno::ESTALE) {
-                return removed;
-            }
-        }
-        Err(Errno::EBUSY)
-    }
-
-    /// Removes `ino` from `place` in `directory`. Fails with `ESTALE` if it is not there.
-    async fn remove_inode(
-        &self,
-        author: Author,
-        (directory, place): (Node, &Place),
-        ino: Ino,
-        is_directory: bool,
-    ) -> Result<()> {
-        let node = self.context.nodes.live(ino);
-        let _not_opened = self.removal(node).write().await;
-        let file = self.files.get(node);
-        let mut is_for_good = !self.context.uses_trash || is_directory || self.context.cache.is_young(node);
-        // A file in the trash can be read, but not written.
-        if !is_for_good && let Some(file) = &file {
-            is_for_good = file.handles.is_open_for_writing().await;
-        }
-        if !is_for_good && let Some(file) = &file {
-            file.flush().await?;
-        }
-        let change = Change {
-            precondition: Some(Precondition::Inode(ino)),
-            keep_open: is_for_good && file.is_some(),
-            ..Change::new(if is_for_good {
-                EditAction::Remove
-            } else {
-                EditAction::MoveToTrash
-            })
-        };
-        if self
-            .change_entries(author, &[directory], place, change)
-            .await?
-            .is_kept_open
-        {
-            file.inspect(|file| file.keep());
-        }
-        self.changed(node);
-        Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use gabion_client::{Ino, Metadata, Precondition};
 use gabion_protocol::messages::master::EditAction;
 
-use super::names::ATTEMPTS;
+use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
 use crate::context::Change;
 use crate::errors::{Errno, Result};

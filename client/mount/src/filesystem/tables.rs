@@ -10,8 +10,9 @@ use gabion_client::MetadataPage;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
+use super::removal::RmdirState;
 use super::walking::Answer;
-use crate::caller::{Callers, Walks};
+use crate::caller::{Callers, ThreadNotes, Walk};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
@@ -31,7 +32,9 @@ pub(crate) struct Filesystem {
     pub(crate) listings: Numbered<tokio::sync::Mutex<Listing>>,
     pub(super) files: Arc<OpenFiles>,
     pub(super) callers: Callers,
-    pub(super) walks: Walks<Answer>,
+    /// The latest walk of each thread. Every lookup must take it, because the lookup may belong to a new call.
+    pub(super) walks: ThreadNotes<Walk<Answer>>,
+    pub(super) rmdirs: ThreadNotes<RmdirState>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
@@ -87,7 +90,8 @@ impl Filesystem {
             listings: Numbered::new(),
             files: Arc::default(),
             callers: Callers::new(),
-            walks: Walks::default(),
+            walks: ThreadNotes::default(),
+            rmdirs: ThreadNotes::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }

@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::readers::{Origin, Readers};
 use super::{GENERATION, Requests};
+use crate::caller::Caller;
 use crate::name_encoding;
 use crate::nodes::Node;
 
@@ -67,6 +68,13 @@ impl Dispatcher {
     fn as_task(&self, run: impl FnOnce(&AsyncAdapter<Requests>)) {
         run(&self.tasks);
     }
+
+    /// Subtracts the given numbers of lookups from their nodes. That never waits.
+    fn forget_all(&self, counts: impl IntoIterator<Item = (INodeNo, u64)>) {
+        let forget = |(node, lookups): (INodeNo, u64)| self.requests.fs.context.nodes.forget(Node(node.0), lookups);
+        self.readers
+            .serve(Origin::Kernel, || counts.into_iter().for_each(forget));
+    }
 }
 
 fn from_caller(request: &Request) -> Origin {
@@ -103,9 +111,18 @@ impl Filesystem for Dispatcher {
         reply.error(Errno::ENOSYS);
     }
 
-    /// A program that calls `stat` sends a lookup for each name of each path. Most of them need neither a future nor a place.
+    /// A program that calls `stat` sends a lookup for each name of each path. Most of them need no future, and neither do those
+    /// of `rm -r`.
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let at_once = |name: Cow<'_, str>| self.requests.fs.look_up_at_once(Node(parent.0), &name, request.pid());
+        let caller = Caller {
+            thread: request.pid(),
+            user: request.uid(),
+        };
+        let at_once = |name: Cow<'_, str>| {
+            self.requests
+                .fs
+                .look_up_at_once(Node(parent.0), &name, caller, &self.places)
+        };
         let serve = || match name_encoding::encode(name).ok().and_then(at_once) {
             Some(stat) => {
                 let attributes = self.requests.attributes(&stat);
@@ -114,6 +131,14 @@ impl Filesystem for Dispatcher {
             None => self.anywhere(|adapter| adapter.lookup(request, parent, name, reply)),
         };
         self.readers.serve(from_caller(request), serve);
+    }
+
+    fn forget(&self, _: &Request, node: INodeNo, lookups: u64) {
+        self.forget_all([(node, lookups)]);
+    }
+
+    fn batch_forget(&self, _: &Request, nodes: &[Forget]) {
+        self.forget_all(nodes.iter().map(|forget| (forget.ino(), forget.nlookup())));
     }
 
     forward! { anywhere, from_caller;
@@ -147,8 +172,6 @@ impl Filesystem for Dispatcher {
     }
 
     forward! { anywhere, |_| Origin::Kernel;
-        forget(node: INodeNo, lookups: u64);
-        batch_forget(nodes: &[Forget]);
         release(node: INodeNo, handle: FileHandle, flags: OpenFlags, owner: Option<LockOwner>, flush: bool, reply: ReplyEmpty);
         releasedir(node: INodeNo, handle: FileHandle, flags: OpenFlags, reply: ReplyEmpty);
     }

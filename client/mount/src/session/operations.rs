@@ -11,9 +11,8 @@ use fuser::asynchronous::{
     OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
 };
 use fuser::{
-    CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, Forget, INodeNo, InitFlags,
-    IoctlFlags, KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags,
-    XattrFlags,
+    CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, INodeNo, InitFlags, IoctlFlags,
+    KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags, XattrFlags,
 };
 use futures_util::FutureExt as _;
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES};
@@ -69,12 +68,6 @@ impl AsyncFilesystem for Requests {
         let name = stored(name)?;
         let looking = self.fs.look_up(Node(parent.0), &name, caller(request));
         Ok(self.entry(&self.serve(request, looking).await?))
-    }
-
-    async fn forget(&self, forgets: &[Forget]) {
-        for forget in forgets {
-            self.fs.context.nodes.forget(Node(forget.ino().0), forget.nlookup());
-        }
     }
 
     async fn getattr(&self, request: &Request, node: INodeNo, handle: Option<FileHandle>) -> Result<AttrResponse> {
@@ -236,17 +229,15 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve_for_user(
-            request,
-            self.fs.remove(Node(parent.0), &stored(name)?, false, user(request)),
-        )
-        .await
+        self.serve_for_user(request, self.fs.unlink(Node(parent.0), &stored(name)?, user(request)))
+            .await
     }
 
     async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
         self.serve_for_user(
             request,
-            self.fs.remove(Node(parent.0), &stored(name)?, true, user(request)),
+            self.fs
+                .rmdir(Node(parent.0), &stored(name)?, request.pid(), user(request)),
         )
         .await
     }

@@ -4,16 +4,16 @@
 //! makes one call after the other would thus wake a thread with cold caches for each. So while all requests come from one caller, the other
 //! threads rest instead of reading.
 //!
-//! Invariant: a thread stops resting at the latest when no request has begun for a whole [`CHECK_INTERVAL`]. A request that waits or
+//! Invariant: one of the threads stops resting whenever no request has begun for a whole [`CHECK_INTERVAL`]. A request that waits or
 //! blocks can therefore delay others only briefly.
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How many requests in a row must come from one caller before threads rest.
 const STREAK_MIN: u64 = 32;
-/// How often a resting thread checks that requests are still being read.
+/// How often one resting thread checks that requests are still being read.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Where a request comes from.
@@ -31,7 +31,8 @@ pub(super) enum Origin {
 #[derive(Debug)]
 pub(super) struct Readers {
     state: Mutex<State>,
-    streak_ended: Condvar,
+    /// Notified when a streak ends, or when another thread must take over the checks.
+    changed: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +44,8 @@ struct State {
     /// The caller of the latest requests, and how many in a row it has made.
     caller: u32,
     streak: u64,
+    /// Whether a resting thread checks that requests are being read. One is enough, and the others then sleep without a timer.
+    is_checked: bool,
 }
 
 impl State {
@@ -73,24 +76,37 @@ impl Readers {
         };
         Self {
             state: Mutex::new(state),
-            streak_ended: Condvar::new(),
+            changed: Condvar::new(),
         }
     }
 
     /// Runs `serve` for a request that this thread has read, and returns when the thread should read again.
     pub(super) fn serve(&self, origin: Origin, serve: impl FnOnce()) {
         if self.state.lock().begin(origin) {
-            self.streak_ended.notify_all();
+            self.changed.notify_all();
         }
         serve();
         let mut state = self.state.lock();
         if state.reading > 0 {
-            let mut seen = None;
-            while state.has_streak() && seen.replace(state.begun) != Some(state.begun) {
-                self.streak_ended.wait_for(&mut state, CHECK_INTERVAL);
-            }
+            self.rest(&mut state);
         }
         state.reading += 1;
+    }
+
+    /// Waits until the streak ends, or until this thread finds that no request is being read.
+    fn rest(&self, state: &mut MutexGuard<'_, State>) {
+        self.changed
+            .wait_while(state, |state| state.has_streak() && state.is_checked);
+        if !state.has_streak() {
+            return;
+        }
+        state.is_checked = true;
+        let mut seen = None;
+        while state.has_streak() && seen.replace(state.begun) != Some(state.begun) {
+            self.changed.wait_for(state, CHECK_INTERVAL);
+        }
+        state.is_checked = false;
+        self.changed.notify_one();
     }
 }
 

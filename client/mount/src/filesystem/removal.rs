@@ -1,0 +1,153 @@
+//! Removing names. The lookup before a removal usually needs no query, because the command names the inode that it expects.
+//!
+//! After an `rmdir`, the kernel treats the directory that it has looked up as removed. So if another one has the name by now, the mount
+//! does not remove that, but fails with `ESTALE`. The kernel then repeats the call once, with a new lookup.
+
+use gabion_client::{Ino, Precondition};
+use gabion_protocol::messages::master::EditAction;
+
+use super::tables::Filesystem;
+use crate::attributes::Stat;
+use crate::caller::{Caller, Removal};
+use crate::context::Change;
+use crate::errors::{Errno, Result};
+use crate::locks::Author;
+use crate::nodes::{Node, Place};
+
+/// How often a removal begins again because other clients have put something else under the name.
+pub(super) const ATTEMPTS: usize = 64;
+
+/// The bit of a directory's mode that protects its entries from other users.
+const STICKY: u32 = 0o1000;
+/// The bits of a directory's mode that allow its owner to remove entries.
+const OWNER_REMOVES: u32 = 0o300;
+
+/// The state of a thread's `rmdir`. A state that is left over from an earlier call only costs time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RmdirState {
+    /// The lookup has found this directory in the cache, where it may be outdated.
+    Unchecked(Ino),
+    /// The call has failed with `ESTALE`, and must not do so again.
+    Repeated,
+}
+
+impl Filesystem {
+    /// Returns the node that had this name last, if the kernel would pass on its `removal` by `caller`, however outdated it is. The
+    /// masters then find out what has the name now.
+    pub(super) fn known_for(&self, removal: Removal, directory: Node, name: &str, caller: Caller) -> Option<Stat> {
+        let is_repeated = || self.rmdirs.get(caller.thread) == Some(RmdirState::Repeated);
+        // Write-back learns from each lookup.
+        if self.context.write_back.is_some() || removal == Removal::Rmdir && is_repeated() {
+            return None;
+        }
+        let (above, last) = (self.known(directory)?.metadata, self.last_known(directory, name)?);
+        let is_owner = || caller.user == Some(self.context.owners.of(&above).0);
+        let may_remove_any = caller.user == Some(0) || is_owner() && above.entry.mode & OWNER_REMOVES == OWNER_REMOVES;
+        let is_passed_on = may_remove_any
+            && above.entry.mode & STICKY == 0
+            && last.metadata.entry.is_directory() == (removal == Removal::Rmdir)
+            // The kernel would take an open file for removed even if another one had its name.
+            && self.files.get(last.node).is_none();
+        is_passed_on.then_some(last)
+    }
+
+    /// Records that the kernel is about to remove `stat` from `directory` for `thread`, although the masters have not confirmed its name.
+    pub(super) fn note_unchecked(&self, thread: u32, directory: Node, stat: &Stat) {
+        let entry = &stat.metadata.entry;
+        if entry.is_directory() {
+            // The kernel refuses to remove a mount point without asking us. The next attempt must not get the same answer.
+            self.context.cache.take_name(directory, &entry.name);
+            self.rmdirs.keep(thread, RmdirState::Unchecked(entry.ino));
+        }
+    }
+
+    /// Removes a file or symlink.
+    pub(crate) async fn unlink(&self, directory: Node, name: &str, user: u32) -> Result<()> {
+        self.remove(directory, name, false, user).await
+    }
+
+    /// Removes an empty directory for `thread`.
+    pub(crate) async fn rmdir(&self, directory: Node, name: &str, thread: u32, user: u32) -> Result<()> {
+        let state = self.rmdirs.take(thread);
+        // Threads that the mount cannot see share the number 0, so it cannot tell whose call is repeated.
+        if thread == 0 || state == Some(RmdirState::Repeated) {
+            return self.remove(directory, name, true, user).await;
+        }
+        let author = self.context.locks.admit(user).await?;
+        let place = self.child(directory, name)?.writable()?;
+        let guess = self.context.cache.take_name(directory, name);
+        let looked_up = match state {
+            Some(RmdirState::Unchecked(ino)) => Some(ino),
+            _ => guess.filter(|guess| guess.is_directory).map(|guess| guess.ino),
+        };
+        let removed = match looked_up {
+            Some(ino) => self.remove_inode(author, (directory, &place), ino, true).await,
+            None => Err(Errno::ESTALE),
+        };
+        if removed == Err(Errno::ESTALE) {
+            self.rmdirs.keep(thread, RmdirState::Repeated);
+        }
+        removed
+    }
+
+    /// Removes whichever file or symlink has the name now, or with `is_directory` whichever empty directory.
+    async fn remove(&self, directory: Node, name: &str, is_directory: bool, user: u32) -> Result<()> {
+        let author = self.context.locks.admit(user).await?;
+        let place = self.child(directory, name)?.writable()?;
+        let mut guess = self.context.cache.take_name(directory, name);
+        for _ in 0..ATTEMPTS {
+            let ino = match guess.take() {
+                Some(guess) if guess.is_directory == is_directory => guess.ino,
+                _ => match self.find(&place).await?.entry {
+                    entry if entry.is_directory() == is_directory => entry.ino,
+                    _ if is_directory => return Err(Errno::ENOTDIR),
+                    _ => return Err(Errno::EISDIR),
+                },
+            };
+            let removed = self.remove_inode(author, (directory, &place), ino, is_directory).await;
+            if removed != Err(Errno::ESTALE) {
+                return removed;
+            }
+        }
+        Err(Errno::EBUSY)
+    }
+
+    /// Removes `ino` from `place` in `directory`. Fails with `ESTALE` if it is not there.
+    async fn remove_inode(
+        &self,
+        author: Author,
+        (directory, place): (Node, &Place),
+        ino: Ino,
+        is_directory: bool,
+    ) -> Result<()> {
+        let node = self.context.nodes.live(ino);
+        let _not_opened = self.removal(node).write().await;
+        let file = self.files.get(node);
+        let mut is_for_good = !self.context.uses_trash || is_directory || self.context.cache.is_young(node);
+        // A file in the trash can be read, but not written.
+        if !is_for_good && let Some(file) = &file {
+            is_for_good = file.handles.is_open_for_writing().await;
+        }
+        if !is_for_good && let Some(file) = &file {
+            file.flush().await?;
+        }
+        let change = Change {
+            precondition: Some(Precondition::Inode(ino)),
+            keep_open: is_for_good && file.is_some(),
+            ..Change::new(if is_for_good {
+                EditAction::Remove
+            } else {
+                EditAction::MoveToTrash
+            })
+        };
+        if self
+            .change_entries(author, &[directory], place, change)
+            .await?
+            .is_kept_open
+        {
+            file.inspect(|file| file.keep());
+        }
+        self.changed(node);
+        Ok(())
+    }
+}
