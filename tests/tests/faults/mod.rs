@@ -7,6 +7,7 @@ pub(crate) mod damage;
 pub(crate) mod disks;
 pub(crate) mod followers;
 pub(crate) mod full_disk;
+pub(crate) mod journal;
 pub(crate) mod late_orders;
 pub(crate) mod leader;
 pub(crate) mod restart;

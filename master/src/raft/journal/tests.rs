@@ -70,6 +70,19 @@ fn a_lost_write_is_not_taken_for_the_end() {
     assert!(decode(&file_with(300), 20).is_err(), "the database has lost a write");
 }
 
+/// The device stands in for a file system that refuses `O_DIRECT`.
+#[test]
+fn the_file_is_opened_without_o_direct_where_that_is_refused() {
+    let (dir, mut direct) = (TempDir::new().unwrap(), File::options());
+    let refused = direct
+        .read(true)
+        .custom_flags(OFlags::DIRECT.bits() as i32)
+        .open("/dev/zero");
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidInput);
+    std::os::unix::fs::symlink("/dev/zero", dir.path().join(FILE_NAME)).unwrap();
+    assert_eq!(Content::read(dir.path()).0.unwrap(), vec![0; FILE_BYTES]);
+}
+
 /// Each power cut stores some sectors of the write that is in progress. Writes to the database are synced, so they are all there.
 #[test]
 fn power_cuts_lose_nothing_that_was_acknowledged() {

@@ -641,6 +641,29 @@ fn a_walk_finds_what_a_stat_of_each_name_does() {
 }
 
 #[test]
+fn a_walk_that_reaches_a_limit_says_that_there_is_more() {
+    let mut world = World::new();
+    let mkdir = EditAction::Mkdir {
+        parents: true,
+        mode: 0o700,
+    };
+    world.edit(ROOT, &"/d".repeat(40), mkdir, plain()).unwrap();
+    let walk = |depth, bytes_max| {
+        let query = MetadataQuery {
+            base: ROOT,
+            path: path(&"/d".repeat(depth)),
+            filter: AttributeFilter::All,
+            no_symlinks: false,
+            read: MetadataRead::Walk,
+        };
+        let page = read::metadata::walk(&world.machine.rows, &query, bytes_max).unwrap();
+        (page.entries.len(), page.more)
+    };
+    assert_eq!([walk(32, usize::MAX), walk(33, usize::MAX)], [(32, false), (32, true)]);
+    assert_eq!([walk(1, 0), walk(2, 0)], [(1, false), (1, true)]);
+}
+
+#[test]
 fn a_delegated_directory_has_no_stamp() {
     struct Stamped<'a>(&'a dyn Rows);
 
