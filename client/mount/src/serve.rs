@@ -42,8 +42,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     runtime.spawn(Arc::clone(&filesystem).sweep());
     runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
     runtime.spawn(Arc::clone(&filesystem).follow_notices(arguments.cache.0));
-    if let Some(write_back) = &context.write_back {
-        runtime.spawn(Arc::clone(write_back).send());
+    if let Some(write_back) = context.write_back.clone() {
+        let context = Arc::clone(&context);
+        runtime.spawn(async move { write_back.send(&context.cache).await });
     }
 
     let listen = |kind| {

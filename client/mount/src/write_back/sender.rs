@@ -8,6 +8,7 @@ use gabion_protocol::limits::HOLDER_DELEGATIONS_MAX;
 use tokio::time::{sleep, sleep_until};
 
 use super::state::{State, WriteBack};
+use crate::cache::Cache;
 use crate::locks::Registration;
 
 /// How long a delegation is kept after its last change.
@@ -34,6 +35,7 @@ enum Step {
 struct Sender<'a> {
     write_back: &'a WriteBack,
     session: WriteBackSession,
+    cache: &'a Cache,
     /// The most changes in the next batch. It is halved after a refusal, which finds the change that causes it.
     limit: usize,
     refusals: u32,
@@ -41,7 +43,7 @@ struct Sender<'a> {
 
 impl WriteBack {
     /// Runs for as long as the mount does. The mount registers as a holder only when it first wants a delegation.
-    pub(crate) async fn send(self: Arc<Self>) {
+    pub(crate) async fn send(&self, cache: &Cache) {
         loop {
             while !self.state.lock().wants_delegation(Instant::now()) {
                 self.work.notified().await;
@@ -52,7 +54,8 @@ impl WriteBack {
             };
             self.state.lock().registration = Some(Arc::clone(&registration));
             let sender = Sender {
-                write_back: &self,
+                write_back: self,
+                cache,
                 session: self.client.write_back(&registration.holder),
                 limit: usize::MAX,
                 refusals: 0,
@@ -237,6 +240,8 @@ impl Sender<'_> {
     }
 
     async fn give_back(&mut self, directories: Vec<Ino>) -> Result<(), Error> {
+        // The leader sends notices only about directories for which it has answered, and the cache has answers that it never gave.
+        self.cache.expire_all();
         self.session.give_back(directories.clone()).await?;
         let returning = &mut self.write_back.state.lock().returning;
         returning.retain(|root, _| !directories.contains(root));

@@ -2,6 +2,7 @@
 
 use gabion_tests::mount::Mount;
 use gabion_tests::released::FBA1805;
+use gabion_tests::{DEADLINE, until};
 
 use super::{mount, program_in_delegation, small_cluster};
 
@@ -106,5 +107,22 @@ fn two_mounts_that_recall_each_other_create_each_name_once() {
         }
         let created = programs.map(|mut program| program.finish().unwrap().parse::<u32>().unwrap());
         assert_eq!(created[0] + created[1], 400);
+    }
+}
+
+/// The cache lasts much longer than the test waits, so only a notice or the end of the delegation can reveal the removal.
+#[test]
+fn stat_follows_other_clients_after_a_delegation_has_ended() {
+    needs!();
+    let cluster = small_cluster();
+    let mount = Mount::start(&cluster, &["--write-back", "--cache", "10m"]);
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    program.run("mkdir('new'); Path('new/a').touch(); Path('new/b').touch(); stat('new/a'); stat('new/b')");
+    for name in ["a", "b"] {
+        cluster.gabion().args(["rm", &format!("/d/new/{name}")]).run().ok();
+        until("the mount sees the removal", DEADLINE, || {
+            (program.run(&format!("path.exists('new/{name}')")) == "False").then_some(())
+        });
+        program.run("path.exists('new/b')");
     }
 }
