@@ -42,8 +42,8 @@ pub(crate) struct Cache {
     /// The generation to which the kernel's pages of a closed file belong.
     pages: Mutex<LruCache<Node, u32>>,
     times: Mutex<LruCache<Node, SeenTimes>>,
-    /// The last answers about special files. The kernel opens those by itself, so any of them may be open after its removal.
-    special_files: Mutex<LruCache<Node, Metadata>>,
+    /// The last answers about special files and directories. The kernel holds those by itself, so any may be in use after its removal.
+    remains: Mutex<LruCache<Node, Arc<Metadata>>>,
     changes: Mutex<Changes>,
 }
 
@@ -77,7 +77,7 @@ impl Cache {
             births: Mutex::new(table(files)),
             pages: Mutex::new(table(files)),
             times: Mutex::new(table(files)),
-            special_files: Mutex::new(table(files)),
+            remains: Mutex::new(table(files)),
             changes: Mutex::new(Changes {
                 times: vec![Instant::now(); STRIPES],
                 answers: table(files),
@@ -156,13 +156,14 @@ impl Cache {
         self.births.lock().put(node, Instant::now());
     }
 
-    pub(crate) fn keep_special_file(&self, node: Node, metadata: &Metadata) {
-        self.special_files.lock().put(node, metadata.clone());
+    /// Keeps an answer about a special file or a directory for the time after its removal.
+    pub(crate) fn keep_remains(&self, node: Node, metadata: Arc<Metadata>) {
+        self.remains.lock().put(node, metadata);
     }
 
-    /// Returns the last answer about `node`, however old it is, if that is a special file.
-    pub(crate) fn special_file(&self, node: Node) -> Option<Metadata> {
-        self.special_files.lock().get(&node).cloned()
+    /// Returns the last answer about `node`, however old it is, if that is a special file or a directory.
+    pub(crate) fn remains(&self, node: Node) -> Option<Arc<Metadata>> {
+        self.remains.lock().get(&node).cloned()
     }
 
     /// Whether this mount has made `node` a short while ago.

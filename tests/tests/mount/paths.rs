@@ -98,6 +98,31 @@ fn descriptors_and_the_working_directory_follow_their_files() {
     assert_eq!((entry.length, entry.mode), (3, 0o600));
 }
 
+/// `rm -rf` and `find` rely on this when another program removes the same tree.
+#[test]
+fn a_removed_directory_that_is_still_in_use_is_empty() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let other = Mount::start(&cluster, &[]);
+    for options in [&["--cache", "0s"][..], &["--cache", "1h"], &["--write-back"]] {
+        let mount = Mount::start(&cluster, options);
+        for remover in [&mount, &other] {
+            let mut program = mount.program();
+            program.run("makedirs('top/d/below'); mkdir('top/sibling'); chdir('top/d'); d = open('.', O_RDONLY)");
+            remover.run("rm -r top/d");
+            assert_eq!(program.run("listdir(d), path.isdir('.')"), "([], True)", "{options:?}");
+            program.fails("rmdir('below', dir_fd=d)", "ENOENT");
+            program.fails("mkdir('new')", "ENOENT");
+            program.fails("open('new', O_CREAT)", "ENOENT");
+            assert_eq!(program.run("listdir('..')"), "['sibling']");
+            program.run("rmdir('../sibling'); chdir('../..'); rmdir('top')");
+        }
+    }
+    let mut program = other.program();
+    let links = "mkdir('d'); d = open('d', O_RDONLY); rmdir('d'); assert fstat(d).st_nlink == 0";
+    program.run(links);
+}
+
 /// The calls have the same registers, and their paths are in the same buffer. The first of each pair fails inside the kernel, so the
 /// mount does not see it end.
 #[test]

@@ -70,8 +70,10 @@ fn a_directory_that_is_out_of_reach_does_not_look_empty() {
     let [mut own, mut root] = mounts.each_ref().map(Mount::program);
     assert!(own.run("listdir('.')").contains("file"));
     assert!(root.run("listdir('.')").contains("shared"));
+    root.run("below = open('teams/a', O_RDONLY)");
     operate(&cluster, "admin key withdraw ann /teams/a --apply");
     own.fails("listdir('.')", "ESTALE");
+    root.fails("listdir(below)", "ESTALE");
     operate(&cluster, "admin key withdraw ann /shared --apply");
     root.fails("listdir('.')", "EACCES");
     ann.may_not(&cluster, "list /");

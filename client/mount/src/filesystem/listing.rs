@@ -11,7 +11,7 @@ use super::lookup::Found;
 use super::tables::{Filesystem, Listing};
 use crate::attributes::Stat;
 use crate::caller::Caller;
-use crate::errors::{Result, by_inode};
+use crate::errors::{Errno, Result, by_inode};
 use crate::nodes::{Node, Place};
 use crate::recent_listings::RecentListing;
 
@@ -148,11 +148,15 @@ impl Filesystem {
                 .filter(|recent| self.is_current(directory, recent))
             {
                 Some(RecentListing { page, asked }) => (page, asked),
-                // The C library takes `ENOENT` for the end of the listing, so a directory that is out of reach would look empty.
-                None => self
+                None => match self
                     .read_page((directory, place), after, LIST_PAGE_MAX as u32)
                     .await
-                    .map_err(by_inode)?,
+                    .map_err(by_inode)
+                {
+                    // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
+                    Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
+                    read => read?,
+                },
             };
             self.expect_reads(place, after.is_none(), &page);
             if let Some(last) = page.entries.last() {

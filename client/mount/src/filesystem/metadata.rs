@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use gabion_client::{AttributeChange, AttributeFilter, Health, Metadata};
-use gabion_protocol::messages::master::EditAction;
+use gabion_client::{AttributeChange, AttributeFilter, FsPath, Health, Metadata};
+use gabion_protocol::access::Right;
+use gabion_protocol::messages::master::{EditAction, OwnRights};
 use nix::fcntl::OFlag;
 
 use super::content::EditOptions;
@@ -14,7 +15,7 @@ use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::Edit;
 use crate::locks::Author;
-use crate::nodes::Node;
+use crate::nodes::{Node, ROOT};
 
 /// The extended attributes that programs can use. Others would grant rights, and every client may set any.
 const XATTR_PREFIX: &str = "user.";
@@ -79,8 +80,11 @@ impl Filesystem {
         match (self.ask(node, AttributeFilter::for_stat()).await, file) {
             (Err(Errno::ESTALE), Some(file)) => file.outlive_removal(asked).await.map(|_| file.stat()),
             (Err(Errno::ESTALE), None) => {
-                // Scripts open a FIFO, remove it, and continue to use it.
-                let last = self.context.cache.special_file(node).ok_or(Errno::ESTALE)?;
+                // Scripts open a FIFO, remove it, and continue to use it. A path may also begin at a removed directory.
+                let last = self.context.cache.remains(node).ok_or(Errno::ESTALE)?;
+                if last.entry.is_directory() && !self.is_removed_directory(node).await {
+                    return Err(Errno::ESTALE);
+                }
                 Ok(Stat {
                     links: 0,
                     ..Stat::new(node, last, Duration::ZERO)
@@ -88,6 +92,22 @@ impl Filesystem {
             }
             (found, _) => Ok(self.learn(node, found?, asked)),
         }
+    }
+
+    /// Returns whether `directory`, which the masters have not found, has certainly been removed and may look empty. They give the same
+    /// answer for one that is outside the key's grants. The mounted directory and those of snapshots never look empty.
+    pub(super) async fn is_removed_directory(&self, directory: Node) -> bool {
+        let is_live = self
+            .context
+            .nodes
+            .place(directory)
+            .is_ok_and(|place| !place.is_in_snapshot());
+        let reads_everything = |own: OwnRights| own.rights.allows(Right::Read, &FsPath::root());
+        is_live
+            && directory != ROOT
+            && self.context.client.rights().await.is_ok_and(reads_everything)
+            // The key may have got that right only just now.
+            && matches!(self.ask(directory, AttributeFilter::for_stat()).await, Err(Errno::ESTALE))
     }
 
     /// Returns the attributes of `node` if an earlier answer still counts.
@@ -139,8 +159,8 @@ impl Filesystem {
     /// Returns what programs see of a node that is not open.
     fn closed(&self, node: Node, metadata: Arc<Metadata>, lifetime: Duration) -> Stat {
         let stat = Stat::new(node, metadata, lifetime);
-        if stat.special.is_some() {
-            self.context.cache.keep_special_file(node, &stat.metadata);
+        if stat.special.is_some() || stat.metadata.entry.is_directory() {
+            self.context.cache.keep_remains(node, Arc::clone(&stat.metadata));
         }
         stat
     }
