@@ -194,14 +194,10 @@ fn rmdir_finds_what_has_the_name_now() {
     program.run("for name in ['gone', 'file', 'filled', 'replaced', 'moved']: mkdir(name)");
     program.run("held = open('moved', O_RDONLY)");
     other.run("rmdir gone file replaced; touch file filled/f; mv moved kept; mkdir moved replaced; touch replaced/f");
-    // The kernel must not take the directory that had the name before for removed.
-    program.run("rmdir('moved'); mkdir('new', dir_fd=held)");
-    for (name, error) in [
-        ("gone", "ENOENT"),
-        ("file", "ENOTDIR"),
-        ("filled", "ENOTEMPTY"),
-        ("replaced", "ENOTEMPTY"),
-    ] {
+    // The kernel must not take the directory that had the name before for removed, whatever the previous call was.
+    program.fails("rmdir('gone')", "ENOENT");
+    program.run("mkdir('other'); rmdir('other'); rmdir('moved'); mkdir('new', dir_fd=held)");
+    for (name, error) in [("file", "ENOTDIR"), ("filled", "ENOTEMPTY"), ("replaced", "ENOTEMPTY")] {
         // After a failure, the mount uses its cache only once it knows the parent again.
         program.run("mkdir('other'); rmdir('other')");
         program.fails(&format!("rmdir('{name}')"), error);

@@ -18,13 +18,6 @@ impl<T> Default for ThreadNotes<T> {
 }
 
 impl<T> ThreadNotes<T> {
-    pub(crate) fn get(&self, thread: u32) -> Option<T>
-    where
-        T: Copy,
-    {
-        self.0.lock().peek(&thread).copied()
-    }
-
     pub(crate) fn take(&self, thread: u32) -> Option<T> {
         self.0.lock().pop(&thread)
     }

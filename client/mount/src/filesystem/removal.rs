@@ -1,7 +1,7 @@
 //! Removing names. The lookup before a removal usually needs no query, because the command names the inode that it expects.
 //!
-//! After an `rmdir`, the kernel treats the directory that it has looked up as removed. So if another one has the name by now, the mount
-//! does not remove that, but fails with `ESTALE`. The kernel then repeats the call once, with a new lookup.
+//! After an `rmdir`, the kernel treats the directory that it has looked up as removed. So if that one has been moved away, the mount does
+//! not remove what has the name now, but fails with `ESTALE`. The kernel then repeats the call with a new lookup.
 
 use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::EditAction;
@@ -22,22 +22,12 @@ const STICKY: u32 = 0o1000;
 /// The bits of a directory's mode that allow its owner to remove entries.
 const OWNER_REMOVES: u32 = 0o300;
 
-/// The state of a thread's `rmdir`. A state that is left over from an earlier call only costs time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RmdirState {
-    /// The lookup has found this directory in the cache, where it may be outdated.
-    Unchecked(Ino),
-    /// The call has failed with `ESTALE`, and must not do so again.
-    Repeated,
-}
-
 impl Filesystem {
     /// Returns the node that had this name last, if the kernel would pass on its `removal` by `caller`, however outdated it is. The
     /// masters then find out what has the name now.
     pub(super) fn known_for(&self, removal: Removal, directory: Node, name: &str, caller: Caller) -> Option<Stat> {
-        let is_repeated = || self.rmdirs.get(caller.thread) == Some(RmdirState::Repeated);
         // Write-back learns from each lookup.
-        if self.context.write_back.is_some() || removal == Removal::Rmdir && is_repeated() {
+        if self.context.write_back.is_some() {
             return None;
         }
         let (above, last) = (self.known(directory)?.metadata, self.last_known(directory, name)?);
@@ -57,59 +47,56 @@ impl Filesystem {
         if entry.is_directory() {
             // The kernel refuses to remove a mount point without asking us. The next attempt must not get the same answer.
             self.context.cache.take_name(directory, &entry.name);
-            self.rmdirs.keep(thread, RmdirState::Unchecked(entry.ino));
+            self.unchecked_directories.keep(thread, entry.ino);
         }
     }
 
-    /// Removes a file or symlink.
-    pub(crate) async fn unlink(&self, directory: Node, name: &str, user: u32) -> Result<()> {
-        self.remove(directory, name, false, user).await
-    }
-
-    /// Removes an empty directory for `thread`.
-    pub(crate) async fn rmdir(&self, directory: Node, name: &str, thread: u32, user: u32) -> Result<()> {
-        let state = self.rmdirs.take(thread);
-        // Threads that the mount cannot see share the number 0, so it cannot tell whose call is repeated.
-        if thread == 0 || state == Some(RmdirState::Repeated) {
-            return self.remove(directory, name, true, user).await;
-        }
+    /// Removes a file or symlink for `thread`, or with `is_directory` an empty directory.
+    pub(crate) async fn remove(
+        &self,
+        directory: Node,
+        name: &str,
+        is_directory: bool,
+        thread: u32,
+        user: u32,
+    ) -> Result<()> {
+        let unchecked = self.unchecked_directories.take(thread).filter(|_| is_directory);
         let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
-        let guess = self.context.cache.take_name(directory, name);
-        let looked_up = match state {
-            Some(RmdirState::Unchecked(ino)) => Some(ino),
-            _ => guess.filter(|guess| guess.is_directory).map(|guess| guess.ino),
-        };
-        let removed = match looked_up {
-            Some(ino) => self.remove_inode(author, (directory, &place), ino, true).await,
-            None => Err(Errno::ESTALE),
-        };
-        if removed == Err(Errno::ESTALE) {
-            self.rmdirs.keep(thread, RmdirState::Repeated);
-        }
-        removed
-    }
-
-    /// Removes whichever file or symlink has the name now, or with `is_directory` whichever empty directory.
-    async fn remove(&self, directory: Node, name: &str, is_directory: bool, user: u32) -> Result<()> {
-        let author = self.context.locks.admit(user).await?;
-        let place = self.child(directory, name)?.writable()?;
-        let mut guess = self.context.cache.take_name(directory, name);
+        let cached = self.context.cache.take_name(directory, name);
+        let looked_up = unchecked.or(cached
+            .filter(|guess| guess.is_directory == is_directory)
+            .map(|guess| guess.ino));
+        let mut guess = looked_up;
         for _ in 0..ATTEMPTS {
             let ino = match guess.take() {
-                Some(guess) if guess.is_directory == is_directory => guess.ino,
-                _ => match self.find(&place).await?.entry {
+                Some(ino) => ino,
+                None => match self.find(&place).await?.entry {
                     entry if entry.is_directory() == is_directory => entry.ino,
                     _ if is_directory => return Err(Errno::ENOTDIR),
                     _ => return Err(Errno::EISDIR),
                 },
             };
+            if let Some(other) = looked_up.filter(|other| is_directory && *other != ino)
+                && self.exists(other).await?
+            {
+                return Err(Errno::ESTALE);
+            }
             let removed = self.remove_inode(author, (directory, &place), ino, is_directory).await;
             if removed != Err(Errno::ESTALE) {
                 return removed;
             }
         }
         Err(Errno::EBUSY)
+    }
+
+    /// Returns whether the masters still find `ino`, under whatever name.
+    async fn exists(&self, ino: Ino) -> Result<bool> {
+        let place = self.context.nodes.place(self.context.nodes.live(ino))?;
+        match self.find(&place).await {
+            Err(Errno::ENOENT) => Ok(false),
+            found => found.map(|_| true),
+        }
     }
 
     /// Removes `ino` from `place` in `directory`. Fails with `ESTALE` if it is not there.

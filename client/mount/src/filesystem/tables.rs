@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use gabion_client::MetadataPage;
+use gabion_client::{Ino, MetadataPage};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
-use super::removal::RmdirState;
 use super::walking::Answer;
 use crate::caller::{Callers, ThreadNotes, Walk};
 use crate::context::Context;
@@ -34,7 +33,8 @@ pub(crate) struct Filesystem {
     pub(super) callers: Callers,
     /// The latest walk of each thread. Every lookup must take it, because the lookup may belong to a new call.
     pub(super) walks: ThreadNotes<Walk<Answer>>,
-    pub(super) rmdirs: ThreadNotes<RmdirState>,
+    /// The directory that a thread's `rmdir` has found in the cache. If the kernel refuses that call, the next one needs a second attempt.
+    pub(super) unchecked_directories: ThreadNotes<Ino>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
@@ -91,7 +91,7 @@ impl Filesystem {
             files: Arc::default(),
             callers: Callers::new(),
             walks: ThreadNotes::default(),
-            rmdirs: ThreadNotes::default(),
+            unchecked_directories: ThreadNotes::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }

@@ -229,15 +229,19 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve_for_user(request, self.fs.unlink(Node(parent.0), &stored(name)?, user(request)))
-            .await
+        self.serve_for_user(
+            request,
+            self.fs
+                .remove(Node(parent.0), &stored(name)?, false, request.pid(), user(request)),
+        )
+        .await
     }
 
     async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
         self.serve_for_user(
             request,
             self.fs
-                .rmdir(Node(parent.0), &stored(name)?, request.pid(), user(request)),
+                .remove(Node(parent.0), &stored(name)?, true, request.pid(), user(request)),
         )
         .await
     }
