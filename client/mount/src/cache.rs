@@ -42,8 +42,9 @@ pub(crate) struct Cache {
     /// The generation to which the kernel's pages of a closed file belong.
     pages: Mutex<LruCache<Node, u32>>,
     times: Mutex<LruCache<Node, SeenTimes>>,
-    /// The last answers about special files and directories. The kernel holds those by itself, so any may be in use after its removal.
-    remains: Mutex<LruCache<Node, Arc<Metadata>>>,
+    /// The last answers about special files and about directories. Programs use those without opening them through the mount, so any may
+    /// be in use after its removal. There are two tables, so that the many directories do not displace the few special files.
+    remains: [Mutex<LruCache<Node, Arc<Metadata>>>; 2],
     changes: Mutex<Changes>,
 }
 
@@ -77,7 +78,7 @@ impl Cache {
             births: Mutex::new(table(files)),
             pages: Mutex::new(table(files)),
             times: Mutex::new(table(files)),
-            remains: Mutex::new(table(files)),
+            remains: [(); 2].map(|()| Mutex::new(table(files))),
             changes: Mutex::new(Changes {
                 times: vec![Instant::now(); STRIPES],
                 answers: table(files),
@@ -96,6 +97,11 @@ impl Cache {
             return Duration::ZERO;
         }
         self.lifetime.saturating_sub(asked.elapsed())
+    }
+
+    /// Returns whether the kernel may still use an answer that was asked for at `asked`. It does not hear of [`Self::expire_all`].
+    pub(crate) fn may_kernel_use(&self, asked: Instant) -> bool {
+        asked.elapsed() < self.lifetime
     }
 
     /// Makes every answer expire that has been asked for so far.
@@ -158,12 +164,14 @@ impl Cache {
 
     /// Keeps an answer about a special file or a directory for the time after its removal.
     pub(crate) fn keep_remains(&self, node: Node, metadata: Arc<Metadata>) {
-        self.remains.lock().put(node, metadata);
+        self.remains[usize::from(metadata.entry.is_directory())]
+            .lock()
+            .put(node, metadata);
     }
 
     /// Returns the last answer about `node`, however old it is, if that is a special file or a directory.
     pub(crate) fn remains(&self, node: Node) -> Option<Arc<Metadata>> {
-        self.remains.lock().get(&node).cloned()
+        self.remains.iter().find_map(|table| table.lock().get(&node).cloned())
     }
 
     /// Whether this mount has made `node` a short while ago.

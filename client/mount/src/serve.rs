@@ -43,8 +43,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
     runtime.spawn(Arc::clone(&filesystem).follow_notices(arguments.cache.0));
     if let Some(write_back) = context.write_back.clone() {
-        let context = Arc::clone(&context);
-        runtime.spawn(async move { write_back.send(&context.cache).await });
+        // The leader sends no notices about what the mount has learnt from a delegation.
+        let filesystem = Arc::clone(&filesystem);
+        runtime.spawn(async move { write_back.send(&|| filesystem.assume_all_changed()).await });
     }
 
     let listen = |kind| {

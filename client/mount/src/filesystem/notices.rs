@@ -19,6 +19,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 
 impl Filesystem {
+    /// Acts as if there were a notice about every file.
+    pub(crate) fn assume_all_changed(&self) {
+        self.context.cache.expire_all();
+        self.files.all().iter().for_each(|file| file.notice());
+    }
+
     /// Follows the leader's notices for as long as the mount runs, unless `cache_time` is zero or too long for them.
     pub(crate) async fn follow_notices(self: Arc<Self>, cache_time: Duration) {
         if cache_time.is_zero() || cache_time > Duration::from_millis(NOTICE_CACHE_MS_MAX) {
@@ -37,8 +43,7 @@ impl Filesystem {
                 }
             };
             if notices.is_incomplete {
-                context.cache.expire_all();
-                self.files.all().iter().for_each(|file| file.notice());
+                self.assume_all_changed();
             }
             for node in notices.inodes.into_iter().map(|ino| context.nodes.live(ino)) {
                 context.cache.changed(node);

@@ -8,7 +8,6 @@ use gabion_protocol::limits::HOLDER_DELEGATIONS_MAX;
 use tokio::time::{sleep, sleep_until};
 
 use super::state::{State, WriteBack};
-use crate::cache::Cache;
 use crate::locks::Registration;
 
 /// How long a delegation is kept after its last change.
@@ -35,15 +34,16 @@ enum Step {
 struct Sender<'a> {
     write_back: &'a WriteBack,
     session: WriteBackSession,
-    cache: &'a Cache,
+    on_end: &'a (dyn Fn() + Sync),
     /// The most changes in the next batch. It is halved after a refusal, which finds the change that causes it.
     limit: usize,
     refusals: u32,
 }
 
 impl WriteBack {
-    /// Runs for as long as the mount does. The mount registers as a holder only when it first wants a delegation.
-    pub(crate) async fn send(&self, cache: &Cache) {
+    /// Runs for as long as the mount does. The mount registers as a holder only when it first wants a delegation. `on_end` is
+    /// called whenever delegations end.
+    pub(crate) async fn send(&self, on_end: &(dyn Fn() + Sync)) {
         loop {
             while !self.state.lock().wants_delegation(Instant::now()) {
                 self.work.notified().await;
@@ -55,7 +55,7 @@ impl WriteBack {
             self.state.lock().registration = Some(Arc::clone(&registration));
             let sender = Sender {
                 write_back: self,
-                cache,
+                on_end,
                 session: self.client.write_back(&registration.holder),
                 limit: usize::MAX,
                 refusals: 0,
@@ -67,6 +67,7 @@ impl WriteBack {
                 () = sender.run() => self.locks.lose(registration.holder.id()),
             }
             self.state.lock().end_registration();
+            on_end();
             self.progress.notify_waiters();
         }
     }
@@ -240,8 +241,7 @@ impl Sender<'_> {
     }
 
     async fn give_back(&mut self, directories: Vec<Ino>) -> Result<(), Error> {
-        // The leader sends notices only about directories for which it has answered, and the cache has answers that it never gave.
-        self.cache.expire_all();
+        (self.on_end)();
         self.session.give_back(directories.clone()).await?;
         let returning = &mut self.write_back.state.lock().returning;
         returning.retain(|root, _| !directories.contains(root));

@@ -110,6 +110,25 @@ fn two_mounts_that_recall_each_other_create_each_name_once() {
     }
 }
 
+#[test]
+fn open_files_follow_other_clients_after_a_delegation_has_ended() {
+    needs!();
+    let cluster = small_cluster();
+    let mount = Mount::start(&cluster, &["--write-back", "--cache", "10m"]);
+    mount.run("echo x | gabion upload - /outside");
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    program.run("mkdir('new'); Path('new/inside').write_text('x\\n')");
+    program.run("files = [open(name, O_RDONLY) for name in ['new/inside', '../outside']]");
+    let sizes = "[(fstat(f), pread(f, 9, 0), fstat(f))[2].st_size for f in files]";
+    assert_eq!(program.run(sizes), "[2, 2]");
+    for expected in ["[4, 4]", "[6, 6]"] {
+        mount.run("echo x | gabion append - /d/new/inside; echo x | gabion append - /outside");
+        until("the mount sees both appends", DEADLINE, || {
+            (program.run(sizes) == expected).then_some(())
+        });
+    }
+}
+
 /// The cache lasts much longer than the test waits, so only a notice or the end of the delegation can reveal the removal.
 #[test]
 fn stat_follows_other_clients_after_a_delegation_has_ended() {

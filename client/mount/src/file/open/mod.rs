@@ -225,7 +225,7 @@ impl OpenFile {
         let view = &mut self.state.lock().view;
         if view
             .notice()
-            .is_some_and(|told| !self.context.cache.left(told).is_zero())
+            .is_some_and(|told| self.context.cache.may_kernel_use(told))
         {
             self.context.kernel.drop_attributes(self.node);
         }
