@@ -64,9 +64,8 @@ impl Filesystem {
         let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
         let cached = self.context.cache.take_name(directory, name);
-        let looked_up = unchecked.or(cached
-            .filter(|guess| guess.is_directory == is_directory)
-            .map(|guess| guess.ino));
+        let cached = cached.filter(|guess| guess.is_directory == is_directory);
+        let looked_up = unchecked.or_else(|| cached.map(|guess| guess.ino));
         let mut guess = looked_up;
         for _ in 0..ATTEMPTS {
             let ino = match guess.take() {
