@@ -12,6 +12,7 @@
 //! | [`values`] | structs and enums, built and taken apart |
 //! | [`terminal`] | what command-line tools share |
 //! | [`fba1805`] | everything that the second release added |
+//! | [`afcdb17`] | everything that release 0.2.0 added |
 //!
 //! **If this does not compile, programs do not either.** The library is what to mend then: it gets the better name beside the
 //! old one, the new argument in a new function. Nothing here is changed or removed; a later release adds what it exports.
@@ -35,6 +36,7 @@
 #[macro_use]
 mod macros;
 
+pub mod afcdb17;
 pub mod client;
 pub mod fba1805;
 pub mod files;
