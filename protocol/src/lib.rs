@@ -55,8 +55,9 @@ pub mod tls;
 pub mod token;
 
 pub use error::{Action, ErrorCode, WireError};
-pub use host::{
-    config, http_port, https, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,
-};
+#[cfg(feature = "https")]
+#[doc(hidden)]
+pub use host::https;
+pub use host::{config, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail};
 pub use ids::*;
 pub use path::FsPath;

@@ -18,6 +18,7 @@
 pub mod config;
 pub mod http_port;
 // For Gabion's own programs: no part of the stable API.
+#[cfg(feature = "https")]
 #[doc(hidden)]
 pub mod https;
 mod logging;

@@ -29,13 +29,22 @@ pub fn abort_on_panic() {
     }));
 }
 
-/// Logs a warning if this program was compiled without the flags of `.cargo/config.toml`, which `cargo install --git` does not
-/// read.
+/// Logs a warning if this program was compiled without the processor's CRC instructions. On x86-64, `.cargo/config.toml`
+/// enables them, but `cargo install --git` does not read that file.
 pub fn warn_of_slow_checksums() {
     if cfg!(all(target_arch = "x86_64", not(target_feature = "sse4.2"))) {
         tracing::warn!(
             "this build computes RocksDB's checksums in software, which is slow; build it with \
              RUSTFLAGS=\"-C target-cpu=x86-64-v2 -C target-feature=+pclmulqdq\""
+        );
+    }
+    if cfg!(all(
+        target_arch = "aarch64",
+        not(all(target_feature = "crc", target_feature = "aes"))
+    )) {
+        tracing::warn!(
+            "this build computes RocksDB's checksums in software, which is slow; if /proc/cpuinfo lists crc32 and aes, \
+             build it with RUSTFLAGS=\"-C target-feature=+crc,+aes\""
         );
     }
 }

@@ -91,3 +91,31 @@ fn objects_are_stored_under_the_same_names() {
         assert_eq!(name, released);
     }
 }
+
+/// Cargo unifies features, so a feature that our libraries enable in rustls is enabled for the whole program. With a second
+/// provider, `ClientConfig::builder()` panics. TLS 1.2 would be offered by programs that have turned it off.
+#[test]
+fn the_libraries_leave_the_features_of_rustls_to_the_program() {
+    for library in ["gabion-client", "gabion-object-store"] {
+        let tree = std::process::Command::new(env!("CARGO"))
+            .args([
+                "tree",
+                "--frozen",
+                "--edges=normal",
+                "--invert=rustls",
+                "--depth=0",
+                "--format={f}",
+            ])
+            .args(["--package", library])
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .output()
+            .unwrap();
+        let features = String::from_utf8_lossy(&tree.stdout);
+        assert_eq!(
+            features.trim(),
+            "std",
+            "{library}: {}",
+            String::from_utf8_lossy(&tree.stderr)
+        );
+    }
+}

@@ -1,3 +1,3 @@
 fn main() -> std::process::ExitCode {
-    gabion_bench::main()
+    gabion::run(gabion_bench::main)
 }

@@ -2,5 +2,5 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    gabion_chunkserver::program::main()
+    gabion::run(gabion_chunkserver::program::main)
 }

@@ -1,3 +1,3 @@
 fn main() -> std::process::ExitCode {
-    gabion_local::main()
+    gabion::run(gabion_local::main)
 }

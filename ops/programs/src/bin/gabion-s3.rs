@@ -1,3 +1,3 @@
 fn main() -> std::process::ExitCode {
-    gabion_s3::main()
+    gabion::run(gabion_s3::main)
 }

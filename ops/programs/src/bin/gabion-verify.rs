@@ -1,3 +1,3 @@
 fn main() -> std::process::ExitCode {
-    gabion_ops::program::main()
+    gabion::run(gabion_ops::program::main)
 }

@@ -1,3 +1,3 @@
 fn main() -> std::process::ExitCode {
-    gabion_cli::main()
+    gabion::run(gabion_cli::main)
 }

@@ -32,7 +32,7 @@ pub(super) const BUFFER_BYTES: usize = 128 << 10;
 /// Most bytes of content that are sealed at one time. A key update fits before them.
 const BATCH_BYTES_MAX: usize = (BUFFER_BYTES / CONTENT_BYTES_MAX - 1) * CONTENT_BYTES_MAX;
 /// Records after which a key is replaced. RFC 8446, section 5.5, allows 2^24.5.
-const RECORDS_PER_KEY: u64 = 1 << 23;
+pub(super) const RECORDS_PER_KEY: u64 = 1 << 23;
 
 const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;

@@ -8,19 +8,18 @@ use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
 use ring::hkdf::{HKDF_SHA256, Prk};
-use ring::rand::SystemRandom;
-use ring::signature::Ed25519KeyPair;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring as provider, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSessionStorage};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, ServerConfig, ServerConnection, SignatureScheme};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use super::provider::{algorithms, generate_key};
 use super::records::{self, HEADER_BYTES, Opener, Sealer};
 
 /// The first byte of a TLS connection: the content type of a handshake record. A frame begins with `G`.
@@ -39,7 +38,7 @@ pub(in crate::net) struct Session {
 impl Session {
     /// Runs the client's side of the handshake.
     pub(in crate::net) async fn connect(socket: &mut TcpStream) -> io::Result<Self> {
-        let (mut config, secrets) = (client_config()?, Arc::new(Secrets::default()));
+        let (mut config, secrets) = (client_config(algorithms())?, Arc::new(Secrets::default()));
         config.key_log = secrets.clone();
         // The name is neither sent nor checked.
         let name = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
@@ -51,7 +50,7 @@ impl Session {
 
     /// Runs the server's side of the handshake.
     pub(in crate::net) async fn accept(socket: &mut TcpStream) -> io::Result<Self> {
-        let (mut config, secrets) = (server_config()?, Arc::new(Secrets::default()));
+        let (mut config, secrets) = (own_server_config()?, Arc::new(Secrets::default()));
         config.key_log = secrets.clone();
         let connection = ServerConnection::new(Arc::new(config)).map_err(io::Error::other)?;
         let binding = handshake(connection.into(), socket).await?;
@@ -136,22 +135,8 @@ impl rustls::KeyLog for Secrets {
     }
 }
 
-/// Returns the algorithms. [`records`] implements this cipher suite and no other.
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange; docs/design/wire.md explains the choice"
-)]
-fn algorithms() -> Arc<CryptoProvider> {
-    Arc::new(CryptoProvider {
-        cipher_suites: vec![provider::cipher_suite::TLS13_AES_128_GCM_SHA256],
-        kx_groups: vec![provider::kx_group::X25519],
-        ..provider::default_provider()
-    })
-}
-
 /// Returns the configuration of a dialer.
-pub(super) fn client_config() -> io::Result<ClientConfig> {
-    let algorithms = algorithms();
+pub(super) fn client_config(algorithms: Arc<CryptoProvider>) -> io::Result<ClientConfig> {
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&algorithms))
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
@@ -164,22 +149,26 @@ pub(super) fn client_config() -> io::Result<ClientConfig> {
 }
 
 /// Returns the configuration of an acceptor, with the key pair of this process.
-pub(super) fn server_config() -> io::Result<ServerConfig> {
-    static CONFIG: LazyLock<Result<ServerConfig, rustls::Error>> = LazyLock::new(|| {
-        let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
-        let pair = pair.map_err(|_| rustls::Error::FailedToGetRandomBytes)?;
-        let key = provider::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(pair.as_ref()))?;
-        let public = key.public_key().map(|public| CertificateDer::from(public.to_vec()));
-        let key = CertifiedKey::new(public.into_iter().collect(), key);
-        let mut config = ServerConfig::builder_with_provider(algorithms())
-            .with_protocol_versions(&[&TLS13])?
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(key))));
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-        Ok(config)
-    });
+fn own_server_config() -> io::Result<ServerConfig> {
+    static CONFIG: LazyLock<Result<ServerConfig, rustls::Error>> =
+        LazyLock::new(|| server_config(algorithms(), generate_key()?));
     CONFIG.clone().map_err(io::Error::other)
+}
+
+/// Returns the configuration of an acceptor that signs with `key`.
+pub(super) fn server_config(
+    algorithms: Arc<CryptoProvider>,
+    key: Arc<dyn SigningKey>,
+) -> Result<ServerConfig, rustls::Error> {
+    let public = key.public_key().map(|public| CertificateDer::from(public.to_vec()));
+    let key = CertifiedKey::new(public.into_iter().collect(), key);
+    let mut config = ServerConfig::builder_with_provider(algorithms)
+        .with_protocol_versions(&[&TLS13])?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(key))));
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(config)
 }
 
 /// Accepts any raw public key whose holder has signed the handshake.

@@ -1,10 +1,13 @@
-//! The record layer against rustls, and against records that were tampered with.
+//! The provider and the record layer against those of rustls, and against records that were tampered with.
 
 use std::io::Write as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustls::pki_types::ServerName;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer};
+use rustls::sign::{Signer, SigningKey};
+use rustls::{SignatureAlgorithm, SignatureScheme};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -36,17 +39,64 @@ async fn seal(sealer: &mut Sealer, head: &[u8], body: Body) -> Vec<u8> {
     sealed
 }
 
+/// Returns the provider that comes with rustls. Release 0.2.0 uses it.
+#[allow(deprecated, reason = "it lacks a post-quantum key exchange")]
+fn rustls_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+fn rustls_key() -> Arc<dyn SigningKey> {
+    let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    let key = PrivateKeyDer::Pkcs8(pair.serialize_der().into());
+    rustls_provider().key_provider.load_private_key(key).unwrap()
+}
+
+/// Shows one key, and signs with another.
+#[derive(Debug)]
+struct Mismatched {
+    shown: Arc<dyn SigningKey>,
+    signing: Arc<dyn SigningKey>,
+}
+
+impl SigningKey for Mismatched {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        self.signing.choose_scheme(offered)
+    }
+
+    fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
+        self.shown.public_key()
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        self.signing.algorithm()
+    }
+}
+
+#[tokio::test]
+async fn a_handshake_with_a_wrong_signature_fails() {
+    let (mut ours, theirs) = sockets().await;
+    let (shown, signing) = (rustls_key(), rustls_key());
+    let config = server_config(rustls_provider(), Arc::new(Mismatched { shown, signing })).unwrap();
+    let accepting = TlsAcceptor::from(Arc::new(config)).accept(theirs);
+    let (session, _) = tokio::join!(Session::connect(&mut ours), accepting);
+    let error = session.err().unwrap().into_inner().unwrap();
+    let expected = rustls::Error::from(rustls::CertificateError::BadSignature);
+    assert_eq!(error.downcast_ref(), Some(&expected));
+}
+
 #[tokio::test]
 async fn rustls_understands_the_records_and_key_updates_in_both_roles() {
     for is_client in [true, false] {
         let (mut ours, theirs) = sockets().await;
         let (session, mut theirs): (_, TlsStream<_>) = if is_client {
-            let accepting = TlsAcceptor::from(Arc::new(server_config().unwrap())).accept(theirs);
+            let accepting =
+                TlsAcceptor::from(Arc::new(server_config(rustls_provider(), rustls_key()).unwrap())).accept(theirs);
             let (session, theirs) = tokio::join!(Session::connect(&mut ours), accepting);
             (session.unwrap(), theirs.unwrap().into())
         } else {
             let name = ServerName::try_from("any").unwrap();
-            let connecting = TlsConnector::from(Arc::new(client_config().unwrap())).connect(name, theirs);
+            let connecting =
+                TlsConnector::from(Arc::new(client_config(rustls_provider()).unwrap())).connect(name, theirs);
             let (session, theirs) = tokio::join!(Session::accept(&mut ours), connecting);
             (session.unwrap(), theirs.unwrap().into())
         };
