@@ -81,7 +81,12 @@ impl Client {
 
     /// Returns a client that identifies itself as `dialer` does, and starts its background tasks.
     pub(crate) fn start(config: Config, dialer: Dialer) -> Self {
-        let inner = Arc::new(Inner::new(config, dialer));
+        Self::run(Inner::new(config, dialer))
+    }
+
+    /// Returns the client that has the state `inner`, and starts its background tasks.
+    pub(crate) fn run(inner: Inner) -> Self {
+        let inner = Arc::new(inner);
         inner.keep_leases();
         keep_readable(&inner);
         Self { inner }

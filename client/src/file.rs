@@ -90,6 +90,10 @@ impl Client {
 
     async fn target(&self, path: &FsPath) -> Result<Target, Error> {
         let (found, entry) = self.resolve(path).await?;
+        if self.inner.masters.refuses_symlinks && found != *path {
+            let message = format!("cannot write to {path}: it passes through a symlink");
+            return Err(WireError::new(ErrorCode::NotDirectory, message).into());
+        }
         if found.is_in_snapshot() {
             // The masters would not refuse: from here on they get the inode number, which is the same inside and
             // outside of the snapshot.

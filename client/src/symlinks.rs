@@ -43,6 +43,22 @@ pub struct LinkAttributes {
 }
 
 impl Client {
+    /// Returns a client whose changes follow no symlinks. Use it to change a tree in which others can write: resolve the
+    /// tree's own path once with [`Self::resolve`], and make all changes below the result.
+    ///
+    /// A change that would have to follow a symlink fails with [`ErrorCode::NotDirectory`]. A file that may replace another
+    /// replaces a symlink itself. The masters check this together with the change, so it also holds for a symlink that
+    /// appears meanwhile. They do so from feature level 4 on. Reads still follow symlinks.
+    ///
+    /// The new client has its own session and its own bandwidth limit, so create it once and clone it.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    #[must_use]
+    pub fn without_symlinks(&self) -> Self {
+        Self::run(self.inner.without_symlinks())
+    }
+
     /// Creates a symlink at `path` that leads to `target`, and returns its entry. `target` is an absolute path, or a
     /// relative one that begins at the directory of the symlink. There need not be anything at `target`.
     ///

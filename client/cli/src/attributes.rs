@@ -67,6 +67,7 @@ pub(crate) async fn change_owner(context: &Context, change: ChangeOwner) -> Resu
 
 async fn change_all(context: &Context, paths: &[FsPath], recursive: bool, change: Change) -> Result<(), Failure> {
     let mut tally = Tally::default();
+    let in_trees = context.without_symlinks();
     for path in &glob::expand(context, paths, &mut tally).await {
         if tally.is_hopeless() {
             tally.skipped();
@@ -76,7 +77,7 @@ async fn change_all(context: &Context, paths: &[FsPath], recursive: bool, change
             Ok(entry) => {
                 tally.succeeded();
                 if recursive && entry.is_directory() {
-                    change_below(context, path, &change, &mut tally).await;
+                    change_below(&in_trees, path, &change, &mut tally).await;
                 }
             }
             Err(error) => tally.failed(path.as_str(), error.into()),
@@ -86,7 +87,10 @@ async fn change_all(context: &Context, paths: &[FsPath], recursive: bool, change
 }
 
 async fn change_below(context: &Context, directory: &FsPath, change: &Change, tally: &mut Tally) {
-    let mut walk = Walk::new(context.client.clone(), directory.clone());
+    let mut walk = match context.client.resolve(directory).await {
+        Ok((resolved, _)) => Walk::new(context.client.clone(), resolved),
+        Err(error) => return tally.failed(directory.as_str(), error.into()),
+    };
     while let Some(next) = walk.next().await {
         let (changed, path) = match next {
             Ok((path, entry)) => (change.make_below(context, &path, &entry).await, path),

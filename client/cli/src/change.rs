@@ -179,6 +179,7 @@ pub(crate) async fn truncate(context: &Context, truncate: Truncate) -> Result<()
 pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<(), Failure> {
     let mut tally = Tally::default();
     let mut files = Vec::new();
+    let in_trees = context.without_symlinks();
     for path in &glob::expand(context, &set.paths, &mut tally).await {
         if tally.is_hopeless() {
             tally.skipped();
@@ -186,7 +187,7 @@ pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<
         }
         match context.find(path).await {
             Ok(Some(entry)) if entry.is_directory() && set.recursive => {
-                set_below(context, path, set.replicas, &mut tally, &mut files).await;
+                set_below(&in_trees, path, set.replicas, &mut tally, &mut files).await;
             }
             Ok(_) => set_one(context, path.clone(), set.replicas, &mut tally, &mut files).await,
             Err(failure) => tally.failed(path.as_str(), failure),
@@ -199,7 +200,10 @@ pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<
 }
 
 async fn set_below(context: &Context, directory: &FsPath, replicas: u8, tally: &mut Tally, files: &mut Vec<FsPath>) {
-    let mut walk = Walk::new(context.client.clone(), directory.clone());
+    let mut walk = match context.client.resolve(directory).await {
+        Ok((resolved, _)) => Walk::new(context.client.clone(), resolved),
+        Err(error) => return tally.failed(directory.as_str(), error.into()),
+    };
     while let Some(next) = walk.next().await {
         match next {
             Ok((_, entry)) if !entry.is_file() => {}

@@ -52,6 +52,16 @@ impl Context {
         })
     }
 
+    /// Returns a context whose changes follow no symlinks. See [`crate::tree::remote_root`].
+    pub(crate) fn without_symlinks(&self) -> Self {
+        let client = self.client.without_symlinks();
+        Self {
+            operator: client.operator(),
+            client,
+            ..self.clone()
+        }
+    }
+
     /// Returns the entry that `path` leads to after following all symlinks, or `None` if there is nothing.
     pub(crate) async fn find(&self, path: &FsPath) -> Result<Option<Entry>, Failure> {
         match self.client.resolve(path).await {

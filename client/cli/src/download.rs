@@ -16,6 +16,7 @@ use crate::tree::jobs::Jobs;
 use crate::tree::listing::Listing;
 use crate::tree::place::Place;
 use crate::tree::plan::Plan;
+use crate::tree::remote_root::RemoteRoot;
 use crate::tree::report;
 use crate::tree::run::{self, Options};
 use crate::tree::sources::{Sources, Taking};
@@ -44,6 +45,7 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
     }
     let options = Options {
         named: Place::Local(target.clone()),
+        remote_root: RemoteRoot::default(),
         create: CreateOptions::default().replace(download.force),
         parents: false,
         sync: download.sync,

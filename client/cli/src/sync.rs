@@ -18,6 +18,7 @@ use crate::tree::jobs::Jobs;
 use crate::tree::listing::{Listing, Selection};
 use crate::tree::place::Place;
 use crate::tree::plan::{Act, Plan, Policy};
+use crate::tree::remote_root::RemoteRoot;
 use crate::tree::report;
 use crate::tree::run::{self, Options};
 
@@ -48,6 +49,11 @@ struct Trees<'a> {
 pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     let trees = Trees::of(&sync)?;
     let jobs = Jobs::new(sync.parallel.jobs);
+    // Before the listing, so that nothing is removed from a tree other than the one that the path named at the start.
+    let remote_root = match trees.is_up {
+        true => RemoteRoot::resolve(context, &trees.remote).await?,
+        false => RemoteRoot::default(),
+    };
     let plan = plan(context, &sync, &trees, &jobs).await?;
     plan.notes.iter().for_each(|note| context.say(&text::printable(note)));
     // The changes are made even if the reader of their list is gone.
@@ -58,6 +64,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     }
     let options = Options {
         named: trees.places().1,
+        remote_root,
         create: CreateOptions::default().replace(true),
         parents: true,
         sync: false,

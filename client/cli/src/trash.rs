@@ -124,6 +124,11 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
         true => with_all_below(&restore.what, &context.client.trash_all().await?.entries),
         false => restore.what.clone(),
     };
+    // An entry was removed from a path without symlinks. One that is there now would lead it into another directory.
+    let context = &match restore.to {
+        Some(_) => context.clone(),
+        None => context.without_symlinks(),
+    };
     each(&all, &mut tally, async |what| {
         context.check_stopped()?;
         context.say(&restore_one(context, what, &restore).await?);
@@ -170,7 +175,9 @@ async fn restore_one(context: &Context, what: &TrashRef, restore: &TrashRestore)
         }
         (restored, _) => restored.map_err(|error| {
             let help = "use --parents to recreate its parent directories, or --to PATH to restore it elsewhere";
-            Failure::from(error).advise(ErrorCode::NotFound, help)
+            Failure::from(error)
+                .advise(ErrorCode::NotFound, help)
+                .advise(ErrorCode::NotDirectory, "use --to PATH to restore it elsewhere")
         })?,
     };
     let holds = match entry.kind {

@@ -16,6 +16,7 @@ use crate::tree::listing::{Listing, Node};
 use crate::tree::local;
 use crate::tree::place::Place;
 use crate::tree::plan::Plan;
+use crate::tree::remote_root::RemoteRoot;
 use crate::tree::report;
 use crate::tree::run::{self, Options};
 use crate::tree::send::is_stdin;
@@ -58,8 +59,13 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
     if upload.dry_run {
         return report::show_plan(plan, upload.printing.output, "uploaded");
     }
+    let remote_root = match upload.recursive && sources.iter().any(|source| source.is_dir()) {
+        true => RemoteRoot::resolve(context, &target).await?,
+        false => RemoteRoot::default(),
+    };
     let options = Options {
         named: Place::Cluster(target),
+        remote_root,
         create: CreateOptions {
             replicas: upload.replicas,
             chunk_bytes: upload.chunk_size.map(|size| size.0),

@@ -74,6 +74,15 @@ impl Inner {
         )
     }
 
+    /// Creates the state of another client whose commands follow no symlinks. It shares the memory limit with this one.
+    pub(crate) fn without_symlinks(&self) -> Self {
+        Self::with(
+            self.config.clone(),
+            self.masters.without_symlinks(),
+            Arc::clone(&self.memory),
+        )
+    }
+
     fn with(config: Config, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
         Self {
             servers: Servers::new(masters.dialer().clone(), config.bounded_stall_timeout()),

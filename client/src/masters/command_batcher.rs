@@ -11,7 +11,7 @@ use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::hello::LEVEL_BATCHES;
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Request, Response, UserCommand};
+use gabion_protocol::messages::master::{Response, UserCommand};
 use gabion_protocol::{Action, ErrorCode, WireError};
 use tokio::sync::oneshot;
 
@@ -93,7 +93,7 @@ impl Masters {
                 ..
             }) = batch.pop()
             {
-                let _ = reply.send(Some(self.ask_within(command.into(), wait, doubts).await));
+                let _ = reply.send(Some(self.ask_within(self.request_for(command), wait, doubts).await));
             }
             return;
         }
@@ -107,7 +107,7 @@ impl Masters {
             writers.push((doubts, reply));
         }
         let in_doubt = InDoubt::default();
-        let asked = self.ask_within(batch_request(commands), wait, in_doubt.clone());
+        let asked = self.ask_within(self.request_for_batch(commands), wait, in_doubt.clone());
         let asked = asked.await;
         if in_doubt.any() {
             writers.iter().for_each(|(doubts, _)| doubts.add());
@@ -132,14 +132,6 @@ impl Masters {
             let _ = reply.send(Some(answer).filter(is_final));
         }
     }
-}
-
-/// Returns the request that carries `commands`. Without users, it is one that masters below feature level 3 know too.
-fn batch_request(commands: Vec<UserCommand>) -> Request {
-    if commands.iter().any(|command| command.user.is_some()) {
-        return Request::CommandsFor(commands);
-    }
-    Request::Commands(commands.into_iter().map(|command| command.command).collect())
 }
 
 /// Whether no other master, and no other time, would bring another answer.

@@ -9,6 +9,7 @@ mod ask;
 mod cluster_level;
 mod command_batcher;
 mod endpoint;
+mod envelope;
 mod in_doubt;
 mod on_behalf;
 mod request;
@@ -54,6 +55,8 @@ pub(crate) struct Masters {
     fleet: Mutex<MasterList>,
     /// The holder of file locks that every session joins before its first command.
     holder: Option<HolderId>,
+    /// Whether commands are forbidden to follow symlinks.
+    pub(crate) refuses_symlinks: bool,
     sessions: Sessions,
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
@@ -131,13 +134,25 @@ impl Masters {
         for address in addresses {
             fleet.position(address);
         }
-        Self::with(fleet, dialer, wait, None)
+        Self::with(fleet, dialer, wait, None, false)
     }
 
     /// Returns the same masters with new sessions, which join `holder`. The connections are shared.
     pub(crate) fn fenced_by(&self, holder: HolderId) -> Arc<Self> {
         let fleet = self.fleet.lock().clone();
-        Self::with(fleet, self.dialer.clone(), self.wait, Some(holder))
+        Self::with(
+            fleet,
+            self.dialer.clone(),
+            self.wait,
+            Some(holder),
+            self.refuses_symlinks,
+        )
+    }
+
+    /// Returns the same masters with new sessions, whose commands follow no symlinks. The connections are shared.
+    pub(crate) fn without_symlinks(&self) -> Arc<Self> {
+        let fleet = self.fleet.lock().clone();
+        Self::with(fleet, self.dialer.clone(), self.wait, self.holder, true)
     }
 
     /// Returns the same masters with new connections and sessions, and with the timeout `wait`.
@@ -146,14 +161,21 @@ impl Masters {
         for endpoint in &mut fleet.endpoints {
             *endpoint = Arc::new(Endpoint::new(endpoint.address()));
         }
-        Self::with(fleet, self.dialer.clone(), wait, None)
+        Self::with(fleet, self.dialer.clone(), wait, None, self.refuses_symlinks)
     }
 
-    fn with(fleet: MasterList, dialer: Dialer, wait: Duration, holder: Option<HolderId>) -> Arc<Self> {
+    fn with(
+        fleet: MasterList,
+        dialer: Dialer,
+        wait: Duration,
+        holder: Option<HolderId>,
+        refuses_symlinks: bool,
+    ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             dialer,
             wait,
             holder,
+            refuses_symlinks,
             fleet: Mutex::new(fleet),
             sessions: Sessions::default(),
             records: Sessions::default(),
@@ -262,7 +284,7 @@ impl Masters {
             Some(answer) => answer,
             None => {
                 let left = until.saturating_duration_since(Instant::now());
-                self.ask_within(command.into(), left, doubts.clone()).await
+                self.ask_within(self.request_for(command), left, doubts.clone()).await
             }
         };
         match &answer {

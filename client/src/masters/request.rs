@@ -59,6 +59,8 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::CommandFor { .. }
         | Request::Commands(_)
         | Request::CommandsFor(_)
+        | Request::CommandWithoutSymlinks(_)
+        | Request::CommandsWithoutSymlinks(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Register(_)
@@ -84,7 +86,10 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::OpenTimedSession
         | Request::Command { .. }
         | Request::CommandFor { .. }
-        | Request::Commands(_) | Request::CommandsFor(_)
+        | Request::Commands(_)
+        | Request::CommandsFor(_)
+        | Request::CommandWithoutSymlinks(_)
+        | Request::CommandsWithoutSymlinks(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Access { .. }

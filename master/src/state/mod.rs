@@ -82,7 +82,7 @@ use key::{
     LevelKey, Total, TotalKey,
 };
 use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash, tree_copies};
-use rows::{Batch, Confined, Rows, RowsError};
+use rows::{Batch, Confined, Rows, RowsError, Symlinks};
 use tx::{ApplyContext, ApplyError, Tx};
 use write_back::footprint::Observed;
 use write_back::{conflicts, delegations};
@@ -127,8 +127,11 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         })));
     }
     match command {
-        Command::Client(request) => once(batch, world, None, request),
-        Command::ClientAs { sender, request } => once(batch, world, Some(sender), request),
+        Command::Client(request) => once(batch, world, None, Symlinks::Follow, request),
+        Command::ClientAs { sender, request } => once(batch, world, Some(sender), Symlinks::Follow, request),
+        Command::ClientWithoutSymlinks { sender, request } => {
+            once(batch, world, Some(sender), Symlinks::Refuse, request)
+        }
         Command::ChangeKeys { by, change, event } => {
             run(batch, world, |tx| access::changes::apply(tx, by, change, event))
         }
@@ -191,6 +194,7 @@ fn once(
     batch: &mut Batch<'_>,
     world: ApplyContext,
     sender: Option<&Sender>,
+    symlinks: Symlinks,
     request: &ClientRequest,
 ) -> Result<Reply, RowsError> {
     let key = sender.map(|sender| &sender.key);
@@ -212,9 +216,13 @@ fn once(
         },
         None => None,
     };
-    let rows = &*batch;
-    let confined = rights.as_deref().map(|rights| Confined { rows, rights });
-    let rows = confined.as_ref().map_or(rows as &dyn Rows, |confined| confined);
+    let confined = Confined {
+        rows: &*batch,
+        rights: rights.as_deref(),
+        symlinks,
+    };
+    let is_confined = rights.is_some() || symlinks == Symlinks::Refuse;
+    let rows: &dyn Rows = if is_confined { &confined } else { &*batch };
     let observed = delegations::exist(batch)?.then(|| Observed::new(rows));
     let mut tx = Tx::new(world, observed.as_ref().map_or(rows, |observed| observed));
     tx.sender = sender;

@@ -1,5 +1,6 @@
 //! Names and directories: symlinks, search, the trash, quotas, snapshots, and commands from many clients at once.
 
+pub(crate) mod destinations;
 pub(crate) mod exactly_once;
 pub(crate) mod large_directory;
 pub(crate) mod linearizability;

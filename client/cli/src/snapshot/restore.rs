@@ -6,9 +6,9 @@
 
 use futures_util::StreamExt as _;
 use gabion_client::terminal::{Failure, FileProgress, Output, Progress, Tally, text};
-use gabion_client::{Attributes, CopyOptions, LinkAttributes, LinkOptions, snapshot_path};
+use gabion_client::{Attributes, CopyOptions, LinkOptions, snapshot_path};
 use gabion_protocol::ErrorCode;
-use gabion_protocol::messages::master::Entry;
+use gabion_protocol::messages::master::{AttributeUpdate, Entry};
 
 use super::differences::{States, name_of};
 use crate::args::SnapshotRestore;
@@ -16,19 +16,23 @@ use crate::context::Context;
 use crate::each::finish;
 use crate::tree::apply::change_remote;
 use crate::tree::compare::Difference;
+use crate::tree::conditional::Current;
 use crate::tree::place::{Place, remote_below};
 use crate::tree::plan::{Act, Plan, Policy, Step};
 use crate::tree::preserve::attribute_changes;
+use crate::tree::remote_root::RemoteRoot;
 
 /// Files that are processed at the same time: each takes a few round trips to the masters.
 const AT_ONCE: usize = 64;
 
 pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Result<(), Failure> {
     let of = &restore.of;
+    let resolve = async |named| RemoteRoot::resolve(context, named).await?.locate(named);
+    let named = restore.to.as_ref().unwrap_or(&of.directory);
     let states = States {
-        client: context.client.clone(),
-        older: snapshot_path(&of.directory, &of.name)?,
-        newer: restore.to.clone().unwrap_or_else(|| of.directory.clone()),
+        client: context.client.without_symlinks(),
+        older: snapshot_path(&resolve(&of.directory).await?, &of.name)?,
+        newer: resolve(named).await?,
     };
     // Fails if there is no such snapshot, before anything is changed.
     let shown = match context.client.stat(&states.older).await {
@@ -57,7 +61,7 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
         .map_or(0, |info| info.files);
     let is_there = context.find(&states.newer).await?.is_some();
     if !is_there && !restore.dry_run {
-        context.client.create_dir(&states.newer).await?;
+        states.client.create_dir(&states.newer).await?;
     }
     let progress = Progress::new(context.quiet || restore.dry_run, files, shown.length);
     let mut work = Work {
@@ -77,8 +81,7 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
         return Ok(());
     }
     context.say(&format!(
-        "restored {} from {of}: {} and {} recovered, {} moved to the trash",
-        work.states.newer,
+        "restored {named} from {of}: {} and {} recovered, {} moved to the trash",
         text::count(work.files, "file"),
         text::count(work.directories, "directory"),
         text::count(work.cleared, "entry"),
@@ -167,7 +170,7 @@ impl Work<'_> {
                         Act::Make => self.directories += 1,
                         Act::Copy | Act::Link => {
                             self.files += 1;
-                            self.cleared += u64::from(step.replaces);
+                            self.cleared += u64::from(step.found.is_some());
                         }
                         Act::Touch => {}
                     }
@@ -202,41 +205,34 @@ async fn carry_out(states: &States, step: &Step) -> Result<(), Failure> {
         remote_below(&states.newer, &step.name)?,
     );
     let creates = matches!(step.act, Act::Copy | Act::Link);
-    if creates && step.replaces {
+    if creates && step.found.is_some() {
         // The present content exists nowhere else. If the command is killed after this, the next run finds the file
         // missing.
         client.move_to_trash(&to).await?;
     }
-    if step.act == Act::Copy {
-        let options = CopyOptions::default().keep_time(true);
-        client.copy(std::slice::from_ref(&from), &to, options).await?;
-    } else if step.act != Act::Touch {
-        change_remote(client, &to, step, false, LinkOptions::default()).await?;
-    }
-    if matches!(step.act, Act::Clear | Act::Remove) {
-        return Ok(());
-    }
-    let wanted = client.attributes(&from).await?;
-    if step.node.target().is_some() {
-        let of_link = LinkAttributes {
-            modified_ms: step.node.modified_ms,
-            owner: Some(wanted.owner),
-            group: Some(wanted.group),
-        };
-        client.set_link_attributes(&to, of_link).await?;
-        return Ok(());
-    }
-    if step.act == Act::Make || step.act == Act::Touch && !step.why.is_empty() {
-        let (mode, modified_ms) = (step.node.mode, step.node.modified_ms);
-        client.set_attributes(&to, Some(mode), modified_ms).await?;
-    }
-    // An entry that was just created has none.
-    let found = match step.act {
-        Act::Touch => client.attributes(&to).await?,
-        _ => Attributes::default(),
+    let expected = match step.act {
+        Act::Clear | Act::Remove => return change_remote(client, &to, step, false, LinkOptions::default()).await,
+        Act::Make | Act::Link => {
+            change_remote(client, &to, step, false, LinkOptions::default()).await?;
+            step.node.clone()
+        }
+        Act::Copy => {
+            let options = CopyOptions::default().keep_time(true);
+            client.copy(std::slice::from_ref(&from), &to, options).await?.into()
+        }
+        Act::Touch => step.found.as_ref().unwrap_or(&step.node).clone(),
     };
-    for change in attribute_changes(wanted, &found) {
-        client.change_attributes(&to, change).await?;
+    let wanted = client.attributes(&from).await?;
+    // A new file or symlink has its mode and its time already, and no other attributes.
+    if creates && wanted == Attributes::default() {
+        return Ok(());
     }
-    Ok(())
+    let current = Current::read(client, &to, &expected).await?;
+    let is_touched = step.act == Act::Make || step.act == Act::Touch && !step.why.is_empty();
+    let update = AttributeUpdate {
+        mode: (is_touched && step.node.target().is_none()).then_some(step.node.mode),
+        modified_ms: step.node.modified_ms.filter(|_| is_touched),
+        changes: attribute_changes(wanted, &current.attributes),
+    };
+    current.update(update).await
 }

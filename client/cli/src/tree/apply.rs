@@ -4,9 +4,10 @@ use std::path::Path;
 
 use gabion_client::terminal::Failure;
 use gabion_client::{Client, DirOptions, LinkOptions};
-use gabion_protocol::messages::master::EntryKind;
+use gabion_protocol::messages::master::{AttributeUpdate, EntryKind};
 use gabion_protocol::{ErrorCode, FsPath};
 
+use super::conditional::Current;
 use super::local;
 use super::plan::{Act, Step};
 
@@ -30,7 +31,15 @@ pub(crate) async fn change_remote(
                 .create_dir_with(path, DirOptions::default().parents(parents))
                 .await?,
         ),
-        Act::Copy | Act::Touch => drop(client.set_attributes(path, Some(node.mode), node.modified_ms).await?),
+        Act::Copy | Act::Touch => {
+            let update = AttributeUpdate {
+                mode: Some(node.mode),
+                modified_ms: node.modified_ms,
+                changes: Vec::new(),
+            };
+            let seen = step.found.as_ref().unwrap_or(node);
+            Current::read(client, path, seen).await?.update(update).await?;
+        }
         Act::Link => {
             let target = node.target().unwrap_or_default();
             let options = LinkOptions {
@@ -130,7 +139,7 @@ mod tests {
                 target: place,
             }),
             node: Node::from(&file.path().metadata().unwrap()),
-            replaces: false,
+            found: None,
             why: "only there".into(),
         };
         let remove = |step: &Step| change_local(file.path(), file.path(), step, false);

@@ -34,6 +34,10 @@ impl Node {
         self.kind == EntryKind::Directory
     }
 
+    pub(crate) fn is_file(&self) -> bool {
+        self.kind == EntryKind::File
+    }
+
     /// Returns the target of a symlink.
     pub(crate) fn target(&self) -> Option<&str> {
         match &self.kind {

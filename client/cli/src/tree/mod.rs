@@ -6,16 +6,17 @@
 //! | modules | what they do |
 //! |---|---|
 //! | [`wildcard`], [`filter`], [`filter_file`] | read and match the patterns of `--exclude` and `--include` |
-//! | [`place`], [`listing`] | say where a tree is and what it consists of |
+//! | [`place`], [`remote_root`], [`listing`] | say where a tree is and what it consists of |
 //! | [`list_local`], [`list_remote`] | list a tree |
 //! | [`compare`], [`file_diff`] | find what differs between two trees |
 //! | [`sources`], [`empty_source`], [`plan`] | decide what has to be done, before anything is changed |
-//! | [`apply`], [`send`], [`fetch`], [`preserve`], [`read_only`] | do it for one entry |
+//! | [`apply`], [`send`], [`fetch`], [`preserve`], [`conditional`], [`read_only`] | do it for one entry |
 //! | [`run`], [`report`] | do it for all of them, in parallel, and say what has become of it |
 
 pub(crate) mod apply;
 mod changed;
 pub(crate) mod compare;
+pub(crate) mod conditional;
 mod destination;
 pub(crate) mod empty_source;
 mod exact_time;
@@ -32,6 +33,7 @@ pub(crate) mod place;
 pub(crate) mod plan;
 pub(crate) mod preserve;
 mod read_only;
+pub(crate) mod remote_root;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod send;

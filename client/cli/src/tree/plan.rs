@@ -46,8 +46,8 @@ pub(crate) struct Step {
     pub(crate) roots: Arc<Route>,
     /// What the source has; for what is removed, what the target has.
     pub(crate) node: Node,
-    /// Whether there is something of the same kind in the target.
-    pub(crate) replaces: bool,
+    /// What the target has, if that is of the same kind.
+    pub(crate) found: Option<Node>,
     /// The reason, for the user.
     pub(crate) why: Cow<'static, str>,
 }
@@ -73,6 +73,16 @@ impl Step {
             Act::Make | Act::Copy | Act::Link | Act::Touch => label(&self.roots.source, &self.name),
         }
     }
+}
+
+/// An entry whose metadata is transferred.
+#[derive(Debug)]
+pub(crate) struct Preserved {
+    pub(crate) roots: Arc<Route>,
+    /// The path below the two trees.
+    pub(crate) name: String,
+    /// What the target has by then; `None` for a file that is copied first.
+    pub(crate) expected: Option<Node>,
 }
 
 /// Returns the path of `name` below `root`, for the user.
@@ -154,8 +164,8 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
     /// Number of files and symlinks that are equal.
     pub(crate) equal: u64,
-    /// Names whose metadata is transferred at the end, below their roots.
-    pub(crate) preserved: Vec<(Arc<Route>, String)>,
+    /// Entries whose metadata is transferred at the end.
+    pub(crate) preserved: Vec<Preserved>,
     pub(crate) failures: Vec<(String, Failure)>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
@@ -178,7 +188,7 @@ impl Plan {
         verdict: Verdict,
     ) {
         match (source, target) {
-            (Some(source), None) => self.create(policy, name, source, false, "new".into()),
+            (Some(source), None) => self.create(policy, name, source, None, "new".into()),
             (None, Some(target)) if policy.deletes => self.remove(policy, name, target),
             (None, _) => {}
             (Some(source), Some(target)) if records::kind(&source.kind) != records::kind(&target.kind) => {
@@ -186,30 +196,39 @@ impl Plan {
             }
             (Some(source), Some(target)) => match verdict {
                 Err(failure) => self.failures.push((name, failure)),
-                Ok(Some((_, why))) => self.create(policy, name, source, true, why.into()),
-                Ok(None) => self.keep(policy, name, source, &target),
+                Ok(Some((_, why))) => self.create(policy, name, source, Some(target), why.into()),
+                Ok(None) => self.keep(policy, name, source, target),
             },
         }
     }
 
-    fn push(&mut self, policy: &Policy, act: Act, name: String, node: Node, replaces: bool, why: Cow<'static, str>) {
+    fn push(
+        &mut self,
+        policy: &Policy,
+        act: Act,
+        name: String,
+        node: Node,
+        found: Option<Node>,
+        why: Cow<'static, str>,
+    ) {
         self.steps.push(Step {
             act,
             name,
             roots: Arc::clone(&policy.roots),
             node,
-            replaces,
+            found,
             why,
         });
     }
 
-    fn preserve(&mut self, policy: &Policy, name: &str, source: &Node) {
-        if policy.preserves && !source.is_pipe {
-            self.preserved.push((Arc::clone(&policy.roots), name.to_owned()));
+    fn preserve(&mut self, policy: &Policy, name: &str, expected: Option<Node>) {
+        if policy.preserves {
+            let (roots, name) = (Arc::clone(&policy.roots), name.to_owned());
+            self.preserved.push(Preserved { roots, name, expected });
         }
     }
 
-    fn create(&mut self, policy: &Policy, name: String, source: Node, replaces: bool, why: Cow<'static, str>) {
+    fn create(&mut self, policy: &Policy, name: String, source: Node, found: Option<Node>, why: Cow<'static, str>) {
         // The failure of the entry above was reported. If that is a symlink, this one would be written through it.
         if self.decision_above(&name) == Some(Decision::Kept) {
             return;
@@ -223,13 +242,15 @@ impl Plan {
             self.failures.push((name, failure));
             return;
         }
-        self.preserve(policy, &name, &source);
+        if !source.is_pipe {
+            self.preserve(policy, &name, (!source.is_file()).then(|| source.clone()));
+        }
         let act = match source.kind {
             EntryKind::Directory => Act::Make,
             EntryKind::File => Act::Copy,
             EntryKind::Link { .. } => Act::Link,
         };
-        self.push(policy, act, name, source, replaces, why);
+        self.push(policy, act, name, source, found, why);
     }
 
     /// Adds an entry that is of one kind in the source and of another in the target.
@@ -253,22 +274,26 @@ impl Plan {
             return;
         }
         self.decided.insert(name.clone(), Decision::Cleared);
-        self.push(policy, Act::Clear, name.clone(), target, false, "in the way".into());
-        self.create(policy, name, source, false, "new".into());
+        self.push(policy, Act::Clear, name.clone(), target, None, "in the way".into());
+        self.create(policy, name, source, None, "new".into());
     }
 
     /// Adds an entry with the same content on both sides. Of local files only the time is set: bits that the umask has
     /// removed would otherwise be set again with every sync.
-    fn keep(&mut self, policy: &Policy, name: String, source: Node, target: &Node) {
+    fn keep(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
         self.equal += u64::from(!source.is_directory());
-        self.preserve(policy, &name, &source);
+        let touched = Node {
+            modified_ms: source.modified_ms.or(target.modified_ms),
+            ..target.clone()
+        };
+        self.preserve(policy, &name, Some(touched));
         let is_touched = source
             .modified_ms
             .is_some_and(|_| source.modified_ms != target.modified_ms)
             || policy.is_for_cluster() && source.mode != target.mode;
         if policy.touches_all || is_touched && source.kind == EntryKind::File {
             let why = if is_touched { "time or mode" } else { "" };
-            self.push(policy, Act::Touch, name, source, true, why.into());
+            self.push(policy, Act::Touch, name, source, Some(target), why.into());
         }
     }
 
@@ -291,7 +316,7 @@ impl Plan {
             _ => (Act::Remove, "only there"),
         };
         self.decided.insert(name.clone(), Decision::Removed);
-        self.push(policy, act, name, target, false, why.into());
+        self.push(policy, act, name, target, None, why.into());
     }
 
     /// Returns what was decided about a directory above `name`.
@@ -309,7 +334,7 @@ impl Plan {
         };
         self.steps
             .retain(|step| step.act != Act::Remove && is_possible(&step.name));
-        self.preserved.retain(|(_, name)| is_possible(name));
+        self.preserved.retain(|entry| is_possible(&entry.name));
     }
 }
 

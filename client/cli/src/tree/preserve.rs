@@ -15,17 +15,20 @@ use std::path::{Path, PathBuf};
 use futures_util::StreamExt as _;
 use gabion_client::terminal::people::UserNames;
 use gabion_client::terminal::{Failure, failure};
-use gabion_client::{AttributeChange, Attributes, Client, LinkAttributes};
+use gabion_client::{AttributeChange, Attributes, Client};
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
-use gabion_protocol::messages::master::Entry;
+use gabion_protocol::messages::master::{AttributeUpdate, Entry};
 use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
 
+use super::conditional::Current;
 use super::destination::Destination;
 use super::exact_time;
+use super::listing::Node;
 use super::local;
 use super::place::{Place, Route};
+use super::run::Options;
 use crate::context::Context;
 
 /// Files that are processed at the same time: each takes a few round trips to the masters.
@@ -194,23 +197,25 @@ fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, V
     attributes
 }
 
-/// Gives the targets of `routes` the metadata of their sources. Local targets are `root` or lie below it.
+/// Gives the targets of `routes` the metadata of their sources. Each route comes with what its target should be.
 ///
 /// # Errors
 /// [`Failure`] if the user has stopped the command, or if the cluster is not available.
 pub(super) async fn preserve(
     context: &Context,
-    root: &Path,
-    routes: impl Iterator<Item = Route>,
+    options: &Options,
+    routes: impl Iterator<Item = (Route, Node)>,
     losses: &mut SkippedMetadata,
 ) -> Result<(), Failure> {
-    let (client, people) = (&context.client, &UserNames::here());
+    let (client, people, root) = (&context.client, &UserNames::here(), options.root());
     let mut running = futures_util::stream::iter(routes)
-        .map(|route| async move {
+        .map(|(route, expected)| async move {
             let mut losses = SkippedMetadata::default();
             let done = match (&route.source, &route.target) {
                 (Place::Local(local), Place::Cluster(remote)) => {
-                    store(client, local, remote, people, &mut losses).await.map(|()| None)
+                    store(client, local, (remote, &expected), options, people, &mut losses)
+                        .await
+                        .map(|()| None)
                 }
                 (Place::Cluster(remote), Place::Local(local)) => match restored_path(root, local) {
                     Some(path) => read_remote(client, remote, path).await.map(Some),
@@ -252,64 +257,45 @@ pub(super) async fn preserve(
 async fn store(
     client: &Client,
     local: &Path,
-    remote: &FsPath,
+    (remote, expected): (&FsPath, &Node),
+    options: &Options,
     people: &UserNames,
     losses: &mut SkippedMetadata,
 ) -> Result<(), Failure> {
-    let entry = client.stat(remote).await?;
-    let there = FileMetadata::of_remote(&entry, client.attributes(remote).await?);
-    let here = FileMetadata::of_local(local, there.is_link, people, losses)?;
-    let changes = attribute_changes(here.attributes_beside(&there.attributes), &there.attributes);
-    let modified_ms = Some(exact_time::millis(here.modified));
-    // A file may have been stored through a symlink: then the metadata is the file's.
-    if here.is_link {
-        return match changes.is_empty() && here.modified == there.modified {
-            true => Ok(()),
-            false => store_of_link(client, remote, here.attributes, modified_ms, changes).await,
-        };
+    let remote = options.remote_root.locate(remote)?;
+    let resolved;
+    let mut current = Current::read(client, &remote, expected).await?;
+    // A single file may have been stored through a symlink.
+    if expected.is_file() && current.entry.target().is_some() && options.remote_root.follows_symlinks() {
+        resolved = client.resolve(&remote).await?.0;
+        current = Current::read(client, &resolved, expected).await?;
     }
-    for change in changes {
+    let there = FileMetadata::of_remote(&current.entry, current.attributes.clone());
+    let here = FileMetadata::of_local(local, expected.target().is_some(), people, losses)?;
+    // One at a time, so that an attribute that the cluster refuses does not keep the others from being stored.
+    for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
         let what = match &change {
             AttributeChange::Owner { .. } => "owner".to_owned(),
             AttributeChange::Set { name, .. } | AttributeChange::Remove { name } => format!("attribute {name}"),
         };
-        match client.change_attributes(remote, change).await.map_err(Failure::from) {
-            Ok(_) => {}
-            Err(failure) if failure.concerns_all() => return Err(failure),
+        let update = AttributeUpdate {
+            changes: vec![change],
+            ..AttributeUpdate::default()
+        };
+        match current.update(update).await {
+            Ok(()) => {}
+            Err(failure) if failure.concerns_all() || failure.name() == ErrorCode::Conflict.name() => {
+                return Err(failure);
+            }
             Err(failure) => losses.add(format!("cannot preserve the {what} of {remote}: {}", failure.line())),
         }
     }
-    if (here.mode, here.modified) != (there.mode, there.modified) {
-        client.set_attributes(remote, Some(here.mode), modified_ms).await?;
-    }
-    Ok(())
-}
-
-async fn store_of_link(
-    client: &Client,
-    remote: &FsPath,
-    wanted: Attributes,
-    modified_ms: Option<i64>,
-    changes: Vec<AttributeChange>,
-) -> Result<(), Failure> {
-    let wanted = LinkAttributes {
-        modified_ms,
-        owner: Some(wanted.owner),
-        group: Some(wanted.group),
+    let update = AttributeUpdate {
+        mode: (!here.is_link && here.mode != there.mode).then_some(here.mode),
+        modified_ms: (here.modified != there.modified).then(|| exact_time::millis(here.modified)),
+        changes: Vec::new(),
     };
-    client.set_link_attributes(remote, wanted).await?;
-    for change in changes {
-        if matches!(change, AttributeChange::Owner { .. }) {
-            continue;
-        }
-        match client.change_link_attributes(remote, change).await {
-            // Before its upgrade is finished, a cluster stores no extended attributes of symlinks, and their times in
-            // milliseconds.
-            Err(error) if matches!(error.code(), ErrorCode::WrongVersion | ErrorCode::Protocol) => return Ok(()),
-            changed => changed?,
-        };
-    }
-    Ok(())
+    current.update(update).await
 }
 
 /// Returns the path that gets the metadata of what was fetched to `target`. Devices and pipes get none: the mode of

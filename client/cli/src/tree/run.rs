@@ -1,5 +1,6 @@
 //! Carries out a plan: changes names, moves files in parallel, and counts what has failed.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,10 +14,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::apply::{change_local, change_remote};
 use super::jobs::Jobs;
+use super::listing::Node;
 use super::place::{Place, Route};
 use super::plan::{Act, Plan, Step};
 use super::preserve::{self, SkippedMetadata};
 use super::read_only::Unlocked;
+use super::remote_root::RemoteRoot;
 use super::{fetch, send};
 use crate::context::Context;
 use crate::each;
@@ -30,6 +33,8 @@ const NAMES_AT_ONCE: usize = 64;
 pub(crate) struct Options {
     /// The target that the user has named. Nothing is written through a symlink below it.
     pub(crate) named: Place,
+    /// Where the named target leads, if it is on the cluster.
+    pub(crate) remote_root: RemoteRoot,
     /// Options for new files. Whether files and symlinks may be replaced also holds for this machine.
     pub(crate) create: CreateOptions,
     /// What must be at the target of a file that is stored on the cluster.
@@ -108,6 +113,8 @@ struct Runner<'a> {
     done: Done,
     /// Local directories that could not be created: nothing is written below them.
     barred: Vec<PathBuf>,
+    /// The files that were copied, by their targets, if their metadata is transferred too.
+    copied: Option<HashMap<String, Node>>,
 }
 
 /// Carries out `plan`. What fails is in the result.
@@ -115,6 +122,10 @@ struct Runner<'a> {
 /// # Errors
 /// [`Failure`] if the user has stopped the command, or the cluster went away, while metadata was transferred.
 pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) -> Result<Done, Failure> {
+    let context = &match options.remote_root.follows_symlinks() {
+        true => context.clone(),
+        false => context.without_symlinks(),
+    };
     let bytes = plan.of(Act::Copy).filter_map(Step::bytes).sum();
     let progress = Progress::new(options.quiet, plan.of(Act::Copy).count() as u64, bytes);
     let mut runner = Runner {
@@ -122,6 +133,7 @@ pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) ->
         options,
         done: Done::default(),
         barred: Vec::new(),
+        copied: (!plan.preserved.is_empty()).then(HashMap::new),
     };
     runner.done.tally.done = plan.equal;
     for (name, failure) in std::mem::take(&mut plan.failures) {
@@ -145,8 +157,14 @@ pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) ->
     drop(unlocked);
     // Metadata comes last, because every change in a directory moves its time, and its mode may forbid changes.
     if !runner.done.tally.is_hopeless() {
-        let routes = plan.preserved.iter().filter_map(|(roots, name)| roots.join(name).ok());
-        preserve::preserve(context, options.root(), routes, &mut runner.done.losses).await?;
+        let mut copied = runner.copied.take().unwrap_or_default();
+        // A file that could not be copied is left alone.
+        let routes = plan.preserved.into_iter().filter_map(|entry| {
+            let route = entry.roots.join(&entry.name).ok()?;
+            let expected = entry.expected.or_else(|| copied.remove(&route.target.to_string()))?;
+            Some((route, expected))
+        });
+        preserve::preserve(context, options, routes, &mut runner.done.losses).await?;
     }
     runner.done.took = progress.finish();
     Ok(runner.done)
@@ -219,6 +237,9 @@ impl Runner<'_> {
                         totals.add_replicas(&entry, replicas);
                     }
                     moved.push(one);
+                    if let (Some(copied), Ok(route)) = (&mut self.copied, step.places()) {
+                        copied.insert(route.target.to_string(), entry.into());
+                    }
                 }
                 Some(Err(failure)) => {
                     // If there is no space for one file, there is none for the others.
@@ -243,6 +264,7 @@ async fn change(context: &Context, options: &Options, step: &Step) -> Result<(),
                 parents,
                 modified_ms: None,
             };
+            let path = options.remote_root.locate(&path)?;
             change_remote(&context.client, &path, step, options.parents, links).await
         }
     }
@@ -262,7 +284,7 @@ async fn transfer(
     // With a task of its own, the checksums of a file are computed on another thread than those of other files.
     let (local, remote, moving) = match (source, target) {
         (Place::Local(local), Place::Cluster(remote)) => {
-            let route = (local.clone(), remote.clone());
+            let route = (local.clone(), options.remote_root.locate(&remote)?);
             let sending = send::send(context.clone(), route, options.clone(), bar(&remote));
             (local, remote, tokio::spawn(sending))
         }

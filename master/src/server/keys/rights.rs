@@ -11,19 +11,27 @@ use gabion_protocol::text::cut;
 use super::revocation::revoked;
 use crate::server::shared::{Master, read_with};
 use crate::state::access::keys::{self, Standing};
-use crate::state::rows::RowsError;
+use crate::state::rows::{RowsError, Symlinks};
 use crate::state::{ClientRequest, Command, Sender, read};
 use crate::store::state_db::View;
 
 /// Turns the requests of one client into commands for the log.
-pub(in crate::server) struct CommandSource(Option<Sender>);
+pub(in crate::server) enum CommandSource {
+    /// The cluster's feature level is too low to log a sender.
+    Anonymous,
+    Known(Sender, Symlinks),
+}
 
 impl CommandSource {
     /// Returns the command that carries `request`.
     pub(in crate::server) fn command(&self, request: ClientRequest) -> Command {
-        match self.0.clone() {
-            Some(sender) => Command::ClientAs { sender, request },
-            None => Command::Client(request),
+        let Self::Known(sender, symlinks) = self else {
+            return Command::Client(request);
+        };
+        let sender = sender.clone();
+        match symlinks {
+            Symlinks::Follow => Command::ClientAs { sender, request },
+            Symlinks::Refuse => Command::ClientWithoutSymlinks { sender, request },
         }
     }
 }
@@ -37,12 +45,16 @@ impl Master {
         &self,
         asker: &Identity,
         user: Option<&str>,
+        symlinks: Symlinks,
     ) -> Result<CommandSource, WireError> {
-        let sender = || Sender {
+        if symlinks == Symlinks::Follow && !self.has_seen_level(LEVEL_ACCESS).await? {
+            return Ok(CommandSource::Anonymous);
+        }
+        let sender = Sender {
             key: asker.holder(),
             user: user.map(|user| cut(user, AUDIT_USER_BYTES_MAX).to_owned()),
         };
-        Ok(CommandSource(self.has_seen_level(LEVEL_ACCESS).await?.then(sender)))
+        Ok(CommandSource::Known(sender, symlinks))
     }
 
     /// Returns whether this master's rows have reached the feature level `level`. Once they have, this reads no row.

@@ -34,6 +34,8 @@ impl Counters {
             | Request::CommandFor { .. }
             | Request::Commands(_)
             | Request::CommandsFor(_)
+            | Request::CommandWithoutSymlinks(_)
+            | Request::CommandsWithoutSymlinks(_)
             | Request::Append(_) => &self.commands,
             Request::Query { .. } | Request::QueryWithOptions { .. } => &self.queries,
             Request::Beat(_) => &self.heartbeats,

@@ -37,6 +37,8 @@ impl Master {
             | Request::CommandFor { .. }
             | Request::Commands(_)
             | Request::CommandsFor(_)
+            | Request::CommandWithoutSymlinks(_)
+            | Request::CommandsWithoutSymlinks(_)
             | Request::Append(_)
             | Request::Locks(_) => true,
             Request::OpenSession | Request::OpenTimedSession | Request::Register(_) | Request::Watch { .. } => {

@@ -17,7 +17,7 @@ use crate::server::shared::{Master, read_view};
 use crate::state::client_command::rules;
 use crate::state::command::{ClientCommand, ClientRequest};
 use crate::state::reply::{GrantedChunk, Outcome};
-use crate::state::rows::Batch;
+use crate::state::rows::{Batch, Symlinks};
 use crate::state::{self, Command, LogAt, Reply, read};
 
 /// The chunks that a client command allocates, with their size and number of replicas.
@@ -49,15 +49,16 @@ impl Master {
     pub(in crate::server) async fn command(
         &self,
         asker: &Identity,
-        user: Option<String>,
-        SessionCommand {
+        UserCommand { user, command }: UserCommand,
+        symlinks: Symlinks,
+    ) -> Result<Response, WireError> {
+        let SessionCommand {
             request,
             answered_below,
             op,
-        }: SessionCommand,
-    ) -> Result<Response, WireError> {
+        } = command;
         self.admit(request, &op).await?;
-        let source = self.command_source(asker, user.as_deref()).await?;
+        let source = self.command_source(asker, user.as_deref(), symlinks).await?;
         let logged = |op| {
             source.command(ClientRequest {
                 request,
@@ -83,6 +84,7 @@ impl Master {
         &self,
         asker: &Identity,
         commands: Vec<UserCommand>,
+        symlinks: Symlinks,
     ) -> Result<Response, WireError> {
         let allocates = commands
             .iter()
@@ -102,7 +104,7 @@ impl Master {
                 answered_below,
                 op,
             } = command;
-            let source = self.command_source(asker, user.as_deref()).await?;
+            let source = self.command_source(asker, user.as_deref(), symlinks).await?;
             let admitted = self.admit(request, &op).await;
             let command = source.command(ClientRequest {
                 request,

@@ -14,7 +14,7 @@ use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::health::checks::LOCKS_LOCAL;
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::{LEVEL_LOCKS, Request, Response, SessionCommand};
+use gabion_protocol::messages::master::{LEVEL_LOCKS, Request, Response, SessionCommand, UserCommand};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -23,6 +23,7 @@ use super::roles;
 use crate::roots::is_probe;
 use crate::server::keys::uses::InUse;
 use crate::server::shared::Master;
+use crate::state::rows::Symlinks;
 
 /// Most requests of one connection under way at one time: twice the window of a session, and its reads.
 const REQUESTS_PER_CONNECTION_MAX: usize = 256;
@@ -204,20 +205,25 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
             request,
             answered_below,
             op,
-        } => Box::pin(master.command(
-            identity,
-            None,
-            SessionCommand {
+        } => {
+            let command = SessionCommand {
                 request,
                 answered_below,
                 op,
-            },
-        )),
-        Request::CommandFor { user, command } => Box::pin(master.command(identity, Some(user), *command)),
-        Request::Commands(commands) => {
-            Box::pin(master.commands(identity, commands.into_iter().map(Into::into).collect()))
+            };
+            Box::pin(master.command(identity, command.into(), Symlinks::Follow))
         }
-        Request::CommandsFor(commands) => Box::pin(master.commands(identity, commands)),
+        Request::CommandFor { user, command } => {
+            let (user, command) = (Some(user), *command);
+            Box::pin(master.command(identity, UserCommand { user, command }, Symlinks::Follow))
+        }
+        Request::CommandWithoutSymlinks(command) => Box::pin(master.command(identity, *command, Symlinks::Refuse)),
+        Request::Commands(commands) => {
+            let commands = commands.into_iter().map(Into::into).collect();
+            Box::pin(master.commands(identity, commands, Symlinks::Follow))
+        }
+        Request::CommandsFor(commands) => Box::pin(master.commands(identity, commands, Symlinks::Follow)),
+        Request::CommandsWithoutSymlinks(commands) => Box::pin(master.commands(identity, commands, Symlinks::Refuse)),
         Request::Query { query, freshness } => Box::pin(master.query(peer, query, freshness)),
         Request::QueryWithOptions {
             query,

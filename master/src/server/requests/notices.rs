@@ -52,7 +52,10 @@ fn session_of(request: &Request) -> Option<SessionId> {
         Request::Command { request, .. } => request,
         Request::CommandFor { command, .. } => &command.request,
         Request::Commands(commands) => &commands.first()?.request,
-        Request::CommandsFor(commands) => &commands.first()?.command.request,
+        Request::CommandWithoutSymlinks(named) => &named.command.request,
+        Request::CommandsFor(commands) | Request::CommandsWithoutSymlinks(commands) => {
+            &commands.first()?.command.request
+        }
         _ => return None,
     };
     Some(id.session)

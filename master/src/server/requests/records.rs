@@ -16,6 +16,7 @@ use crate::server::shared::Master;
 use crate::state::Command;
 use crate::state::command::ClientRequest;
 use crate::state::reply::Outcome;
+use crate::state::rows::Symlinks;
 
 impl Master {
     /// Logs the records of `carried`, which the chunkserver `carrier` has collected in one chunk, and returns the
@@ -87,7 +88,7 @@ impl Master {
         };
         let op = Op::ChangeFile(FileChange { file, lease, what });
         self.check_space(request, &op).await?;
-        let source = self.command_source(&writer, None).await?;
+        let source = self.command_source(&writer, None, Symlinks::Follow).await?;
         Ok(source.command(ClientRequest {
             request,
             answered_below,

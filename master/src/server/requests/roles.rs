@@ -60,6 +60,8 @@ fn kind(request: &Request) -> Kind {
         | Request::CommandFor { .. }
         | Request::Commands(_)
         | Request::CommandsFor(_)
+        | Request::CommandWithoutSymlinks(_)
+        | Request::CommandsWithoutSymlinks(_)
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Locks(_)

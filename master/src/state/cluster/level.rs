@@ -9,11 +9,12 @@
 //! |---|---|
 //! | 1 | what the first release knows |
 //! | 2 | what the second one knows |
-//! | 3 | everything added since then; this level is still open |
+//! | 3 | what release 0.2.0 knows |
+//! | 4 | everything added since then; this level is still open |
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
-use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS};
+use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LEVEL_WITHOUT_SYMLINKS};
 
 use super::{deadlines, events, settings};
 use crate::state::commands::client_command::rules;
@@ -39,6 +40,7 @@ impl Command {
             Self::Bootstrap(_) | Self::SetLevel { .. } => 0,
             Self::Client(request) => rules(&request.op).level,
             Self::ClientAs { request, .. } => rules(&request.op).level.max(LEVEL_ACCESS),
+            Self::ClientWithoutSymlinks { request, .. } => rules(&request.op).level.max(LEVEL_WITHOUT_SYMLINKS),
             Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
             Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => LEVEL_ROOTS,
             Self::Locks(_) => LEVEL_LOCKS,

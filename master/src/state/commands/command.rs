@@ -218,6 +218,13 @@ pub enum Command {
     Locks(LockCommand),
     /// A step of erasure coding. Answer: `Done`, unless the step names another.
     Erasure(ErasureStep),
+    /// As [`Self::ClientAs`], for a command that may follow no symlink.
+    ClientWithoutSymlinks {
+        /// Who sent the command.
+        sender: Sender,
+        /// The command.
+        request: ClientRequest,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -238,7 +245,9 @@ impl Command {
     #[must_use]
     pub fn client_request(&self) -> Option<&ClientRequest> {
         match self {
-            Self::Client(request) | Self::ClientAs { request, .. } => Some(request),
+            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithoutSymlinks { request, .. } => {
+                Some(request)
+            }
             _ => None,
         }
     }
@@ -266,7 +275,9 @@ impl Command {
     pub fn cannot(&self) -> String {
         match self {
             Self::Bootstrap(_) => "cannot initialise the cluster".to_owned(),
-            Self::Client(request) | Self::ClientAs { request, .. } => rules(&request.op).cannot(),
+            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithoutSymlinks { request, .. } => {
+                rules(&request.op).cannot()
+            }
             Self::ChangeKeys { change, .. } => match change {
                 KeyChange::Grant { path, .. } => format!("cannot grant access to {path}"),
                 KeyChange::Withdraw { path, .. } => format!("cannot withdraw access to {path}"),

@@ -46,7 +46,10 @@ pub(in crate::state) fn require(
 ) -> Result<(), ApplyError> {
     match keys::standing(rows, key)? {
         Standing::Full => Ok(()),
-        Standing::Confined(rights) => inodes::require(&Confined { rows, rights: &rights }, target.file, right),
+        Standing::Confined(rights) => {
+            let (rights, symlinks) = (Some(&*rights), rows.symlinks());
+            inodes::require(&Confined { rows, rights, symlinks }, target.file, right)
+        }
         Standing::Revoked => Err(Refusal::KeyRevoked { key: key.clone() }.into()),
     }
 }

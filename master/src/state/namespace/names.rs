@@ -181,7 +181,11 @@ pub(in crate::state) fn mkdir(
 
 /// Returns the entry of the directory that exists at a path, or to which a symlink there leads.
 fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Option<Outcome>, ApplyError> {
-    if let Some((way, reach)) = if_allowed(symlinks::walk_visible(tx.rows(), path, FinalSymlink::Follow))?
+    let way = match symlinks::walk_visible(tx.rows(), path, FinalSymlink::Follow) {
+        Err(forbidden @ ApplyError::Refused(Refusal::Symlink { .. })) => return Err(forbidden),
+        way => if_allowed(way)?,
+    };
+    if let Some((way, reach)) = way
         && let PathEnd::Entry { dentry, at: None } = way.end
         && dentry.directory
     {

@@ -15,7 +15,8 @@
 //!   stays within the snapshot's directory; if it leaves that, it leads to nothing. An absolute target leads to the
 //!   live tree;
 //! * symlinks on the way are always followed; one at the end is followed by the callers that ask for that
-//!   ([`FinalSymlink`]).
+//!   ([`FinalSymlink`]);
+//! * a command that may follow no symlink ([`Symlinks::Refuse`]) is refused where it would have to.
 //!
 //! The walk also enforces the rights of a confined key ([`crate::state::access`]). A symlink may point anywhere, but it is
 //! followed with the rights of the key that follows it.
@@ -34,7 +35,7 @@ use crate::state::access::paths::Need;
 use crate::state::commands::reply::Refusal;
 use crate::state::history;
 use crate::state::key::{self, Body, Dentry, DentryKey, InodeKey, Revision, SnapshotKey};
-use crate::state::rows::Rows;
+use crate::state::rows::{Rows, Symlinks};
 use crate::state::tx::ApplyError;
 
 /// How a symlink at the end of a path is treated.
@@ -44,6 +45,8 @@ pub(in crate::state) enum FinalSymlink {
     Follow,
     /// The symlink itself is meant.
     Keep,
+    /// It is followed if the command may follow symlinks. Otherwise the symlink itself is meant.
+    FollowIfAllowed,
 }
 
 /// A resolved path, and what is at its end.
@@ -182,6 +185,10 @@ impl<'a> Walk<'a> {
     fn new(rows: &'a dyn Rows, path: &'a FsPath, last: FinalSymlink, need: Need, now: Option<Revision>) -> Self {
         let mut left: Vec<Cow<'_, str>> = path.names().map(Cow::Borrowed).collect();
         left.reverse();
+        let last = match (last, rows.symlinks()) {
+            (FinalSymlink::FollowIfAllowed, Symlinks::Refuse) => FinalSymlink::Keep,
+            _ => last,
+        };
         Self {
             rows,
             asked: path,
@@ -306,6 +313,10 @@ impl<'a> Walk<'a> {
 
     /// Continues the walk along a symlink's target.
     fn follow(&mut self, target: &str) -> Result<Dentry, ApplyError> {
+        if self.rows.symlinks() == Symlinks::Refuse {
+            let path = self.asked.clone();
+            return Err(Refusal::Symlink { path }.into());
+        }
         self.followed += 1;
         if self.followed > LINKS_MAX {
             return Err(self.too_many());

@@ -30,7 +30,7 @@ impl<'a> Place<'a> {
     /// leads, also if nothing is there yet. For one that must be new (`O_EXCL`), a symlink counts as existing.
     pub(in crate::state) fn of(path: &'a FsPath, parents: bool, replace: bool) -> Self {
         let last = if replace {
-            FinalSymlink::Follow
+            FinalSymlink::FollowIfAllowed
         } else {
             FinalSymlink::Keep
         };

@@ -89,6 +89,11 @@ pub trait Rows {
         None
     }
 
+    /// Returns whether the command for which these rows are being read may follow symlinks.
+    fn symlinks(&self) -> Symlinks {
+        Symlinks::Follow
+    }
+
     /// Returns a number that changes whenever the entries of the live `directory` do. Masters differ in it, so only queries get one.
     fn entries_stamp(&self, directory: Ino) -> Option<u64> {
         let _ = directory;
@@ -96,17 +101,31 @@ pub trait Rows {
     }
 }
 
-/// Rows that are read on behalf of a confined key.
+/// What a command does where a path passes through a symlink.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Symlinks {
+    /// It follows the symlink.
+    Follow,
+    /// It is refused.
+    Refuse,
+}
+
+/// Rows that are read for a command, with the limits on where its paths may lead.
 pub struct Confined<'a> {
     /// The rows.
     pub rows: &'a dyn Rows,
-    /// The rights of the key.
-    pub rights: &'a Rights,
+    /// The rights of the sender's key, if it is confined.
+    pub rights: Option<&'a Rights>,
+    /// Whether symlinks are followed.
+    pub symlinks: Symlinks,
 }
 
 impl std::fmt::Debug for Confined<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Confined").field(self.rights).finish()
+        f.debug_tuple("Confined")
+            .field(&self.rights)
+            .field(&self.symlinks)
+            .finish()
     }
 }
 
@@ -124,7 +143,11 @@ impl Rows for Confined<'_> {
     }
 
     fn rights(&self) -> Option<&Rights> {
-        Some(self.rights)
+        self.rights
+    }
+
+    fn symlinks(&self) -> Symlinks {
+        self.symlinks
     }
 }
 
@@ -248,6 +271,10 @@ impl<'a> Batch<'a> {
 impl Rows for Batch<'_> {
     fn rights(&self) -> Option<&Rights> {
         self.base.rights()
+    }
+
+    fn symlinks(&self) -> Symlinks {
+        self.base.symlinks()
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {

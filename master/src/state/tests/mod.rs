@@ -48,6 +48,7 @@ mod trash;
 mod tree_copies;
 mod unlinked;
 mod upload_targets;
+mod without_symlinks;
 mod write_back;
 
 /// The size of a test that has `full` of something with `GABION_TEST_LONG=1`, as `ops/test --long` sets it: else an

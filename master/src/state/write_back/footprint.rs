@@ -10,7 +10,7 @@ use gabion_protocol::ids::Ino;
 
 use crate::state::history::preserve::inode_of;
 use crate::state::key::Kind;
-use crate::state::rows::{Row, RowKey, Rows, RowsError};
+use crate::state::rows::{Row, RowKey, Rows, RowsError, Symlinks};
 
 /// The part of the namespace that a request has read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -79,5 +79,9 @@ impl Rows for Observed<'_> {
 
     fn rights(&self) -> Option<&Rights> {
         self.rows.rights()
+    }
+
+    fn symlinks(&self) -> Symlinks {
+        self.rows.symlinks()
     }
 }

@@ -85,7 +85,7 @@ pub use key_listing::{KeyPage, KeyQuery, ListedKey};
 pub use keys::{
     ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS, OwnRights,
 };
-pub use links::LinkChange;
+pub use links::{LEVEL_WITHOUT_SYMLINKS, LinkChange};
 pub use locks::{
     GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LEVEL_LOCKS, LockProbe, LockRequest,
     Recall, Recalls,
@@ -229,6 +229,11 @@ pub enum Request {
         /// How long the mount keeps an answer, in milliseconds.
         cache_ms: u64,
     },
+    /// Does what [`Self::CommandFor`] does, but the command is refused with [`crate::ErrorCode::NotDirectory`] where it would
+    /// follow a symlink. A file that may replace another replaces a symlink itself. Needs [`LEVEL_WITHOUT_SYMLINKS`].
+    CommandWithoutSymlinks(Box<UserCommand>),
+    /// Does the same for the commands of [`Self::CommandsFor`].
+    CommandsWithoutSymlinks(Vec<UserCommand>),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].
@@ -295,7 +300,8 @@ impl Request {
             _ => (None, [].as_slice()),
         };
         let for_users = match self {
-            Self::CommandsFor(commands) => commands.as_slice(),
+            Self::CommandsFor(commands) | Self::CommandsWithoutSymlinks(commands) => commands.as_slice(),
+            Self::CommandWithoutSymlinks(command) => std::slice::from_ref(&**command),
             _ => &[],
         };
         let many = many.iter().chain(for_users.iter().map(|named| &named.command));

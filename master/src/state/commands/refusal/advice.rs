@@ -19,6 +19,7 @@ impl Refusal {
             Self::NotRevocable => {
                 "to revoke an operator's key, issue another operator key and run the command with that"
             }
+            Self::Symlink { .. } => "remove the symlink, or name the directory that it points to as the destination",
             Self::NotInTrash { .. } => "list the trash with `gabion trash list`",
             Self::NoPlaceToRestore { .. } => {
                 "add --parents to create the missing directories, or restore to another path with --to PATH"

@@ -164,7 +164,8 @@ impl Machine {
         match keys::standing(&self.rows, &identity(name)).unwrap() {
             Standing::Confined(rights) => read(&Confined {
                 rows: &self.rows,
-                rights: &rights,
+                rights: Some(&rights),
+                symlinks: crate::state::rows::Symlinks::Follow,
             }),
             Standing::Full => read(&self.rows),
             Standing::Revoked => panic!("{name} is revoked"),

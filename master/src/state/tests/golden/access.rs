@@ -104,7 +104,12 @@ pub(super) fn all(golden: &mut Golden) {
         key: ann(),
         user: user(),
     };
+    let without_symlinks = Command::ClientWithoutSymlinks {
+        sender: sender.clone(),
+        request: request.clone(),
+    };
     golden.command("client_as", &Command::ClientAs { sender, request });
+    golden.command("client_without_symlinks", &without_symlinks);
     let (by, change, event) = (identity("root"), KeyChange::Revoke(ann()), note("A", "b", 1));
     golden.command("change_keys", &Command::ChangeKeys { by, change, event });
     golden.command("keys_used", &Command::KeysUsed(vec![(ann(), used)]));
