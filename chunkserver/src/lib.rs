@@ -6,6 +6,7 @@
 //! | `pipeline` | writes along a chain of servers: check, forward and store at the same time |
 //! | `connection` | one connection: requests and streams, none of which waits for another |
 //! | `scrub` | re-reads every replica once in a period |
+//! | `balance` | moves replicas from fuller disks of this server to emptier ones |
 //! | [`masters`] | registration, heartbeats, orders, state time |
 //! | [`peers`] | connections to other chunkservers |
 //! | `repair` | creates replicas that the masters order, from those on other chunkservers |
@@ -17,9 +18,10 @@
 //! | [`config`] | settings |
 //! | [`program`] | the command line of `gabion-chunkserver` |
 //!
-//! Invariants: bytes are checked against their CRCs before they are stored or passed on; nothing is deleted without a
+//! Invariants: bytes are checked against their CRCs before they are stored or passed on; no replica leaves this server without a
 //! master's order; damage is never taken for absence; every queue and buffer is bounded.
 
+mod balance;
 pub mod config;
 mod connection;
 mod counters;

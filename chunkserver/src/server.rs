@@ -15,6 +15,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::balance;
 use crate::config::Config;
 use crate::connection::serve;
 use crate::http::ChunkserverSource;
@@ -189,12 +190,10 @@ impl Server {
             result
         });
         let (peers, stripes) = (self.pipeline.peers.clone(), self.pipeline.stripes.clone());
-        let context = RepairContext::new(
-            store.clone(),
-            peers,
-            stripes,
-            throttle().with_lanes(store.disks().len()),
-        );
+        let writing = throttle().with_lanes(store.disks().len());
+        let balancing = balance::run(store.clone(), masters.clone(), writing.clone());
+        let balancing = tokio::spawn(stop.clone().run_until_cancelled_owned(balancing));
+        let context = RepairContext::new(store.clone(), peers, stripes, writing);
         let repairing = repair::run(masters.repair_orders(), context);
         let repairing = tokio::spawn(stop.clone().run_until_cancelled_owned(repairing));
         let scrubbing = scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone());
@@ -210,6 +209,7 @@ impl Server {
         let talked = talk.await.unwrap_or(Ok(()));
         // It ended with `stop`, and the replicas it was creating with it: they begin anew after a start.
         let _ = repairing.await;
+        let _ = balancing.await;
         // The scrub ends with `stop`, and must have ended before the disks are closed.
         let _ = scrubbing.await;
         let _ = watching.await;

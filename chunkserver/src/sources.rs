@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_protocol::frame::Kind;
+use gabion_protocol::limits::BLOCK_BYTES;
 use gabion_protocol::messages::data::{ReplicaCheck, Request, Response};
 use gabion_protocol::messages::master::{OrderResult, ServerAccess};
 use gabion_protocol::net::Connection;
 use gabion_protocol::token::Token;
-use gabion_protocol::{ChunkId, WireError};
+use gabion_protocol::{ChunkId, ErrorCode, WireError};
 
 use crate::peers::{Peers, unexpected};
 use crate::storage::{DiskError, Packet};
@@ -37,6 +38,25 @@ pub(crate) enum Failure {
     /// The source's bytes are not those of the chunk.
     #[error("{0}")]
     Wrong(String),
+}
+
+impl Failure {
+    /// Returns whether the source answers, but has damage in the requested range. Its other blocks may be intact.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Wrong(_) => true,
+            Self::Source(error) => error.code == ErrorCode::Corrupt,
+            Self::Dropped | Self::Own(_) => false,
+        }
+    }
+}
+
+/// Splits `range`, which begins at a block, into its blocks.
+pub(crate) fn each_block(range: &Range<u64>) -> impl Iterator<Item = Range<u64>> + use<> {
+    let end = range.end;
+    (range.start..end)
+        .step_by(BLOCK_BYTES)
+        .map(move |start| start..end.min(start + BLOCK_BYTES as u64))
 }
 
 /// A source that sent wrong bytes.

@@ -1,4 +1,7 @@
 //! Computes a range of an encoded chunk, or of one of its shards, from the other shards.
+//!
+//! A range is decoded at once if enough shards have all of it intact. Otherwise it is decoded block by block, each block from the
+//! shards in which that block is intact.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,9 +17,10 @@ use gabion_protocol::{ChunkId, ErrorCode, WireError, checksum};
 
 use super::cache::{KnownStripe, StripeCache};
 use super::memory::{Memory, Reservation};
-use super::shards::{Purpose, ShardReader, within_shard};
+use super::shards::{Purpose, ShardReader, Unreadable, within_shard};
 use crate::masters::Masters;
 use crate::peers::Peers;
+use crate::sources::each_block;
 use crate::storage::{Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
@@ -227,11 +231,30 @@ impl<'a> Decoder<'a> {
     /// # Errors
     /// [`ErrorCode::Unreachable`] if too few shards can be read.
     pub(crate) async fn data_shards(&mut self, range: &Range<u64>) -> Result<Vec<Packet>, WireError> {
-        let layout = self.layout();
-        let sources = match self.sources(None, range).await {
-            Ok(sources) => sources,
-            Err(error) => self.renew_after(error).await?.sources(None, range).await?,
-        };
+        match self.all_data(range).await {
+            Ok(data) => Ok(data),
+            Err(error) => self.renew_after(error).await?.all_data(range).await,
+        }
+    }
+
+    async fn all_data(&self, range: &Range<u64>) -> Result<Vec<Packet>, WireError> {
+        match self.all_data_at_once(range).await {
+            Err(unreadable) if unreadable.met_damage => {}
+            data => return Ok(data?),
+        }
+        let mut shards = vec![Vec::new(); self.layout().scheme().data()];
+        for block in each_block(range) {
+            let data = Box::pin(self.all_data_at_once(&block)).await?;
+            shards
+                .iter_mut()
+                .zip(data)
+                .for_each(|(blocks, packet)| blocks.push(packet));
+        }
+        shards.iter().map(|blocks| self.concat(range, blocks)).collect()
+    }
+
+    async fn all_data_at_once(&self, range: &Range<u64>) -> Result<Vec<Packet>, Unreadable> {
+        let (layout, sources) = (self.layout(), self.sources(None, range).await?);
         let mut data = Vec::new();
         for index in 0..layout.scheme().data() {
             data.push(match sources.iter().find(|(source, _)| *source == index) {
@@ -260,13 +283,35 @@ impl<'a> Decoder<'a> {
         if let Some(copied) = self.copy(index, range).await {
             return Ok(copied);
         }
+        match self.data_at_once(index, range).await {
+            Err(unreadable) if unreadable.met_damage => {}
+            data => return Ok(data?),
+        }
+        let mut blocks = Vec::new();
+        for block in each_block(range) {
+            blocks.push(Box::pin(self.data_at_once(index, &block)).await?);
+        }
+        self.concat(range, &blocks)
+    }
+
+    fn concat(&self, range: &Range<u64>, blocks: &[Packet]) -> Result<Packet, WireError> {
+        let joined = Packet::concat(self.id, range.start, blocks);
+        joined.map_err(|error| WireError::new(ErrorCode::Internal, error.to_string()))
+    }
+
+    async fn data_at_once(&self, index: usize, range: &Range<u64>) -> Result<Packet, Unreadable> {
         let (sources, crcs) = tokio::join!(self.sources(Some(index), range), self.writers_crcs(index, range));
         let mut sources = sources?;
         if let Some(at) = sources.iter().position(|(source, _)| *source == index) {
             // These bytes have been checked against the CRCs that are stored with them.
             return Ok(sources.swap_remove(at).1);
         }
-        let (crcs, bytes) = (crcs?, self.compute(sources, index, range).await?);
+        // Without an intact footer nothing can be decoded, but the shard's own blocks may do.
+        let crcs = match crcs {
+            Ok(crcs) => crcs,
+            Err(error) => return self.read_itself(index, range).await.ok_or_else(|| error.into()),
+        };
+        let bytes = self.compute(sources, index, range).await?;
         Packet::verify(self.id, range.start, crcs, bytes).map_err(|error| {
             tracing::error!(chunk = %self.id, index, %error, "decoded data does not match the writer's checksums");
             // The code must not be `Corrupt`. This server may be at fault, and another one may decode the stripe correctly.
@@ -274,8 +319,21 @@ impl<'a> Decoder<'a> {
                 "cannot decode chunk {}: the result does not match its checksums",
                 self.id
             );
-            WireError::new(ErrorCode::Internal, message)
+            WireError::new(ErrorCode::Internal, message).into()
         })
+    }
+
+    /// Reads `range` from the shard `index` itself, unless that is not allowed.
+    async fn read_itself(&self, index: usize, range: &Range<u64>) -> Option<Packet> {
+        if !self.may_copy {
+            return None;
+        }
+        let only = [index];
+        let reading = self
+            .stripes
+            .shards
+            .gather((&self.known.info, self.purpose), &only, (1, None), range);
+        Box::pin(reading).await.ok()?.pop().map(|(_, packet)| packet)
     }
 
     /// Reads `range` from the shard `index` itself, if that is worth trying and succeeds soon. A client avoids a server for a while
@@ -309,7 +367,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Reads `range` from as many shards as decoding needs. The shard `target` is tried last, and is enough by itself.
-    async fn sources(&self, target: Option<usize>, range: &Range<u64>) -> Result<Vec<(usize, Packet)>, WireError> {
+    async fn sources(&self, target: Option<usize>, range: &Range<u64>) -> Result<Vec<(usize, Packet)>, Unreadable> {
         let (shards, stripe) = (&self.stripes.shards, &self.known.info);
         // The last data shard may end within a block, but the others can only be read in whole blocks.
         let range = &(range.start..range.end.next_multiple_of(BLOCK_BYTES as u64));
@@ -334,7 +392,7 @@ impl<'a> Decoder<'a> {
                 left.len(),
                 needed.0
             );
-            return Err(WireError::new(ErrorCode::Unreachable, message));
+            return Err(WireError::new(ErrorCode::Unreachable, message).into());
         }
         shards.gather((stripe, self.purpose), &candidates, needed, range).await
     }

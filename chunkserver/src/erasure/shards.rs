@@ -55,6 +55,29 @@ pub(crate) fn within_shard(layout: Layout, index: usize, range: &Range<u64>) -> 
     range.start.min(length)..range.end.min(length)
 }
 
+/// Why a range cannot be read or decoded.
+#[derive(Debug)]
+pub(super) struct Unreadable {
+    pub(super) error: WireError,
+    /// Whether a shard has damage in the range. Each block of the range may then still have enough intact shards.
+    pub(super) met_damage: bool,
+}
+
+impl From<WireError> for Unreadable {
+    fn from(error: WireError) -> Self {
+        Self {
+            error,
+            met_damage: false,
+        }
+    }
+}
+
+impl From<Unreadable> for WireError {
+    fn from(unreadable: Unreadable) -> Self {
+        unreadable.error
+    }
+}
+
 /// Reads shards, and remembers which chunkservers to avoid.
 #[derive(Debug)]
 pub(super) struct ShardReader {
@@ -105,18 +128,20 @@ impl ShardReader {
         candidates: &[usize],
         (needed, enough): (usize, Option<usize>),
         range: &Range<u64>,
-    ) -> Result<Vec<(usize, Packet)>, WireError> {
+    ) -> Result<Vec<(usize, Packet)>, Unreadable> {
         let read = |index: usize| async move { (index, self.read(stripe, purpose, index, range).await) };
         let mut spare = candidates.iter().copied();
         let mut running: FuturesUnordered<_> = spare.by_ref().take(needed).map(read).collect();
         let (mut found, mut reasons, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+        let mut met_damage = false;
         while found.len() < needed && !found.iter().any(|(index, _)| Some(*index) == enough) {
             match tokio::time::timeout(purpose.patience(), running.next()).await {
                 Ok(Some((index, Ok(bytes)))) => {
                     ended.push(index);
                     found.push((index, bytes));
                 }
-                Ok(Some((index, Err(why)))) => {
+                Ok(Some((index, Err((why, is_damaged))))) => {
+                    met_damage |= is_damaged;
                     ended.push(index);
                     reasons.push(format!("shard {index}: {why}"));
                     running.extend(spare.next().map(read));
@@ -127,7 +152,8 @@ impl ShardReader {
                         "cannot decode chunk {chunk}: only {found} of the {needed} shards needed can be read ({})",
                         reasons.join("; ")
                     );
-                    return Err(WireError::new(ErrorCode::Unreachable, message));
+                    let error = WireError::new(ErrorCode::Unreachable, message);
+                    return Err(Unreadable { error, met_damage });
                 }
                 Err(_) => {
                     let started = &candidates[..candidates.len() - spare.len()];
@@ -143,21 +169,22 @@ impl ShardReader {
         Ok(found)
     }
 
-    /// Reads what the shard `index` stores of `range`, from the first replica that gives the right bytes.
+    /// Reads what the shard `index` stores of `range`, from the first replica that gives the right bytes. An error has the
+    /// reason, and says whether a replica has damage in the range.
     async fn read(
         &self,
         stripe: &StripeInfo,
         purpose: Purpose,
         index: usize,
         range: &Range<u64>,
-    ) -> Result<Packet, String> {
+    ) -> Result<Packet, (String, bool)> {
         let range = within_shard(stripe.layout, index, range);
         if range.is_empty() {
             return Ok(Packet::default());
         }
-        let mut why = "it has no replica".to_owned();
+        let (mut why, mut is_damaged) = ("it has no replica".to_owned(), false);
         let Some(shard) = stripe.shard(index) else {
-            return Err(why);
+            return Err((why, is_damaged));
         };
         let known = (stripe.layout.shard_length(index), shard.crc);
         let mut replicas: Vec<&Replica> = shard.replicas.iter().collect();
@@ -174,19 +201,25 @@ impl ShardReader {
             let failure = match self.connect(stripe, replica).await {
                 Ok(connection) => {
                     match read_blocks(&connection, purpose.request(), (replica.token, known), range.clone()).await {
-                        Ok(packet) => return Ok(packet),
+                        Ok(packet) => {
+                            self.note_answer(replica);
+                            return Ok(packet);
+                        }
                         Err(failure) => self.after_failure(connection, replica, failure),
                     }
                 }
                 Err(error) => Failure::Source(error),
             };
-            // An expired token is not the server's fault.
-            if !matches!(&failure, Failure::Source(error) if error.code == ErrorCode::BadToken) {
+            if failure.is_damage() {
+                is_damaged = true;
+                self.note_answer(replica);
+            } else if !matches!(&failure, Failure::Source(error) if error.code == ErrorCode::BadToken) {
+                // An expired token is not the server's fault.
                 self.avoid(replica.server);
             }
             why = format!("chunkserver number {}: {failure}", replica.server);
         }
-        Err(why)
+        Err((why, is_damaged))
     }
 
     /// Drops a connection that has timed out, or asks a server that sent wrong bytes to verify its replica. That server reports any
@@ -221,6 +254,14 @@ impl ShardReader {
 
     fn is_avoided(&self, server: ServerId) -> bool {
         self.failed.lock().get(&server).is_some_and(|at| at.elapsed() < AVOID)
+    }
+
+    /// Records that the server of `replica` has answered. A damaged replica is asked last anyway, and must not count as hopeless
+    /// because its server was slow once.
+    fn note_answer(&self, replica: &Replica) {
+        if !replica.healthy {
+            self.failed.lock().remove(&replica.server);
+        }
     }
 
     fn avoid(&self, server: ServerId) {

@@ -15,6 +15,8 @@ use super::handle::{ANSWER, Masters, ask, unexpected};
 const STEADY: Duration = Duration::from_secs(5);
 /// Time between two reports while replicas are to leave a disk.
 const LEAVING: Duration = Duration::from_secs(1);
+/// How long the permission to balance the disks lasts if no leader repeats it.
+const BALANCE_PERMISSION: Duration = Duration::from_secs(10);
 
 /// The progress of the reports on one connection.
 #[derive(Debug, Default)]
@@ -34,6 +36,12 @@ impl DiskReports {
 }
 
 impl Masters {
+    /// Returns how far a disk's utilisation may be from the mean, in millionths; `None` unless the leader allows balancing the disks.
+    pub(crate) fn disk_balance_threshold(&self) -> Option<u32> {
+        let (threshold_ppm, received) = (*self.0.disk_balance.lock())?;
+        (received.elapsed() < BALANCE_PERMISSION).then_some(threshold_ppm)
+    }
+
     /// Sends the leader a report of the disks, if one is due, and follows the orders in the reply.
     pub(super) async fn report_disks(
         &self,

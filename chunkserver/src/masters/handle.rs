@@ -88,6 +88,8 @@ pub(super) struct Inner {
     /// Replicas that were re-read and are whole, until a leader has logged that.
     pub(super) intact: PendingReplicas,
     pub(super) scrub: ScrubTracker,
+    /// The threshold for balancing the disks, and when it was received, if the leader's last reply allowed that.
+    pub(super) disk_balance: Mutex<Option<(u32, Instant)>>,
     pub(super) counters: Arc<RequestCounters>,
     /// When this server started.
     pub(super) started: Instant,
@@ -123,6 +125,7 @@ impl Masters {
             recheck_ordered: Notify::new(),
             intact: PendingReplicas::new(RECHECKS_MAX),
             scrub: ScrubTracker::default(),
+            disk_balance: Mutex::default(),
             counters: Arc::default(),
             started: Instant::now(),
         })))

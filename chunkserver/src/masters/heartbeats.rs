@@ -269,8 +269,10 @@ impl Masters {
     fn take_orders(&self, orders: Vec<Order>, dropping: &mpsc::Sender<Orders>) {
         let (mut drops, mut verifications) = (Vec::new(), Vec::new());
         let (mut replications, mut compactions, mut stripes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut disk_balance = None;
         for order in orders {
             match order {
+                Order::BalanceDisks { threshold_ppm } => disk_balance = Some((threshold_ppm, Instant::now())),
                 Order::Drop { chunk, replica } if drops.len() < BATCH_ROWS_MAX => drops.push((chunk, replica)),
                 Order::Drop { .. } | Order::RetireRoots { .. } => {}
                 Order::Replicate(order) => replications.push(order),
@@ -281,6 +283,7 @@ impl Masters {
                 Order::CheckStripe(stripe) => stripes.push(StripeOrder::Check(stripe)),
             }
         }
+        *self.0.disk_balance.lock() = disk_balance;
         self.0.repairs.replace(replications, compactions, stripes);
         if self.0.rechecks.add(&verifications) {
             self.0.recheck_ordered.notify_one();

@@ -2,6 +2,7 @@
 //!
 //! * [`orders`] has the orders that wait or are in progress, and the results to report; it has no side effects;
 //! * [`pull`] creates one replica from another one;
+//! * [`blocks`] does so from several damaged replicas, and mends a damaged replica in place;
 //! * [`build`] creates one from parts of other chunks, for a compaction;
 //! * [`encode`] creates a shard of a new stripe, and [`check`] proves such a stripe;
 //! * [`rebuild`] creates a shard or a whole replica by decoding a stripe;
@@ -15,6 +16,7 @@
 //! replicas of limited weight are in progress, a large one with a few packets in memory, and clients'
 //! requests come first ([`crate::throttle`]). A crash leaves an open record, which counts for nothing, and the order is repeated.
 
+mod blocks;
 mod build;
 mod check;
 mod context;

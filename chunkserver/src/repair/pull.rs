@@ -2,7 +2,8 @@
 //! their CRCs. They are compared with the masters' length and CRC before the replica is sealed.
 //!
 //! The whole replica comes from one source: if that fails or is wrong, the replica is begun anew with the next one. A source that is
-//! a proxy stands for the stripe of an erasure-coded chunk, from which this server then decodes the replica itself.
+//! a proxy stands for the stripe of an erasure-coded chunk, from which this server then decodes the replica itself. If no source
+//! is intact, the replica is put together from the intact blocks of all of them.
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::erasure::PROXY;
@@ -15,6 +16,7 @@ use gabion_protocol::net::Connection;
 use gabion_protocol::token::Token;
 use tokio::sync::watch;
 
+use super::blocks::AnySource;
 use super::context::{PacketSource, RepairContext};
 use super::rebuild;
 use crate::peers::unexpected;
@@ -41,7 +43,14 @@ pub(super) async fn run(
         // Created before a restart, which may also have lost the report.
         return Ok(known);
     }
+    if let Some(damaged) = context.store.begin_mending(chunk, replica, known).await? {
+        Box::pin(AnySource::new(context, latest).mend(damaged)).await?;
+        tracing::info!(%chunk, %replica, "damaged replica mended");
+        return Ok(known);
+    }
     let mut attempts = Attempts::new(&context.peers, chunk, known, suspects);
+    // The new replica as a damaged source has described it, and the number of such sources.
+    let (mut described, mut damaged) = (None, 0);
     for source in &order.sources {
         if source.token.grant.replica == PROXY {
             match Box::pin(rebuild::run(context, &order)).await {
@@ -61,12 +70,35 @@ pub(super) async fn run(
             source,
             connection: &connection,
         };
-        match reader.create().await {
+        let new = match reader.describe().await {
+            Ok(new) => new,
+            Err(failure) => {
+                attempts.failed(connection, source.token, failure)?;
+                continue;
+            }
+        };
+        match reader.create(new.clone()).await {
             Ok(()) => {
                 tracing::info!(%chunk, %replica, from = %source.access.server, length, "replica created");
                 return Ok(known);
             }
-            Err(failure) => attempts.failed(connection, source.token, failure)?,
+            Err(failure) => {
+                if failure.is_damage() {
+                    (described, damaged) = (Some(new), damaged + 1);
+                }
+                attempts.failed(connection, source.token, failure)?;
+            }
+        }
+    }
+    if let Some(new) = described.filter(|_| damaged > 1) {
+        let mut sources = AnySource::new(context, latest);
+        match Box::pin(context.create(Priority::LastReplica, new, Some(known), &mut sources)).await {
+            Ok(_) => {
+                tracing::info!(%chunk, %replica, length, "replica created from the intact blocks of damaged replicas");
+                return Ok(known);
+            }
+            Err(failure @ (Failure::Own(_) | Failure::Dropped)) => return Err(failure),
+            Err(failure) => attempts.note(failure.to_string()),
         }
     }
     Err(attempts.into_failure())
@@ -83,9 +115,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Creates the replica from this source.
-    async fn create(&mut self) -> Result<(), Failure> {
-        let new = self.describe().await?;
+    /// Creates the replica `new` from this source.
+    async fn create(&mut self, new: HintedChunk) -> Result<(), Failure> {
         let known = (self.order.length, self.order.crc);
         // A shard has only one source, but also lists its stripe, so copying it is never urgent.
         let priority = match self.order.sources.len() {

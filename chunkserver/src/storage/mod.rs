@@ -6,6 +6,7 @@
 //! lock           held exclusively while a server runs; names its process
 //! disk.id        which cluster, server and disk this is, and which other disks there are   disks/identity.rs
 //! reserve        space for the index when others have taken the rest                       disks/reserve_file.rs
+//! incoming       the chunks that are moving to this disk from another one                  chunks/moves.rs
 //! log/           changes of the index in order, and small chunks' bytes                    log
 //! index/         RocksDB: a record for each chunk, for lookups                             index
 //! data/xx/ID     a large chunk: exactly its bytes; xx is the id's last byte                chunks/file.rs
@@ -19,8 +20,9 @@
 //! * *drop*: the record, then the file, then its directory, then the answer: a record never outlives its bytes, and a
 //!   file that outlives its record goes when the masters repeat the order (chunks/removal.rs).
 //!
-//! What is never done here: deleting without a master's order; taking damage for absence; trying a failed sync again;
-//! changing a sealed chunk's bytes.
+//! What is never done here: deleting a server's only copy of a replica without a master's order;
+//! taking damage for absence; trying a failed sync again;
+//! changing an intact block of a sealed chunk.
 //!
 //! | module | subject |
 //! |---|---|
@@ -60,6 +62,7 @@ pub use store::Store;
 pub(crate) use checks::reread::{check_blob, check_file};
 pub(crate) use checks::scrub::Next;
 pub(crate) use chunks::data_dirs::{chunk_path, for_each_file};
+pub(crate) use chunks::mend::Mending;
 pub(crate) use disks::disk::Disk;
 pub(crate) use disks::lock::DirLock;
 pub(crate) use index::Index;

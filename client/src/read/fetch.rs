@@ -1,7 +1,8 @@
 //! Fetches one piece of a chunk, verified, from any of its replicas.
 //!
 //! Replicas are asked one after another. If one is slow, another is asked in addition. A replica whose bytes or length
-//! are wrong is reported and never asked again. When all have failed, the masters are asked where the replicas are now.
+//! are wrong is reported, and asked last from then on. If no replica has the whole piece intact, it is put together from
+//! the intact blocks of the damaged ones. When that fails too, the masters are asked where the replicas are now.
 //! When a reader has waited for the chunkservers of a chunk in vain, they are given up for a while: the next reader
 //! only probes them, and does not wait all over again unless one of them answers.
 
@@ -23,7 +24,7 @@ use gabion_protocol::messages::master::{Extent, Replica};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::locate::is_hole;
-use super::{FileReader, PIECE_BYTES, Piece};
+use super::{Distrust, FileReader, PIECE_BYTES, Piece};
 use crate::Error;
 use crate::config::DEFAULT_STALL_TIMEOUT;
 use crate::error::{unexpected_from_chunkserver, unexpected_from_master};
@@ -44,8 +45,8 @@ pub(super) struct Blocks {
     pub(super) start: u64,
     pub(super) bytes: Bytes,
     pub(super) crcs: Vec<u32>,
-    /// The chunkserver that returned them.
-    pub(super) server: ServerId,
+    /// The chunkservers that returned them.
+    pub(super) servers: Vec<ServerId>,
 }
 
 impl Blocks {
@@ -62,7 +63,7 @@ impl Blocks {
                 false => block_crcs(&bytes),
             },
             bytes,
-            server: ServerId(0),
+            servers: Vec::new(),
         }
     }
 
@@ -122,6 +123,9 @@ impl<'a> Fetch<'a> {
                 false => self.try_replicas().await,
             };
             if let Some(blocks) = found {
+                return Ok((self.piece, blocks));
+            }
+            if let Some(blocks) = Box::pin(self.collect_blocks()).await {
                 return Ok((self.piece, blocks));
             }
             round += 1;
@@ -214,7 +218,7 @@ impl<'a> Fetch<'a> {
             {
                 patience = servers.patience(replica.server);
                 silent.push(replica.server);
-                asked.push(ask(self.reader, self.piece.clone(), replica));
+                asked.push(ask(self.reader, self.piece.clone(), blocks_of(&self.piece), replica));
             }
             tokio::select! {
                 biased;
@@ -242,11 +246,61 @@ impl<'a> Fetch<'a> {
         }
     }
 
+    /// Reads each block of the piece from any damaged replica in which that block is intact.
+    async fn collect_blocks(&mut self) -> Option<Blocks> {
+        let mut damaged: VecDeque<Replica> = self.with_distrust(Some(Distrust::Blocks)).cloned().collect();
+        // A chunkserver that has just failed for another reason would only fail again.
+        damaged.retain(|replica| {
+            let mut tried = self.tried.iter();
+            tried.all(|(server, refusal)| *server != replica.server || is_corrupt(refusal))
+        });
+        let wanted = blocks_of(&self.piece);
+        let (mut bytes, mut crcs, mut servers) = (Vec::new(), Vec::new(), Vec::new());
+        for start in wanted.clone().step_by(BLOCK_BYTES) {
+            let block = self
+                .read_block(&mut damaged, start..wanted.end.min(start + BLOCK))
+                .await?;
+            bytes.extend_from_slice(&block.bytes);
+            crcs.extend(block.crcs);
+            servers.extend(block.servers);
+        }
+        Some(Blocks {
+            start: wanted.start,
+            bytes: bytes.into(),
+            crcs,
+            servers,
+        })
+    }
+
+    /// Reads one block from the first of `replicas` that has it intact. That replica is asked first for the next block.
+    async fn read_block(&mut self, replicas: &mut VecDeque<Replica>, block: Range<u64>) -> Option<Blocks> {
+        for _ in 0..replicas.len() {
+            let replica = replicas.pop_front()?;
+            self.reader.0.inner.bandwidth.take_now(block.end - block.start);
+            let (server, answer) = ask(self.reader, self.piece.clone(), block.clone(), replica.clone()).await;
+            match answer {
+                Ok(found) => {
+                    replicas.push_front(replica);
+                    return Some(found);
+                }
+                Err(refusal) => {
+                    replicas.extend(is_corrupt(&refusal).then_some(replica));
+                    self.refused(server, refusal);
+                }
+            }
+        }
+        None
+    }
+
     /// Returns the replicas that were not found damaged.
     fn trusted(&self) -> impl Iterator<Item = &Replica> {
+        self.with_distrust(None)
+    }
+
+    fn with_distrust(&self, distrust: Option<Distrust>) -> impl Iterator<Item = &Replica> {
         let extent = &self.piece.extent;
         let of_chunk = extent.replicas.iter();
-        of_chunk.filter(|replica| !self.reader.is_distrusted(extent.chunk, replica.server))
+        of_chunk.filter(move |replica| self.reader.distrust_of(extent.chunk, replica.server) == distrust)
     }
 
     /// Returns the replicas in the order in which to ask for them.
@@ -269,7 +323,9 @@ impl<'a> Fetch<'a> {
         let lot = (extent.chunk.counter ^ *PROCESS_SEED).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         order(&candidates, lot)
             .into_iter()
-            .map(|position| trusted[position].clone())
+            .map(|position| trusted[position])
+            .chain(self.with_distrust(Some(Distrust::Blocks)))
+            .cloned()
             .collect()
     }
 
@@ -280,10 +336,11 @@ impl<'a> Fetch<'a> {
         let is_busy_proxy = refusal.code == ErrorCode::Busy && self.piece.extent.replicas.iter().any(is_proxy);
         if is_corrupt(&refusal) {
             self.reader
-                .distrust(&self.piece.extent, server, refusal.message.clone());
+                .distrust(&self.piece.extent, server, Distrust::Blocks, refusal.message.clone());
         } else if refusal.code != ErrorCode::BadToken && !is_busy_proxy {
             servers.failed(server);
         }
+        self.tried.retain(|(earlier, _)| *earlier != server);
         self.tried.push((server, refusal));
     }
 
@@ -330,17 +387,21 @@ impl FileReader {
     }
 }
 
-/// Asks one replica, and verifies what it returns.
-async fn ask(reader: &FileReader, piece: Piece, replica: Replica) -> (ServerId, Result<Blocks, WireError>) {
+/// Asks one replica for some `blocks` of the chunk of `piece`, and verifies what it returns.
+async fn ask(
+    reader: &FileReader,
+    piece: Piece,
+    blocks: Range<u64>,
+    replica: Replica,
+) -> (ServerId, Result<Blocks, WireError>) {
     let server = replica.server;
     let servers = &reader.0.inner.servers;
     let asked = Instant::now();
     let answer = async {
-        let blocks = blocks_of(&piece);
         let request = Request::Read {
             token: replica.token,
             offset: blocks.start,
-            length: u32::try_from(answer_bytes(&piece)).map_err(|_| unexpected_from_master())?,
+            length: u32::try_from(blocks.end - blocks.start).map_err(|_| unexpected_from_master())?,
         };
         let connection = servers.connection(&reader.0.inner.masters, server).await?;
         let call = connection.call(Kind::DataRequest, &request, Bytes::new(), ANSWER);
@@ -399,6 +460,6 @@ fn verify(
         start: offset,
         bytes,
         crcs,
-        server,
+        servers: vec![server],
     })
 }

@@ -26,7 +26,7 @@ mod resume;
 mod stream;
 mod writer;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
@@ -64,7 +64,16 @@ struct Shared {
     /// The state of the file that the newest extents in `map` belong to.
     located: Mutex<ContentState>,
     /// Replicas that this reader has found damaged.
-    distrusted: Mutex<HashSet<(ChunkId, ServerId)>>,
+    distrusted: Mutex<HashMap<(ChunkId, ServerId), Distrust>>,
+}
+
+/// How far a reader distrusts a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Distrust {
+    /// Some of its blocks are damaged or missing. It is asked last, and its checksums show which blocks are intact.
+    Blocks,
+    /// It may have wrong bytes with matching checksums, so it is never asked again.
+    Checksums,
 }
 
 impl Drop for Shared {
@@ -227,11 +236,15 @@ impl FileReader {
         })
     }
 
-    /// Excludes a damaged replica from further reads through this handle, and reports it to the masters.
-    fn distrust(&self, extent: &Extent, server: ServerId, what: String) {
-        if !self.0.distrusted.lock().insert((extent.chunk, server)) {
+    /// Remembers a damaged replica for further reads through this handle, and reports it to the masters.
+    fn distrust(&self, extent: &Extent, server: ServerId, distrust: Distrust, what: String) {
+        let mut distrusted = self.0.distrusted.lock();
+        if let Some(known) = distrusted.get_mut(&(extent.chunk, server)) {
+            *known = distrust.max(*known);
             return;
         }
+        distrusted.insert((extent.chunk, server), distrust);
+        drop(distrusted);
         tracing::warn!(path = %self.0.file.path, chunk = %extent.chunk, %server, what, "detected a damaged replica");
         let Some(replica) = extent.replicas.iter().find(|replica| replica.server == server) else {
             return;
@@ -251,7 +264,7 @@ impl FileReader {
         });
     }
 
-    fn is_distrusted(&self, chunk: ChunkId, server: ServerId) -> bool {
-        self.0.distrusted.lock().contains(&(chunk, server))
+    fn distrust_of(&self, chunk: ChunkId, server: ServerId) -> Option<Distrust> {
+        self.0.distrusted.lock().get(&(chunk, server)).copied()
     }
 }

@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::content_state::ContentState;
 use super::fetch::Blocks;
 use super::locate::is_hole;
-use super::{FileReader, Piece};
+use super::{Distrust, FileReader, Piece};
 use crate::Error;
 use crate::memory::{Held, OWN_BYTES, OpenFile};
 
@@ -343,7 +343,7 @@ impl FileStream {
         self.proof.chunk.take_if(|chunk| !follows(chunk));
         if let Some(chunk) = &mut self.proof.chunk {
             chunk.running.append(piece_crc, len);
-            chunk.servers.insert(blocks.server);
+            chunk.servers.extend(&blocks.servers);
         }
         self.check_chunk()?;
         self.check_file(piece.offset + len).map_err(StreamError::Failed)
@@ -372,7 +372,7 @@ impl FileStream {
         )
         .help("read the file again; the client will use another replica");
         for server in &chunk.servers {
-            self.reader.distrust(extent, *server, what.clone());
+            self.reader.distrust(extent, *server, Distrust::Checksums, what.clone());
             error = error.tried(self.reader.0.inner.servers.label(*server), what.clone());
         }
         Err(StreamError::WrongChunk {

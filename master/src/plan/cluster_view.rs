@@ -10,7 +10,7 @@ use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::messages::master::{AdminState, Health};
 
 use super::hold_back::held_back;
-use super::placement::Candidate;
+use super::placement::{Candidate, racks_of_cluster};
 use super::verified_replicas::VerifiedReplicas;
 use crate::state::erasure::stripes::StripeRows;
 use crate::state::key::{Chunk, Move, Phase, Replica, ReplicaState};
@@ -93,19 +93,32 @@ pub struct ClusterView {
     held_back: BTreeSet<ServerId>,
     /// Whether a server with many disks has larger budgets than the policy says.
     follows_disks: bool,
+    /// Whether the servers are in more than one rack.
+    pub(super) has_several_racks: bool,
+    /// The servers that have reported a failed disk.
+    failed_disks: BTreeSet<ServerId>,
 }
 
 impl ClusterView {
     /// Returns a view of `servers` under `policy`.
     #[must_use]
     pub fn new(servers: Vec<Server>, policy: Policy) -> Self {
+        let has_several_racks = racks_of_cluster(servers.iter().map(|server| &server.candidate)) > 1;
         let servers = servers.into_iter().map(|server| (server.candidate.server, server));
         Self {
             servers: servers.collect(),
             policy,
             held_back: BTreeSet::new(),
             follows_disks: false,
+            has_several_racks,
+            failed_disks: BTreeSet::new(),
         }
+    }
+
+    /// Returns this view, in which the servers `failed_disks` have a disk that has failed.
+    #[must_use]
+    pub fn with_failed_disks(self, failed_disks: BTreeSet<ServerId>) -> Self {
+        Self { failed_disks, ..self }
     }
 
     /// Returns this view, in which the budgets of each server grow with its disks if `follows_disks` is true.
@@ -179,6 +192,35 @@ impl ClusterView {
     pub(crate) fn answers(&self, server: ServerId) -> bool {
         let server = self.servers.get(&server);
         server.is_some_and(|server| !server.candidate.retired && server.candidate.health == Health::Alive)
+    }
+
+    /// Returns whether `server` responds, and can be expected to keep doing so. A server in maintenance may be stopped at any time.
+    pub(crate) fn will_answer(&self, server: ServerId) -> bool {
+        let condition = self.candidate(server).map(|candidate| candidate.condition);
+        self.answers(server)
+            && !self.is_unreliable(server)
+            && !matches!(condition, Some(AdminState::Maintenance { .. }))
+    }
+
+    /// Returns whether the chunk stays readable while `stopped` and all servers in maintenance are down. A replica does not count if
+    /// it has a damage report, or if it may be on a disk that has just failed.
+    pub(crate) fn is_readable_without(&self, view: &ChunkView, stopped: ServerId) -> bool {
+        let has_replica = |id: ChunkId, chunk: &Chunk, is_reported: &dyn Fn(&ServerId) -> bool| {
+            chunk.replicas_in(ReplicaState::Live).any(|replica| {
+                let server = replica.server;
+                let is_verified = |known: &Server| known.verified_replicas.holds(id, replica.number);
+                let is_there =
+                    !self.failed_disks.contains(&server) || self.servers.get(&server).is_some_and(is_verified);
+                server != stopped && self.will_answer(server) && is_there && !is_reported(&server)
+            })
+        };
+        let is_decodable = view.stripe.as_deref().is_some_and(|stripe| {
+            let shards = stripe.shards.iter();
+            let readable =
+                shards.filter(|shard| has_replica(shard.id, &shard.chunk, &|of| shard.reported.contains(of)));
+            readable.count() >= stripe.scheme().data()
+        });
+        is_decodable || has_replica(view.id, &view.chunk, &|of| view.reported.contains(of))
     }
 
     /// Returns whether `server` has been there for long enough to drop other replicas because of its own.

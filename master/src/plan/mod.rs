@@ -7,6 +7,8 @@
 //! | [`balance`] | which replicas move from full chunkservers to emptier ones |
 //! | [`cluster_view`] | what they all see: chunkservers and chunks, and which replicas count |
 //! | [`repair`] | which replicas of sealed chunks are made, abandoned and dropped |
+//! | [`damaged`] | when repair falls back on the intact blocks of damaged replicas |
+//! | `racks` | which chunks need a replica in another rack |
 //! | [`inventory`] | what differs between the replicas that a chunkserver lists and the rows |
 //! | [`compaction`] | for which small extents of a file one large chunk is made |
 //! | [`erasure`] | which chunks are encoded and where, and what repair does about stripes |
@@ -21,12 +23,14 @@
 pub mod balance;
 pub mod cluster_view;
 pub mod compaction;
+pub mod damaged;
 pub mod draw;
 pub mod erasure;
 pub mod events;
 pub mod hold_back;
 pub mod inventory;
 pub mod placement;
+mod racks;
 pub mod recount;
 pub mod repair;
 pub mod replacements;

@@ -1,5 +1,5 @@
 //! Decides when changes among the chunkservers call for a new count of all chunks. Health learns from that count which chunks lack
-//! replicas, and repair learns which stripes are crowded.
+//! replicas, and repair learns which stripes are crowded and which chunks lie in one rack.
 //!
 //! Pure: the state of the fleet and the monotonic time are arguments.
 
@@ -13,6 +13,8 @@ use super::cluster_view::ClusterView;
 const LOST_TOGETHER: Duration = Duration::from_secs(1);
 /// Time between two looks at where shards may go. The first look of a leader waits as long, because its clients come first.
 const PLACES_INTERVAL: Duration = Duration::from_secs(60);
+/// Longest time between two counts in a cluster with several racks. A writer that avoids a slow rack leaves no other trace.
+const RACKS_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// The chunkservers as they were last seen.
 #[derive(Debug)]
@@ -23,6 +25,8 @@ pub struct Recount {
     /// The servers that can take shards, with their racks.
     places: Vec<(ServerId, String)>,
     places_seen: Duration,
+    /// When the last count was due.
+    counted: Duration,
 }
 
 impl Recount {
@@ -34,6 +38,7 @@ impl Recount {
             lost_since: None,
             places: Vec::new(),
             places_seen: now,
+            counted: now,
         }
     }
 
@@ -48,6 +53,10 @@ impl Recount {
             let places: Vec<_> = fleet.takers().map(|taker| (taker.server, taker.rack.clone())).collect();
             is_due |= places != self.places;
             (self.places, self.places_seen) = (places, now);
+        }
+        is_due |= fleet.has_several_racks && now >= self.counted + RACKS_INTERVAL;
+        if is_due {
+            self.counted = now;
         }
         is_due
     }
@@ -71,5 +80,7 @@ mod tests {
         );
         let looks = [(1, 121_000), (3, 121_500), (3, 122_000), (3, 123_000)];
         assert_eq!(looks.map(|(lost, ms)| is_due(lost, ms)), [false, false, true, false]);
+        assert!(is_due(3, 180_000), "fewer servers take replicas");
+        assert_eq!([3_779_000, 3_780_000].map(|ms| is_due(3, ms)), [false, true]);
     }
 }

@@ -23,7 +23,8 @@
 //!   be moved, and when it is there the other one goes, unless fewer racks would be left than otherwise. It counts in
 //!   no budget here: a move holds up no repair.
 //!
-//! The rules for shards and for chunks that have a stripe are in `erasure::repair`.
+//! The rules for shards and for chunks that have a stripe are in `erasure::repair`. Those for chunks without intact replicas are in
+//! `damaged`, and those for chunks that lie in one rack are in `racks`.
 //!
 //! A chunk gets one kind of step at a time: the next plan sees the result. What is planned here names the rows it was
 //! planned from, and `state::repair` refuses it if they have changed.
@@ -38,11 +39,12 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 
 use self::targets::Targets;
 use super::cluster_view::{Assessment, ChunkView, ClusterView, ServerAvailability};
+use super::damaged::Retries;
 use super::erasure::repair::ShardRank;
 use super::placement::{Candidate, Placement, count_racks, extend, wants_new_rack};
 use super::search::REPLICATIONS_MAX;
 use crate::state::erasure::DecodedChunk;
-use crate::state::key::{Phase, ReplicaState};
+use crate::state::key::{Phase, ReplicaState, ReplicationKey};
 use crate::state::repair::{REPLICAS_MAX, ReplicaDrop, ReplicationPlan};
 
 /// Least bytes that a replica counts in a budget: what small ones cost is requests and log entries, not bytes.
@@ -68,6 +70,10 @@ pub struct Progress {
     pub avoid: BTreeSet<(ChunkId, ServerId)>,
     /// Chunks for which an operator asked: they are repaired before all others.
     pub asked: BTreeSet<ChunkId>,
+    /// Chunks for which damaged replicas were recently tried.
+    pub retries: Retries,
+    /// How many more replicas may be mended at this time.
+    pub mends_left: usize,
 }
 
 /// The server that each replica in progress is read from first, by its chunk and its target.
@@ -132,10 +138,14 @@ pub struct Plan {
     pub drops: Vec<ReplicaDrop>,
     /// Chunks that have their replicas back, and whose stripes are to be deleted.
     pub decoded: Vec<DecodedChunk>,
+    /// Damaged replicas whose bad blocks are to be rewritten in place. This changes no row.
+    pub mends: Vec<ReplicationKey>,
+    /// The chunks among `adds` and `mends` that rely on damaged replicas.
+    pub last_resorts: Vec<ChunkId>,
 }
 
 impl Plan {
-    /// Returns whether there is nothing to do.
+    /// Returns whether there is nothing to propose.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.adds.is_empty() && self.give_ups.is_empty() && self.drops.is_empty() && self.decoded.is_empty()
@@ -234,20 +244,43 @@ impl Planner<'_> {
         };
         targets.retain(|target| self.begin(view, *target));
         if !targets.is_empty() {
+            if self.fleet.needs_damaged_sources(view) {
+                self.plan.last_resorts.push(*id);
+            }
             self.plan.adds.push(ReplicationPlan {
                 chunk: *id,
                 planned: chunk.replicas.clone(),
                 targets,
             });
-        } else if self.has_no_other_target(&taken)
-            && let Some(server) = self.damaged_replica_to_replace(view, seen)
-        {
-            self.drop(view, server);
+        } else if self.has_no_other_target(&taken) {
+            match self.damaged_replica_to_replace(view, seen) {
+                Some(server) => self.drop(view, server),
+                None => self.mend(view, seen),
+            }
         }
+    }
+
+    /// Plans to mend the damaged replicas of a chunk in place, if they need it.
+    fn mend(&mut self, view: &ChunkView, seen: &Assessment) {
+        let replicas = self.fleet.mendable(view, seen);
+        if replicas.is_empty() || replicas.len() > self.progress.mends_left || !self.progress.retries.allows(view.id) {
+            return;
+        }
+        self.progress.mends_left -= replicas.len();
+        self.plan.last_resorts.push(view.id);
+        self.plan.mends.extend(replicas.iter().map(|replica| ReplicationKey {
+            server: replica.server,
+            chunk: view.id,
+            number: replica.number,
+        }));
     }
 
     /// Returns how many of the missing replicas of a chunk may begin now.
     fn most_to_begin(&self, view: &ChunkView, seen: &Assessment) -> usize {
+        if self.fleet.needs_damaged_sources(view) {
+            // The first replica shows whether the chunk can be recovered, and the others are copied from it.
+            return usize::from(seen.copying.is_empty() && self.progress.retries.allows(view.id));
+        }
         let own_bytes = weight(view.chunk.length) * seen.copying.len() as u64;
         let has_other_work = |server| {
             self.progress
@@ -272,7 +305,9 @@ impl Planner<'_> {
         let mut good = seen.present.clone();
         good.extend(seen.copying.iter().map(|replica| replica.server));
         // Its stripe protects such a chunk, so it can wait for a server in another rack.
-        let must_spread = self.fleet.needs_second_rack(view, &good);
+        let is_decoding = self.fleet.needs_second_rack(view, &good);
+        // A chunk that has enough replicas gets another one only for the sake of a second rack.
+        let must_spread = is_decoding || good.len() >= usize::from(chunk.wanted);
         let wanted = if must_spread { 1 } else { most };
         let request = Placement {
             wanted: u8::try_from(wanted.min(room)).unwrap_or(u8::MAX),
@@ -343,7 +378,7 @@ impl Planner<'_> {
             .min_by_key(|from| used(*from));
         let shards = self.fleet.decoding_sources(view);
         let can_decode = !shards.is_empty() && shards.iter().all(|of| can_send(*of, shard_bytes(view)));
-        (from.is_some() || can_decode).then_some((from, shards))
+        (from.is_some() || can_decode || self.fleet.needs_damaged_sources(view)).then_some((from, shards))
     }
 
     /// Charges the budgets for a replica of the chunk at `target`; returns `false` if they do not allow it.

@@ -55,7 +55,7 @@ pub struct Hints {
     pub leaving: Leaving,
     /// Chunks for which an operator asked.
     pub asked: BTreeSet<ChunkId>,
-    /// Shards that were in the way of others when the chunks were last counted.
+    /// Shards that were in the way of others, and chunks that lay in one rack, when the chunks were last counted.
     pub misplaced: Arc<Vec<ChunkId>>,
 }
 
@@ -67,7 +67,7 @@ pub struct Search {
     backlog: Backlog,
     /// Chunks that had replicas in progress in the last round. No index row may name them once such a replica has failed.
     watched: BTreeSet<ChunkId>,
-    /// The misplaced shards that were last added to the backlog.
+    /// The misplaced shards and chunks that were last added to the backlog.
     misplaced: Arc<Vec<ChunkId>>,
     /// The servers that could be read in the last round.
     answering: BTreeSet<ServerId>,
@@ -252,7 +252,8 @@ impl Search {
             return;
         }
         let redundancy = fleet.redundancy(view, &seen);
-        if fleet.sources(view).is_empty() && fleet.decoding_sources(view).is_empty() {
+        let has_sources = !fleet.sources(view).is_empty() || !fleet.decoding_sources(view).is_empty();
+        if !has_sources && !fleet.needs_damaged_sources(view) {
             self.met_unreadable = true;
         } else if is_from_scan || self.backlog.len_of(redundancy) < TURN_MAX {
             self.overflowed |= !self.backlog.insert(view.id, redundancy, BACKLOG_MAX);

@@ -307,7 +307,7 @@ impl OrderAccess {
     }
 
     /// Returns the replicas of a chunk that can be read, healthy ones first. A replica that its own server calls damaged is
-    /// useless. One that only a reader has reported is still better than none. A chunk that has a stripe also gets proxies.
+    /// left out. One that only a reader has reported is still better than none. A chunk that has a stripe also gets proxies.
     ///
     /// # Errors
     /// [`RowsError`] if the rows cannot be read.

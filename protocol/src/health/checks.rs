@@ -152,6 +152,11 @@ checks! {
         "These chunks are still readable, but they tolerate fewer failures until they are repaired.",
         "Wait for repair to finish. If the finding says that repair needs more chunkservers or free space, start or \
          add chunkservers.";
+    CHUNKS_ONE_RACK: Warning, exit EXIT_WARNING, grace 0,
+        "Some chunks have all their replicas in one rack, although the cluster has chunkservers in other racks.",
+        "These chunks cannot be read while that rack is down. Repair moves one replica of each to another rack.",
+        "Wait for repair to finish. If the number does not fall, add space in the other racks, or check the `rack` \
+         setting of each chunkserver.";
     STRIPES_CROWDED: Warning, exit EXIT_WARNING, grace 0,
         "Some erasure-coded chunks have two shards on one chunkserver, or more shards in one rack than they can lose.",
         "These chunks are still readable, but they survive fewer failures of chunkservers or racks than their scheme \

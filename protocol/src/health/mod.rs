@@ -7,6 +7,7 @@
 //! | `recovery` | the checks about backups and restores |
 //! | `access` | whether grants are effective |
 //! | `erasure` | the checks about erasure coding |
+//! | `racks` | whether the replicas of each chunk are in several racks |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
@@ -16,6 +17,7 @@ pub mod checks;
 mod erasure;
 mod locks;
 mod observations;
+mod racks;
 mod recovery;
 mod report;
 mod rules;
@@ -25,6 +27,7 @@ pub use checks::{CHECKS, Check};
 pub use erasure::ErasureFacts;
 pub use locks::lock_scope_finding;
 pub use observations::{Observations, Subjects};
+pub use racks::one_rack_finding;
 pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};
 pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, findings_with, has_repair_work, sort};

@@ -93,6 +93,64 @@ fn damaged_shards_are_read_around_and_replaced() {
 }
 
 #[test]
+fn a_stripe_with_bad_blocks_in_every_shard_is_read_and_rebuilt() {
+    const BLOCK: u64 = 64 << 10;
+    let cluster = plan(5).start();
+    let files = encoded(&cluster, 1, ("2+2", 4), 2 * MIB - 70_001);
+    let names = cluster.chunkservers();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    // No server may take a rebuilt shard yet.
+    cluster.begin_maintenance(&names);
+    // Each block is intact in exactly two shards, and every such pair occurs.
+    let pairs = [[0, 1], [0, 2], [0, 3], [1, 2], [1, 3], [2, 3]];
+    let shards = stored(&cluster, "/cold/0");
+    for (block, pair) in (0..15).zip(pairs.iter().cycle()) {
+        for shard in pair.map(|index| &shards[index]) {
+            damage::flip_bit(
+                &cluster.chunk_file(&shard.servers[0], shard.id).unwrap(),
+                block * BLOCK + 9,
+            );
+        }
+    }
+    assert_right(&cluster, &files);
+    assert_eq!(cluster.verify().arg("replicas").run().code(), 7);
+    until("all four shards are quarantined", DEADLINE, || {
+        (cluster.await_finding("REPLICAS_DAMAGED", 7)["count"] == 4).then_some(())
+    });
+    assert_right(&cluster, &files);
+    cluster.end_maintenance(&names);
+    cluster.await_no_finding("REPLICAS_DAMAGED");
+    await_spread(&cluster, &files, 4, &[]);
+    await_stored(&cluster, 4);
+    assert_sound(&cluster);
+}
+
+#[test]
+fn maintenance_never_takes_more_shards_away_than_the_stripe_can_lose() {
+    let mut cluster = plan(4).start();
+    let files = encoded(&cluster, 1, ("2+2", 4), 2 * MIB);
+    let begin = |name: &String| {
+        let line = ["admin", "server", "maintenance", name, "--for", "1h", "--apply"];
+        cluster.operator().args(line).start()
+    };
+    // All four ask at the same moment, and all keep running.
+    let names = cluster.chunkservers();
+    let asking: Vec<_> = names.iter().map(begin).collect();
+    let outcomes = names.iter().zip(asking).map(|(name, asked)| (name, asked.wait()));
+    let (allowed, refused): (Vec<_>, Vec<_>) = outcomes.partition(|(_, outcome)| outcome.code() == 0);
+    assert_eq!(allowed.len(), 2);
+    for (name, outcome) in refused {
+        assert!(outcome.stderr.contains("in maintenance count as down"), "{outcome}");
+        assert_eq!(
+            run(&cluster, &format!("admin server show {name} -o json")).ok().json()["last"],
+            1
+        );
+    }
+    allowed.iter().for_each(|(name, _)| cluster.kill(name));
+    assert_right(&cluster, &files);
+}
+
+#[test]
 fn a_drain_beside_a_failed_disk_and_balancing_keeps_each_shard_on_its_own_server() {
     let mut cluster = plan(6).master_tables("[balance]\nthreshold = 1").prepare();
     for name in ["m1", "c1", "c2", "c3", "c4", "c5"] {

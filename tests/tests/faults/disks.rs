@@ -273,6 +273,26 @@ fn a_disk_that_is_not_mounted_is_not_a_new_one() {
     cluster.assert_clean();
 }
 
+/// The directory of a disk is removed under its running server. No request has to touch the disk for that to be noticed.
+#[test]
+fn a_disk_whose_directory_vanishes_is_reported_and_its_replicas_are_replaced() {
+    let base = tempfile::tempdir().unwrap();
+    let second = base.path().join("second");
+    let plan = Cluster::plan().masters(1).chunkservers(4).short_tokens();
+    let cluster = plan.second_dir(VICTIM, &second).start();
+    let files = cluster.placing_on(&[VICTIM, "c2", "c3"], || upload_whole(&cluster, "f", 8));
+    assert!(!damage::chunk_files(&second).is_empty());
+    // In one step, because the server may create files meanwhile.
+    std::fs::rename(&second, base.path().join("away")).unwrap();
+    let finding = cluster.await_finding("DISK_FAILED", 8);
+    assert!(finding.to_string().contains(second.to_str().unwrap()), "{finding}");
+    until("every chunk has three intact replicas", DEADLINE, || {
+        (cluster.verify().arg("replicas").run().code() == 0).then_some(())
+    });
+    assert_right(&cluster, &files);
+    assert!(!second.exists());
+}
+
 /// One of a server's two disks hangs whenever it is asked for its room, as one does whose file server is out of reach. Its
 /// server goes on with the other disk, and counts this one as failed. A server that asks where others wait for their turn would
 /// be silent from then on.

@@ -1,5 +1,6 @@
 //! Servers, disks, networks and clocks fail, and no acknowledged write is lost.
 
+mod bad_blocks;
 pub(crate) mod busy_data_path;
 pub(crate) mod chunkservers;
 pub(crate) mod clocks;

@@ -235,7 +235,9 @@ fn maintenance_holds_repair_back_and_ends() {
     let before = numbers(&cluster);
     // An accidental suspicion of the other two holders must not start a repair.
     cluster.begin_maintenance(&["c2", "c3"]);
-    server(&cluster, ["maintenance", "c1", "--for", "10m", "--apply"])
+    let refused = server(&cluster, ["maintenance", "c1", "--for", "10m", "--apply"]).run();
+    assert!(refused.stderr.contains("only readable replica"), "{refused}");
+    server(&cluster, ["maintenance", "c1", "--for", "10m", "--force", "--apply"])
         .run()
         .ok();
     assert_eq!(condition(&cluster, "c1").unwrap(), "maintenance");
@@ -253,7 +255,7 @@ fn maintenance_holds_repair_back_and_ends() {
     assert_eq!(numbers(&cluster), before, "back in time, nothing has changed");
 
     server(&cluster, ["maintenance", "c1", "--end", "--apply"]).run().ok();
-    server(&cluster, ["maintenance", "c1", "--for", "6s", "--apply"])
+    server(&cluster, ["maintenance", "c1", "--for", "6s", "--force", "--apply"])
         .run()
         .ok();
     cluster.kill("c1");

@@ -5,6 +5,8 @@ pub(crate) mod drain;
 pub(crate) mod fleet;
 mod garbage;
 pub(crate) mod inventory;
+mod new_disk;
+mod racks;
 pub(crate) mod reclaim;
 pub(crate) mod repair;
 pub(crate) mod replica_counts;

@@ -28,6 +28,7 @@ impl Store {
     ) -> Result<ReplicaPage, DiskError> {
         let limit = limit.clamp(1, BATCH_ROWS_MAX);
         let (mut records, mut next) = (Vec::new(), None::<ChunkId>);
+        let _listing = self.0.listing.read().await;
         let had_all_disks = self.stock().complete;
         for disk in self.serving() {
             let list = move |index: &Index| list(index, after, owner_max, limit);
@@ -36,6 +37,8 @@ impl Store {
             next = next.into_iter().chain(stopped_at).min();
         }
         let mut page = page_of(records, next, limit);
+        // A replica that is moving between disks is on both.
+        page.records.dedup();
         page.has_all_disks = had_all_disks && self.stock().complete;
         Ok(page)
     }

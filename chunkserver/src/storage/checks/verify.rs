@@ -29,6 +29,14 @@ impl Store {
         let Ok(_turn) = self.0.verifying.acquire().await else {
             return Err(DiskError::Stopping);
         };
+        match self.verify_once(chunk, replica).await? {
+            // It may have moved to another disk while it was read.
+            ReplicaCheck::Missing if self.disks().len() > 1 => Box::pin(self.verify_once(chunk, replica)).await,
+            verdict => Ok(verdict),
+        }
+    }
+
+    async fn verify_once(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<ReplicaCheck, DiskError> {
         let Some(found) = self.find(chunk, replica).await? else {
             return Ok(ReplicaCheck::Missing);
         };
@@ -38,7 +46,7 @@ impl Store {
             });
         }
         let verdict = match self.read_again(chunk, &found, Duration::ZERO).await?.0 {
-            // Good or good again: it is not served to readers, so the masters must not count on it.
+            // Good or good again: its disk has failed it before, so the masters must not count on it.
             ReplicaCheck::Good { .. } if found.record.state == State::SetAside => ReplicaCheck::Unreadable {
                 what: "the replica was quarantined earlier because it was damaged or unreadable".to_owned(),
             },

@@ -31,6 +31,7 @@ use gabion_protocol::messages::data::ReplicaRecord;
 use gabion_protocol::{ChunkId, ReplicaId, ReplicaNumber};
 use rustix::fs::Advice;
 
+use super::checked::{block_crcs_in, has_sound_checksums};
 use super::data_dirs::chunk_path;
 use super::handle_cache::Entry;
 use super::lookup::Found;
@@ -80,12 +81,53 @@ pub enum Data {
 
 impl Store {
     /// Returns the whole blocks of the sealed replica `replica` of `chunk` that cover `length` bytes from `offset` on, as far as
-    /// the chunk goes and up to [`READ_BYTES_MAX`]. Damage that is found sets the replica aside.
+    /// the chunk goes and up to [`READ_BYTES_MAX`]. Damage that is found sets the replica aside. Such a replica still serves
+    /// the blocks that match their CRCs.
     ///
     /// # Errors
     /// [`DiskError::Missing`] if it is not here; [`DiskError::Unsealed`] if it is still open; [`DiskError::SetAside`] or
-    /// [`DiskError::Damaged`] if it cannot be trusted; [`DiskError::Range`] if `offset` is behind its end; any error of its disk.
+    /// [`DiskError::Damaged`] if these blocks cannot be trusted; [`DiskError::Range`] if `offset` is behind its end; any error of its disk.
     pub async fn read(
+        &self,
+        chunk: ChunkId,
+        replica: ReplicaNumber,
+        offset: u64,
+        length: u32,
+    ) -> Result<Blocks, DiskError> {
+        let mut read = self.read_sealed(chunk, replica, offset, length).await;
+        if matches!(read, Err(DiskError::Missing { .. })) && self.disks().len() > 1 {
+            // It may have moved to another disk while it was read.
+            read = Box::pin(self.read_sealed(chunk, replica, offset, length)).await;
+        }
+        match read {
+            Err(error @ (DiskError::Damaged { .. } | DiskError::SetAside { .. })) => {
+                Box::pin(self.read_damaged(chunk, replica, offset, length))
+                    .await
+                    .ok_or(error)
+            }
+            read => read,
+        }
+    }
+
+    /// As [`Self::read`], for a replica that is known or found to be damaged.
+    async fn read_damaged(&self, chunk: ChunkId, replica: ReplicaNumber, offset: u64, length: u32) -> Option<Blocks> {
+        let found = self.find(chunk, replica).await.ok().flatten()?;
+        let range = covering_blocks(chunk, &found.record, offset, length).ok()?;
+        if !has_sound_checksums(&found.record) {
+            return None;
+        }
+        let packet = found.read_checked(chunk, range).await.ok()?;
+        Some(Blocks {
+            offset: packet.offset,
+            crcs: packet.crcs().to_vec(),
+            chunk_length: found.record.length,
+            chunk_crc: found.record.crc,
+            data: Data::Bytes(packet.bytes().clone()),
+        })
+    }
+
+    /// As [`Self::read`], but the reader checks the blocks, and a damaged replica is refused.
+    async fn read_sealed(
         &self,
         chunk: ChunkId,
         replica: ReplicaNumber,
@@ -94,19 +136,7 @@ impl Store {
     ) -> Result<Blocks, DiskError> {
         let entry = self.entry(chunk, replica).await?;
         let record = &entry.found.record;
-        let block = BLOCK_BYTES as u64;
-        if offset >= record.length {
-            return Err(DiskError::Range {
-                chunk,
-                length: record.length,
-                offset,
-            });
-        }
-        let first = offset / block;
-        let most = READ_BYTES_MAX as u64 / block;
-        let end = (offset + u64::from(length.max(1))).div_ceil(block).min(first + most);
-        let end = end.min(record.crcs.len() as u64);
-        let (from, to) = (first * block, (end * block).min(record.length));
+        let Range { start: from, end: to } = covering_blocks(chunk, record, offset, length)?;
         let len = (to - from) as usize;
         let data = match &entry.file {
             None => Data::Bytes(self.blob(chunk, &entry).await?.slice(from as usize..to as usize)),
@@ -123,7 +153,7 @@ impl Store {
         };
         Ok(Blocks {
             offset: from,
-            crcs: record.crcs[first as usize..end as usize].to_vec(),
+            crcs: block_crcs_in(record, &(from..to)).to_vec(),
             chunk_length: record.length,
             chunk_crc: record.crc,
             data,
@@ -167,14 +197,14 @@ impl Store {
 
     /// Looks a sealed replica up on the disks and opens its file.
     async fn cold_entry(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Entry, DiskError> {
-        let found = self.find_to_read(chunk, replica).await?;
+        let found = self.find_to_read(chunk, replica, |_| false).await?;
         let file = match found.record.place {
             Place::Blob => None,
             Place::File => {
                 let Found { disk, record } = found.clone();
                 let open = move || open_sealed(&disk, chunk, &record);
                 let opened = found.disk.reads.run(open).await;
-                let file = self.set_aside_on_damage(chunk, &found.record, opened).await?;
+                let file = self.set_aside_on_damage(chunk, &found, opened).await?;
                 if found.disk.kernel_reads_ahead {
                     // Advice only: without it the kernel reads half as far ahead.
                     let _ = rustix::fs::fadvise(&file, 0, None, Advice::Sequential);
@@ -208,21 +238,27 @@ impl Store {
             let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
             Err(DiskError::Damaged { chunk, what })
         });
-        self.set_aside_on_damage(chunk, record, read.await).await
+        self.set_aside_on_damage(chunk, &entry.found, read.await).await
     }
 
-    /// Passes `result` on. If it shows damage, the replica is set aside first; if the replica was dropped meanwhile, the error is
-    /// [`DiskError::Missing`].
+    /// Passes `result` on. If it shows damage, the replica is set aside first; if the replica was dropped or moved to
+    /// another disk meanwhile, the error is [`DiskError::Missing`].
     async fn set_aside_on_damage<T>(
         &self,
         chunk: ChunkId,
-        record: &Record,
+        Found { disk, record }: &Found,
         result: Result<T, DiskError>,
     ) -> Result<T, DiskError> {
         if result.is_err() && self.was_dropped(chunk, record.replica) {
             return Err(DiskError::Missing { chunk });
         }
         if let Err(DiskError::Damaged { what, .. } | DiskError::SetAside { what, .. }) = &result {
+            // A record is deleted before its file.
+            let stored = Box::pin(disk.read_index(&disk.reads, move |index| index.record(chunk))).await;
+            if matches!(stored, Ok(None)) {
+                self.0.warm.forget(chunk);
+                return Err(DiskError::Missing { chunk });
+            }
             self.set_aside(chunk, record.replica, what).await;
         }
         result
@@ -284,7 +320,7 @@ impl Store {
             load_into_page_cache(&file, &nowhere, from, to).map_err(|(at, error)| cannot_read(chunk, &path, at, error))
         });
         let warmed = warmed.await;
-        self.set_aside_on_damage(chunk, &entry.found.record, warmed).await
+        self.set_aside_on_damage(chunk, &entry.found, warmed).await
     }
 }
 
@@ -300,34 +336,53 @@ impl Store {
         Ok(sealed.map(|found| (found.record.length, found.record.crc)))
     }
 
-    /// Returns the record of a sealed replica.
+    /// Returns the record of a sealed replica, or of a damaged one that may have intact blocks.
     ///
     /// # Errors
     /// [`DiskError::Missing`] if it is not here; [`DiskError::Unsealed`] if it is still open; [`DiskError::SetAside`] if it is
-    /// set aside; any error of its disk.
+    /// set aside and of no use; any error of its disk.
     pub async fn describe(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<ReplicaRecord, DiskError> {
-        let record = self.find_to_read(chunk, replica).await?.record;
+        let record = self.find_to_read(chunk, replica, has_sound_checksums).await?.record;
         Ok(crate::storage::checks::listing::described(
             chunk,
             Record::clone(&record),
         ))
     }
 
-    /// Finds a replica that can be read.
+    /// Finds a replica that can be read. One that is set aside counts only if it `is_of_use`.
     ///
     /// # Errors
     /// As [`Self::describe`].
-    async fn find_to_read(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Found, DiskError> {
+    async fn find_to_read(
+        &self,
+        chunk: ChunkId,
+        replica: ReplicaNumber,
+        is_of_use: fn(&Record) -> bool,
+    ) -> Result<Found, DiskError> {
         let found = self.find(chunk, replica).await?.ok_or(DiskError::Missing { chunk })?;
         match found.record.state {
             State::Sealed => Ok(found),
             State::Open => Err(DiskError::Unsealed { chunk }),
+            State::SetAside if is_of_use(&found.record) => Ok(found),
             State::SetAside => {
                 let what = "it failed an earlier integrity check".to_owned();
                 Err(DiskError::SetAside { chunk, what })
             }
         }
     }
+}
+
+/// Returns the whole blocks of `record` that cover `length` bytes from `offset` on, up to [`READ_BYTES_MAX`].
+fn covering_blocks(chunk: ChunkId, record: &Record, offset: u64, length: u32) -> Result<Range<u64>, DiskError> {
+    if offset >= record.length {
+        let length = record.length;
+        return Err(DiskError::Range { chunk, length, offset });
+    }
+    let block = BLOCK_BYTES as u64;
+    let first = offset / block;
+    let most = READ_BYTES_MAX as u64 / block;
+    let end = (offset + u64::from(length.max(1))).div_ceil(block).min(first + most);
+    Ok(first * block..(end * block).min(record.length))
 }
 
 /// Returns where to begin loading for the long read `wanted` if the stream has reached `streamed_to`, and how far the stream has

@@ -77,7 +77,7 @@ impl Store {
     }
 
     /// Removes a replica from a disk: the record first, then the file.
-    async fn remove(&self, found: &Found, chunk: ChunkId, claim: &Arc<ChunkLock>) -> Result<(), DiskError> {
+    pub(super) async fn remove(&self, found: &Found, chunk: ChunkId, claim: &Arc<ChunkLock>) -> Result<(), DiskError> {
         let disk = &found.disk;
         let deletion = async || {
             let place = found.record.place;
@@ -110,7 +110,7 @@ impl Store {
 }
 
 /// Removes the file of `chunk` durably, if there is one.
-async fn remove_file(disk: &Arc<Disk>, chunk: ChunkId, claim: Arc<ChunkLock>) -> Result<(), DiskError> {
+pub(super) async fn remove_file(disk: &Arc<Disk>, chunk: ChunkId, claim: Arc<ChunkLock>) -> Result<(), DiskError> {
     let (this, path) = (Arc::clone(disk), chunk_path(&disk.dir, chunk));
     let remove = move || {
         let _claim = claim;

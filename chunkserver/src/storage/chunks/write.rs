@@ -166,6 +166,17 @@ impl Packet {
         Self { offset, ..self }
     }
 
+    /// Concatenates consecutive blocks of `chunk`, the first of which begins at `offset`.
+    ///
+    /// # Errors
+    /// [`DiskError::Mismatch`] if the result does not match the CRCs of `parts`.
+    pub(crate) fn concat(chunk: ChunkId, offset: u64, parts: &[Self]) -> Result<Self, DiskError> {
+        let mut bytes = BytesMut::with_capacity(parts.iter().map(|part| part.bytes.len()).sum());
+        parts.iter().for_each(|part| bytes.extend_from_slice(&part.bytes));
+        let crcs = parts.iter().flat_map(|part| part.crcs.iter().copied());
+        Self::verify(chunk, offset, crcs.collect(), bytes.freeze())
+    }
+
     /// Concatenates whole chunks to one, with new block CRCs.
     ///
     /// # Errors

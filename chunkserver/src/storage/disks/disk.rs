@@ -13,6 +13,7 @@ use super::drain::{is_draining, store_draining};
 use super::durable::{remove_leftover, sync_dir};
 use super::identity::{DiskIdentity, FILE_NAME};
 use super::lock::DirLock;
+use super::presence::Presence;
 use super::reserve_file::ReserveFile;
 use super::space::{Gauge, Space};
 use super::threads::ThreadPool;
@@ -146,6 +147,7 @@ impl Claimed {
             kept,
             direct_io: options.direct_io,
             device: layout::device(&dir),
+            presence: Presence::open(&dir)?,
             kernel_reads_ahead: kernel_reads_ahead(&dir),
             dir,
             _lock: self.lock,
@@ -203,6 +205,7 @@ pub(crate) struct Disk {
     pub(crate) direct_io: bool,
     pub(crate) kernel_reads_ahead: bool,
     identity: Mutex<DiskIdentity>,
+    presence: Presence,
     failed: Mutex<Option<String>>,
     /// The disk does not answer: it is out of service until it does.
     hangs: AtomicBool,
@@ -327,12 +330,23 @@ impl Disk {
     /// Records an error of an operation: an error of the index takes the disk out of service until a restart.
     pub(crate) fn record_error(&self, error: &DiskError) {
         if let DiskError::Index { why, .. } = error {
-            self.counters.errors.fetch_add(1, Ordering::Relaxed);
-            let mut failed = self.failed.lock();
-            if failed.is_none() {
-                tracing::error!(dir = %self.dir.display(), why, "disk out of service");
-                *failed = Some(why.clone());
-            }
+            self.fail(why);
+        }
+    }
+
+    /// Takes the disk out of service until a restart if its directories are gone. It blocks: do not call it on a runtime thread.
+    pub(in crate::storage) fn check_presence(&self) {
+        if let Some(why) = self.presence.loss() {
+            self.fail(&why);
+        }
+    }
+
+    fn fail(&self, why: &str) {
+        self.counters.errors.fetch_add(1, Ordering::Relaxed);
+        let mut failed = self.failed.lock();
+        if failed.is_none() {
+            tracing::error!(dir = %self.dir.display(), why, "disk out of service");
+            *failed = Some(why.to_owned());
         }
     }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `disk` | a directory with its lock, identity, index and threads |
 //! | `identity`, `lock` | the file `disk.id`; the exclusive lock on the directory |
+//! | `presence` | notices that the directory was removed, replaced or unmounted |
 //! | `threads` | threads for blocking work, so that a hanging disk stops nothing else |
 //! | `space`, `reserve_file` | free space; the space that is allocated for the recovery from a full disk |
 //! | `drain`, `drained_disks` | marks a disk as draining; takes an empty disk out of the server |
@@ -16,6 +17,7 @@ pub(super) mod drained_disks;
 pub(super) mod durable;
 pub(super) mod identity;
 pub(super) mod lock;
+mod presence;
 pub(super) mod report;
 pub(super) mod reserve_file;
 pub(super) mod space;

@@ -69,6 +69,15 @@ impl Store {
 }
 
 impl Disk {
+    /// Returns the device of the disk's file system, its size and its used bytes, or `None` unless the disk is healthy and is to
+    /// stay. The space of removed small chunks counts as free, although it is reclaimed later.
+    pub(crate) fn usage(&self) -> Option<(u64, u64, u64)> {
+        let garbage = self.index().ok()?.garbage();
+        let space = self.space.last();
+        let used = space.total.saturating_sub(space.free + garbage);
+        (!self.is_failing() && !self.is_draining() && space.total > 0).then_some((self.device?, space.total, used))
+    }
+
     /// Describes the disk. `warning` is reported as the reason if the disk is serving.
     fn info(&self, warning: &str) -> DiskInfo {
         let space = self.space.last();

@@ -66,6 +66,9 @@ pub(super) struct Inner {
     pub(super) damage: Mutex<BTreeMap<ChunkId, Damage>>,
     /// Held while a replica is re-read outside the scrub: one at a time.
     pub(super) verifying: tokio::sync::Semaphore,
+    /// Shared while the disks are listed one after the other. A replica that moves between disks leaves its old disk only after
+    /// the listings that began before it arrived on the new one, because they might miss it on both.
+    pub(super) listing: tokio::sync::RwLock<()>,
     /// Operations that run to their end before the store is closed.
     tasks: TaskTracker,
     pub(super) patience: Duration,
@@ -128,6 +131,7 @@ impl Store {
             warm: HandleCache::default(),
             damage: Mutex::default(),
             verifying: tokio::sync::Semaphore::new(1),
+            listing: tokio::sync::RwLock::default(),
             tasks: TaskTracker::new(),
             patience: options.patience,
         }));
@@ -365,9 +369,12 @@ impl Store {
     /// The error of a disk that could not answer or is out of service, unless a sealed record was found on another.
     pub(super) async fn find(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Option<Found>, DiskError> {
         let is_it = |record: &Record| record.replica == replica;
-        let seen = self
-            .lookup_all_disks(chunk, |record| is_it(record) && record.state == State::Sealed)
-            .await;
+        let is_sealed = |record: &Record| is_it(record) && record.state == State::Sealed;
+        let mut seen = self.lookup_all_disks(chunk, is_sealed).await;
+        // The replica may have moved from a disk that answered late to one that answered early.
+        if seen.found.is_empty() && seen.unknown.is_none() && self.0.disks.len() > 1 {
+            seen = self.lookup_all_disks(chunk, is_sealed).await;
+        }
         let best = seen.best(is_it);
         match (best, self.silence(&seen)) {
             // Sealed is final, whatever a disk that does not answer may hold.
@@ -455,10 +462,11 @@ impl Store {
         }
     }
 
-    /// Takes disks that hang out of service, puts them back when they answer, maintains the free space of each, and checks
+    /// Takes disks that hang or vanish out of service, puts hung ones back when they answer,
+    /// maintains the free space of each, and checks
     /// the files that the start has left out. It never returns: drop the future to end it.
     pub async fn watch(&self) {
-        let tending = self.0.disks.iter().map(|disk| self.maintain_free_space(disk));
+        let tending = self.0.disks.iter().map(|disk| self.tend(disk));
         tokio::join!(
             self.watch_time(),
             self.check_files(),
@@ -466,15 +474,22 @@ impl Store {
         );
     }
 
-    /// Maintains the free space of `disk` at intervals. It never returns.
-    async fn maintain_free_space(&self, disk: &Arc<Disk>) {
+    /// Checks at intervals that `disk` is still there, and maintains its free space. It never returns.
+    async fn tend(&self, disk: &Arc<Disk>) {
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             looks.tick().await;
             let tended = Arc::clone(disk);
+            let tend = move || {
+                tended.check_presence();
+                match tended.has_failed() {
+                    true => Ok(()),
+                    false => tended.maintain_free_space(),
+                }
+            };
             if disk.serves()
-                && let Err(error) = disk.scrubs.run(move || tended.maintain_free_space()).await
+                && let Err(error) = disk.scrubs.run(tend).await
             {
                 tracing::debug!(dir = %disk.dir.display(), %error, "periodic check of free disk space failed");
             }

@@ -31,14 +31,16 @@ impl ChunkView {
 }
 
 impl ClusterView {
-    /// As [`Self::assess`], but also right for shards and encoded chunks.
+    /// As [`Self::assess`], but also right for shards, encoded chunks, and chunks that lie in one rack.
     #[must_use]
     pub fn assess_with_stripe(&self, view: &ChunkView, overdue: &BTreeSet<(ChunkId, ReplicaNumber)>) -> Assessment {
         if view.chunk.is_encoded() {
             return Assessment::default();
         }
         let Some(stripe) = view.stripe_of_shard() else {
-            return self.assess(view, overdue);
+            let mut seen = self.assess(view, overdue);
+            self.ask_for_second_rack(view, &mut seen);
+            return seen;
         };
         let live = || view.chunk.replicas_in(ReplicaState::Live);
         let misplaced = live().filter(|replica| stripe.is_misplaced(view.id, replica, &|of| self.counted_rack(of)));
@@ -87,13 +89,6 @@ impl ClusterView {
     #[must_use]
     pub fn has_sound_stripe(&self, view: &ChunkView) -> bool {
         view.stripe.as_deref().is_some_and(|stripe| self.worth(stripe) > 1)
-    }
-
-    /// Returns whether the chunk can be decoded from shards on those responding servers for which `counts` is true.
-    #[must_use]
-    pub fn is_decodable_from(&self, view: &ChunkView, counts: impl Fn(ServerId) -> bool) -> bool {
-        let stripe = view.stripe.as_deref();
-        stripe.is_some_and(|stripe| stripe.worth(|server| self.answers(server) && counts(server)) > 0)
     }
 
     /// Returns the rack of `server`, unless its replicas do not count.

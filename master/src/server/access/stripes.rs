@@ -84,7 +84,12 @@ impl Signer<'_> {
         let first = rows.shards.iter().position(|shard| shard.id == id).unwrap_or(0);
         let shards = rows.shards.iter().cycle().skip(first).take(rows.shards.len());
         let mut proxies: Vec<Replica> = Vec::new();
-        for server in shards.flat_map(|shard| shard.intact()).map(|replica| replica.server) {
+        // The server of a damaged shard can decode too, but its disk may be failing.
+        let intact = shards
+            .clone()
+            .flat_map(|shard| shard.intact())
+            .map(|replica| replica.server);
+        for server in intact.chain(shards.flat_map(|shard| shard.damaged.iter().copied())) {
             if proxies.iter().filter(|proxy| proxy.healthy).count() == wanted {
                 break;
             }

@@ -144,7 +144,7 @@ impl Master {
     /// is spared unless an overview is asked for.
     async fn may_have_unhealthy_chunks(&self) -> Result<bool, WireError> {
         let (last, at) = (self.memory.replica_counts.last(), self.fleet_now());
-        let has_findings = last.under_replicated > 0 || last.damaged > 0 || last.crowded_stripes > 0;
+        let has_findings = last.under_replicated > 0 || last.damaged > 0 || !last.misplaced.is_empty();
         if has_findings || self.memory.replica_counts.is_outdated() {
             return Ok(true);
         }

@@ -14,7 +14,7 @@ use futures_util::future::try_join_all;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, REPLICATE_ORDERS_MAX, REPLICATION_SOURCES_MAX};
-use gabion_protocol::messages::master::{Order, ReplicaSource, ReplicateOrder};
+use gabion_protocol::messages::master::{LEVEL_MENDING, Order, ReplicaSource, ReplicateOrder};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::token::Token;
 
@@ -30,11 +30,11 @@ use crate::server::memory::repairs::RepairState;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, batches, read_with};
 use crate::state::erasure::ErasureStep;
-use crate::state::key::{self, ReplicationKey};
+use crate::state::key::{self, ReplicaState, ReplicationKey};
 use crate::state::repair::{REPAIR_BATCH_MAX, replications_on};
 use crate::state::reply::Outcome;
 use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, balance};
+use crate::state::{Command, balance, read};
 use crate::store::state_db::View;
 
 /// Interval of the rounds: a chunk in need waits for seconds anyway, so half of one more does not matter.
@@ -125,6 +125,14 @@ impl Master {
                 .unwrap_or_default()
         };
         let is_large = candidates.iter().filter(|of| !of.retired).count() > SMALL_FLEET_MAX;
+        let failed_disks = self.fleet.read(|fleet| {
+            let has_failed_disk = |(id, row): &&(ServerId, key::Server)| {
+                fleet
+                    .seen(*id, row.incarnation)
+                    .is_some_and(|seen| seen.load.disks_failed > 0)
+            };
+            servers.iter().filter(has_failed_disk).map(|(id, _)| *id).collect()
+        });
         let servers = self.fleet.read(|fleet| {
             let both = servers.iter().zip(candidates);
             let server = |((id, row), candidate): (&(ServerId, _), _)| {
@@ -154,7 +162,9 @@ impl Master {
             moves,
         };
         let fleet = ClusterView::new(servers, policy).holding_back(repair.hold_back.0);
-        Ok(fleet.following_disks(settings.repair_follows_disks()))
+        Ok(fleet
+            .following_disks(settings.repair_follows_disks())
+            .with_failed_disks(failed_disks))
     }
 
     /// Searches for chunks and plans their repair, on a thread that may wait for the disk.
@@ -167,11 +177,15 @@ impl Master {
             asked: state.asked.keys().copied().collect(),
             misplaced: Arc::clone(&self.memory.replica_counts.last().misplaced),
         };
-        let looked = hints.leaving.clone();
+        let (looked, mends_left) = (hints.leaving.clone(), self.memory.repairs.mends_left(now));
         let looking = read_with(view, move |view| {
-            let look = search.round(view, &fleet, &hints, now).map(|mut chunks| {
-                let progress = state.count_in_progress(&fleet, &chunks, now);
+            let look = search.round(view, &fleet, &hints, now).and_then(|mut chunks| {
+                let mut progress = state.count_in_progress(&fleet, &chunks, now);
+                if read::level(view)? >= LEVEL_MENDING {
+                    progress.mends_left = mends_left;
+                }
                 let plan = planner::plan(&fleet, &chunks, &progress, seed);
+                plan.last_resorts.iter().for_each(|chunk| state.retries.begin(*chunk));
                 let look = Look {
                     search,
                     plan,
@@ -179,7 +193,7 @@ impl Master {
                 };
                 // Shards that cannot move would fill the list of leaving replicas. Their servers report them again later.
                 chunks.retain(|view| !view.leaving.is_empty() && !fleet.is_stranded_shard(view));
-                (look, chunks)
+                Ok((look, chunks))
             });
             (state, look)
         });
@@ -198,7 +212,13 @@ impl Master {
             give_ups,
             drops,
             decoded,
+            mends,
+            last_resorts,
         } = plan;
+        for chunk in last_resorts {
+            tracing::warn!(%chunk, "repairing a chunk with the intact blocks of damaged replicas or shards");
+        }
+        self.memory.repairs.begin_mends(&mends, monotonic());
         Arc::make_mut(&mut self.memory.repairs.state.lock().assigned).extend(sources);
         if adds.len() + give_ups.len() + drops.len() > 0 {
             let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());
@@ -257,7 +277,7 @@ fn urgent_first(rows: &dyn Rows, keys: Vec<ReplicationKey>) -> Result<Vec<Replic
 
 /// Returns the orders to make replicas on a chunkserver, each with the chunkservers to read from and the tokens for that. Each
 /// replica is read from the server `assigned` to it first. If the server's copies are `known`, they are looked up instead of
-/// scanned for.
+/// scanned for. The damaged replicas `mends` get the same kind of order.
 ///
 /// # Errors
 /// [`RowsError`] if the rows cannot be read.
@@ -266,13 +286,19 @@ pub(in crate::server) fn replicate_orders(
     access: &OrderAccess,
     assigned: &Assigned,
     known: Option<&[ReplicationKey]>,
+    mends: &[ReplicationKey],
 ) -> Result<Vec<Order>, RowsError> {
     let if_stored = |key: &ReplicationKey| key::get(rows, key).map(|row| row.map(|_| key.clone())).transpose();
     let keys = match known {
         Some(known) => known.iter().filter_map(if_stored).collect::<Result<_, _>>()?,
         None => replications_on(rows, access.target, REPLICATIONS_MAX)?,
     };
-    let keys = urgent_first(rows, keys)?;
+    let mut keys = urgent_first(rows, keys)?;
+    for key in mends {
+        // A replica that has been dropped meanwhile must not be created again.
+        let state = read::chunk(rows, key.chunk)?.and_then(|chunk| chunk.replica_state(key.server, key.number));
+        keys.extend((state == Some(ReplicaState::Live)).then(|| key.clone()));
+    }
     if keys.is_empty() {
         return Ok(Vec::new());
     }
@@ -296,7 +322,7 @@ pub(in crate::server) fn replicate_orders(
 
 /// Returns the order for the replica `key`, still without sources, and the tokens to read the chunk: healthy servers come first,
 /// and `first` before others like it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells
-/// it to decode the bytes.
+/// it to decode the bytes. Damaged replicas are sources only if no healthy one is left.
 fn replicate_order(
     rows: &dyn Rows,
     key: &ReplicationKey,
@@ -310,9 +336,14 @@ fn replicate_order(
     let mut sources = access.sources(&view, signer)?;
     sources.retain(|source| !source.is_proxy());
     sources.sort_by_key(|source| (!source.healthy, Some(&source.server) != first));
+    let healthy = sources.iter().take_while(|source| source.healthy).count();
+    // Decoding reads the damaged replicas of a shard anyway.
+    if healthy == 0 && !view.damaged.is_empty() && !view.chunk.is_shard() {
+        sources = signer.replicas_of(view.id, &view.chunk, &[], &access.fleet)?;
+    }
+    sources.retain(|source| source.server != access.target);
     if view.stripe.is_some() {
-        let healthy = sources.iter().take_while(|source| source.healthy).count();
-        let at = healthy.min(REPLICATION_SOURCES_MAX - 1);
+        let at = healthy.min(REPLICATION_SOURCES_MAX - 1).min(sources.len());
         sources.splice(
             at..at,
             signer.proxy(view.id, &view.chunk, access.target, &access.fleet)?,

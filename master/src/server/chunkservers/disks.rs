@@ -11,11 +11,13 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Identity, hex};
 use gabion_protocol::limits::{DISKS_MAX, LEAVING_PAGE, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{DiskReport, DiskState, Response, ServerDisks};
+use gabion_protocol::messages::master::{DiskReport, DiskState, Order, Response, ServerDisks};
 use gabion_protocol::process::monotonic;
 
 use super::heartbeat;
+use crate::plan::balance::WHOLE_PPM;
 use crate::server::shared::Master;
+use crate::state::balance;
 
 /// Most bytes of disks in one answer. The rest of the message is for the answer around them.
 const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
@@ -40,7 +42,9 @@ impl Master {
         }
         let leaves = !report.leaving.is_empty();
         let orders = self.memory.disks.orders(server, &report.disks, monotonic());
+        let may_balance = report.disks.len() > 1 && self.read_stale(|view| balance::runs(view)).await?;
         self.memory.disks.take(report, monotonic());
+        self.memory.disks.set_balancing(server, may_balance);
         if leaves {
             self.memory.repairs.wake();
         }
@@ -48,6 +52,14 @@ impl Master {
             Some(epoch) if !orders.is_empty() => Ok(Response::DiskAnswer { epoch, orders }),
             _ => Ok(Response::Done),
         }
+    }
+
+    /// Returns the order that lets `server` move replicas between its own disks, unless rebalancing is stopped or repair has work.
+    pub(super) fn disk_balance_order(&self, server: ServerId) -> Option<Order> {
+        let applies = self.memory.disks.is_balancing(server) && !self.memory.repairs.is_busy();
+        applies.then(|| Order::BalanceDisks {
+            threshold_ppm: u32::from(self.settings().balance.threshold) * (WHOLE_PPM / 100),
+        })
     }
 
     /// Has a chunkserver drain one of its disks, or take it into service again.

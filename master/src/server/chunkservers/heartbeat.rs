@@ -22,7 +22,7 @@ use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Heartbeat, Order, Registration, Response};
+use gabion_protocol::messages::master::{Heartbeat, LEVEL_DISK_BALANCE, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
 use tokio::time::{Instant, timeout_at};
 
@@ -199,6 +199,9 @@ impl Master {
                 Box::pin(self.log_results(server, heartbeat.done, &heartbeat.damaged)).await?;
             }
             let mut orders = self.verify_orders(server).await?;
+            if heartbeat.load.disks_ok > 1 && servers.level >= LEVEL_DISK_BALANCE {
+                orders.extend(self.disk_balance_order(server));
+            }
             let others = before(
                 deadline(ORDERS_WITHIN).filter(|_| has_results),
                 pin!(self.orders(server, peer)),
@@ -284,7 +287,8 @@ impl Master {
         let copies = self.memory.orders.copies_on(server, REPLICATIONS_MAX);
         let kinds = self.order_kinds(server, copies.is_some()).await?;
         let stripes = self.memory.orders.stripes_on(server);
-        if kinds.is_empty() && stripes.is_empty() {
+        let mends = self.memory.repairs.mends_on(server);
+        if kinds.is_empty() && stripes.is_empty() && mends.is_empty() {
             return Ok(Vec::new());
         }
         let view = Box::pin(self.proven_view()).await?;
@@ -306,8 +310,8 @@ impl Master {
             let last = drops.last().copied().filter(|_| drops.len() == DROPS_MAX);
             let drop = |(chunk, replica)| Order::Drop { chunk, replica };
             let mut orders: Vec<Order> = drops.into_iter().map(drop).collect();
-            if kinds.contains(&OrderKind::Copy) {
-                orders.extend(replicate_orders(view, &access, &assigned, copies.as_deref())?);
+            if kinds.contains(&OrderKind::Copy) || !mends.is_empty() {
+                orders.extend(replicate_orders(view, &access, &assigned, copies.as_deref(), &mends)?);
             }
             if kinds.contains(&OrderKind::Compact) {
                 orders.extend(compact_orders(view, &access, &built)?);

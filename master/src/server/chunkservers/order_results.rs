@@ -40,8 +40,15 @@ impl Master {
         let is_compaction = |chunk: ChunkId| compactions.contains(&chunk);
         let (mut removed, mut intact) = (Vec::new(), Vec::new());
         let (mut made, mut failed, mut suspected) = (Vec::new(), Vec::new(), Vec::new());
+        let (repairs, mut mended) = (&self.memory.repairs, Vec::new());
         for result in done {
             match result {
+                OrderResult::Replicated { chunk, replica, .. } if repairs.end_mend(server, chunk, replica) => {
+                    mended.push((chunk, replica));
+                }
+                OrderResult::ReplicationFailed { chunk, replica, why } if repairs.end_mend(server, chunk, replica) => {
+                    tracing::warn!(%server, %chunk, why, "a chunkserver failed to mend a damaged replica");
+                }
                 OrderResult::Dropped { chunk, replica } => removed.push((chunk, replica)),
                 OrderResult::Intact { chunk, replica } => intact.push((chunk, replica)),
                 OrderResult::Replicated {
@@ -100,6 +107,11 @@ impl Master {
                 server,
                 intact,
             }))
+            // A mended replica counts again, and keeps its report until its server has re-read it from the disk.
+            .chain(batches(&mended, most, |replicas| Command::DamageDoubted {
+                server,
+                replicas,
+            }))
             .chain(batches(&made, most, |made| Command::ReplicasCreated { server, made }))
             .chain(batches(&failed, most, |replicas| Command::ReplicasAbandoned {
                 replicas,
@@ -114,8 +126,8 @@ impl Master {
         for outcome in self.propose_each(&commands).await? {
             log_refused(&outcome?);
         }
-        if !damaged.is_empty() {
-            // The chunk has one good replica less, and repair should see that at once.
+        if !damaged.is_empty() || !mended.is_empty() {
+            // The chunk has another number of good replicas, and repair should see that at once.
             self.memory.repairs.wake();
             self.memory.replica_counts.outdate();
         }

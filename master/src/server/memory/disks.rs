@@ -1,6 +1,6 @@
 //! What chunkservers reported of their disks, and which disks operators want drained.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
@@ -22,6 +22,8 @@ const WANTED: Duration = Duration::from_secs(60);
 pub(crate) struct Disks {
     servers: Mutex<BTreeMap<ServerId, Known>>,
     wanted: Mutex<Wanted>,
+    /// The servers that may balance their disks, as of their last report. Heartbeats then need not read whether rebalancing runs.
+    balancing: Mutex<BTreeSet<ServerId>>,
 }
 
 /// Whether an operator wants a disk drained (`true`) or in service, and the monotonic time until which its server is told.
@@ -57,6 +59,20 @@ impl Disks {
             leaving,
         };
         servers.insert(report.server, known);
+    }
+
+    /// Records whether `server` may move replicas between its disks.
+    pub(crate) fn set_balancing(&self, server: ServerId, is_allowed: bool) {
+        let mut balancing = self.balancing.lock();
+        match is_allowed {
+            true => balancing.insert(server),
+            false => balancing.remove(&server),
+        };
+    }
+
+    /// Returns whether `server` may move replicas between its disks.
+    pub(crate) fn is_balancing(&self, server: ServerId) -> bool {
+        self.balancing.lock().contains(&server)
     }
 
     /// Notes that an operator wants `disk` drained, or in service again.

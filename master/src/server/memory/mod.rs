@@ -72,6 +72,8 @@ pub(crate) struct Memory {
     pub(crate) probes: Mutex<probes::Probes>,
     /// Held while a chunkserver takes over a name with other directories, so that the next one sees the result.
     pub(crate) replacing: tokio::sync::Mutex<()>,
+    /// Held from the check of a change of a chunkserver's admin state until that change is logged.
+    pub(crate) admin_states: tokio::sync::Mutex<()>,
     pub(crate) reclaims: reclaims::Reclaims,
     pub(crate) exports: exports::Exports,
     pub(crate) obeyed_terms: obeyed_terms::ObeyedTerms,

@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::plan::cluster_view::{ChunkView, ClusterView};
+use crate::plan::damaged::Retries;
 use crate::plan::repair::{Assigned, Progress};
+use crate::state::key::ReplicationKey;
 
 /// Longest time for making a replica, besides the time that it takes at [`SLOW_BYTES_PER_SECOND`].
 const REPLICATION_TIME: Duration = Duration::from_secs(120);
@@ -24,6 +26,10 @@ const AVOID_MAX: usize = 4096;
 const ASKED: Duration = Duration::from_secs(60);
 /// Most chunks for which operators may ask at one time.
 const ASKED_MAX: usize = 1024;
+/// Most replicas that are being mended at one time.
+const MENDS_MAX: usize = 64;
+/// How long the order to mend a replica is repeated if its server reports no result.
+const MEND_TIME: Duration = Duration::from_secs(10 * 60);
 
 /// What a leader keeps in memory of repair, and the signal that starts a round.
 #[derive(Debug, Default)]
@@ -32,6 +38,8 @@ pub(crate) struct Repairs {
     pub(crate) wake: Notify,
     /// Whether chunks are being repaired or searched for: balance and compaction begin nothing then.
     pub(crate) busy: AtomicBool,
+    /// The damaged replicas that their servers are to mend, each with the time at which the order ends.
+    mends: Mutex<BTreeMap<(ServerId, ChunkId, ReplicaNumber), Duration>>,
 }
 
 /// What a leader keeps in memory of repair. A round works on a copy of it.
@@ -47,6 +55,8 @@ pub(crate) struct RepairState {
     avoid: BTreeMap<(ChunkId, ServerId), Duration>,
     /// Until when a chunk is repaired before all others.
     pub(crate) asked: BTreeMap<ChunkId, Duration>,
+    /// Chunks for which damaged replicas were recently tried.
+    pub(crate) retries: Retries,
 }
 
 impl Repairs {
@@ -75,6 +85,34 @@ impl Repairs {
         self.state.lock().avoid.keys().copied().collect()
     }
 
+    /// Forgets the orders to mend replicas that have ended, and returns how many more may be given.
+    pub(crate) fn mends_left(&self, now: Duration) -> usize {
+        let mut mends = self.mends.lock();
+        mends.retain(|_, until| *until > now);
+        MENDS_MAX.saturating_sub(mends.len())
+    }
+
+    /// Orders the servers of `replicas` to mend them.
+    pub(crate) fn begin_mends(&self, replicas: &[ReplicationKey], now: Duration) {
+        let ordered = replicas
+            .iter()
+            .map(|key| ((key.server, key.chunk, key.number), now + MEND_TIME));
+        self.mends.lock().extend(ordered);
+    }
+
+    /// Returns the replicas that `server` is to mend.
+    pub(crate) fn mends_on(&self, server: ServerId) -> Vec<ReplicationKey> {
+        let mends = self.mends.lock();
+        let own = mends.keys().filter(|(holder, ..)| *holder == server);
+        own.map(|&(server, chunk, number)| ReplicationKey { server, chunk, number })
+            .collect()
+    }
+
+    /// Ends the order to mend a replica, and returns whether there was one.
+    pub(crate) fn end_mend(&self, server: ServerId, chunk: ChunkId, number: ReplicaNumber) -> bool {
+        self.mends.lock().remove(&(server, chunk, number)).is_some()
+    }
+
     /// Has the replica of `chunk` that `target` makes read from `source` first.
     pub(crate) fn assign(&self, chunk: ChunkId, target: ServerId, source: ServerId) {
         let mut state = self.state.lock();
@@ -87,7 +125,9 @@ impl RepairState {
     /// Returns the replicas in progress according to this round's rows, and forgets all others.
     pub(crate) fn count_in_progress(&mut self, fleet: &ClusterView, chunks: &[ChunkView], now: Duration) -> Progress {
         self.avoid.retain(|_, until| *until > now);
+        self.retries.advance(now);
         let mut progress = Progress {
+            retries: self.retries.clone(),
             avoid: self.avoid.keys().copied().collect(),
             asked: self.asked.keys().copied().collect(),
             ..Progress::default()

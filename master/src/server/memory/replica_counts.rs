@@ -2,7 +2,7 @@
 //!
 //! An encoded chunk counts as having the number of replicas that its readable shards are worth. The shards themselves do not count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const UNLINKED_MAX: usize = 1_000_000;
 /// Most damage reports that are counted.
 const DAMAGE_MAX: usize = 1_000_000;
 
-/// Most misplaced shards that are passed on to repair. The next count finds the others.
+/// Most misplaced shards and chunks that are passed on to repair. The next count finds the others.
 const MISPLACED_MAX: usize = 1 << 20;
 
 /// The result of a scan.
@@ -45,8 +45,11 @@ pub(crate) struct ReplicaCounts {
     pub(crate) confirmed_damage: BTreeMap<ServerId, u64>,
     /// What erasure coding saves.
     pub(crate) savings: ErasureSavings,
-    /// Number of stripes that are not well spread, and some of the shards that have to move.
+    /// Number of stripes that are not well spread.
     pub(crate) crowded_stripes: u64,
+    /// Number of chunks that have enough replicas, but all in one rack, although there are others.
+    pub(crate) in_one_rack: u64,
+    /// Some of these chunks, and of the shards that have to move.
     pub(crate) misplaced: Arc<Vec<ChunkId>>,
     /// Number of sealed chunks by their wanted and their good replicas.
     groups: BTreeMap<(u8, u8), u64>,
@@ -173,6 +176,8 @@ fn count_replicas(rows: &View, fleet: &fleet::FleetView, now: Duration) -> Resul
     }
     let conditions = conditions::all(rows)?;
     let is_away = |server| !serves(server) && matches!(conditions.get(&server), Some(Condition::Maintenance { .. }));
+    let stays = |server: &ServerId| matches!(conditions.get(server), None | Some(Condition::Maintenance { .. }));
+    let staying_racks = BTreeSet::from_iter(racks.iter().filter(|(server, _)| stays(server)).map(|(_, rack)| rack));
     let mut tally = |id: ChunkId, chunk: &Chunk, stripe: Option<&StripeRows>| {
         let worth = stripe.map(|stripe| {
             add_stripe(&mut count, stripe, &|server| racks.get(&server).map(String::as_str));
@@ -183,9 +188,33 @@ fn count_replicas(rows: &View, fleet: &fleet::FleetView, now: Duration) -> Resul
         });
         let good = |server: ServerId| serves(server) && !damaged.contains(&(id, server));
         add(&mut count, chunk, worth, good, is_away);
+        let rack_of = |server| racks.get(&server).filter(|_| good(server));
+        if staying_racks.len() > 1 && stripe.is_none() && is_in_one_rack(chunk, rack_of, is_away) {
+            count.in_one_rack += 1;
+            if count.misplaced.len() < MISPLACED_MAX {
+                Arc::make_mut(&mut count.misplaced).push(id);
+            }
+        }
     };
     for_each_chunk(rows, &damaged, &mut tally)?;
     Ok(count)
+}
+
+/// Returns whether a chunk has all the replicas that it wants, and all in one rack. `rack_of` returns `None` for a server whose
+/// replica does not count. The chunk is not judged while one of its servers `is_away` for maintenance.
+fn is_in_one_rack<R: PartialEq>(
+    chunk: &Chunk,
+    rack_of: impl Fn(ServerId) -> Option<R>,
+    is_away: impl Fn(ServerId) -> bool,
+) -> bool {
+    let servers = || chunk.replicas_in(ReplicaState::Live).map(|replica| replica.server);
+    let racks = || servers().filter_map(&rack_of);
+    let first = racks().next();
+    chunk.phase == Phase::Sealed
+        && chunk.wanted > 1
+        && racks().all(|rack| Some(rack) == first)
+        && racks().count() >= usize::from(chunk.wanted)
+        && !servers().any(is_away)
 }
 
 /// Adds what a stripe saves, and whether it is crowded.

@@ -18,7 +18,8 @@ const RUNNING_MAX: usize = 2;
 const REUSE: u32 = 2;
 
 /// What the result of a scan depends on: the leader's term, and for each other server whose replicas count, its availability and
-/// the beginning of its session. A new session shows that the server has restarted or lost a disk. A silent server has none.
+/// the beginning of its session. A new session shows that the server has restarted or lost a disk. A server that is silent or in
+/// maintenance has none.
 pub(crate) type Circumstances = (Option<u64>, Vec<(ServerId, ServerAvailability, Option<Duration>)>);
 
 /// The result of a scan with the time at which it ended; `None` while it runs.

@@ -96,7 +96,7 @@ impl Master {
             let seen = servers
                 .get(other)
                 .and_then(|row| heartbeats.fleet.seen(other, row.incarnation));
-            let session = seen.filter(|_| fleet.answers(other));
+            let session = seen.filter(|_| fleet.will_answer(other));
             (other, standing, session.map(|seen| seen.steady_since))
         });
         let circumstances = (term, others.collect());
@@ -179,6 +179,18 @@ impl Master {
         plan
     }
 
+    /// Takes the lock for changes of admin states, if it `is_needed`. The caller holds it until its change is logged, so that the check of the
+    /// next change sees their result.
+    pub(in crate::server) async fn lock_admin_states(
+        &self,
+        is_needed: bool,
+    ) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        match is_needed {
+            true => Some(self.memory.admin_states.lock().await),
+            false => None,
+        }
+    }
+
     /// Refuses a change of a chunkserver's admin state that would cost replicas; all other commands pass.
     ///
     /// # Errors
@@ -217,6 +229,19 @@ impl Master {
             false => sample.plan.allows(*change, *force),
         }
     }
+}
+
+/// Returns whether `op` changes the admin state of a chunkserver.
+pub(in crate::server) fn changes_admin_state(op: &Op) -> bool {
+    matches!(op, Op::SetCondition { .. })
+}
+
+/// Returns the error for a change of an admin state that follows another one in the same batch. The client then sends it again.
+pub(in crate::server) fn one_change_at_a_time() -> WireError {
+    WireError::new(
+        ErrorCode::Busy,
+        "the admin state of another chunkserver is being changed",
+    )
 }
 
 fn not_found(server: ServerId) -> WireError {
@@ -329,9 +354,7 @@ fn count(
     if good < usize::from(view.chunk.wanted) {
         note(&mut plan.needed, &mut plan.needed_ids);
     }
-    let readable = |of: ServerId| of != server && !fleet.is_unreliable(of);
-    let is_decodable = fleet.is_decodable_from(&view, readable);
-    if !is_decodable && !fleet.sources(&view).iter().any(|replica| readable(replica.server)) {
+    if !fleet.is_readable_without(&view, server) {
         note(&mut plan.last, &mut plan.last_ids);
     }
     Ok(())

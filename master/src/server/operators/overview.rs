@@ -266,12 +266,14 @@ impl Master {
         let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
+        let in_one_rack = self.memory.replica_counts.last().in_one_rack;
         for finding in recovery
             .findings()
             .into_iter()
             .chain(access.finding())
             .chain(locks)
             .chain(erasure.findings())
+            .chain(health::one_rack_finding(in_one_rack).filter(|_| overview.is_from_leader()))
         {
             let age_ms = Span(age(&finding.code)).millis();
             findings.push(health::Finding { age_ms, ..finding });

@@ -13,6 +13,7 @@ use gabion_protocol::process::wall_ms;
 use super::placement::write_seed;
 use crate::plan::placement::Placement;
 use crate::server::access::Signer;
+use crate::server::operators::conditions::{changes_admin_state, one_change_at_a_time};
 use crate::server::shared::{Master, read_view};
 use crate::state::client_command::rules;
 use crate::state::command::{ClientCommand, ClientRequest};
@@ -57,6 +58,7 @@ impl Master {
             answered_below,
             op,
         } = command;
+        let _admin_states = self.lock_admin_states(changes_admin_state(&op)).await;
         self.admit(request, &op).await?;
         let source = self.command_source(asker, user.as_deref(), symlinks).await?;
         let logged = |op| {
@@ -97,6 +99,8 @@ impl Master {
             );
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
+        let needs_lock = commands.iter().any(|named| changes_admin_state(&named.command.op));
+        let (_admin_states, mut has_changed_state) = (self.lock_admin_states(needs_lock).await, false);
         let (mut logged, mut refused) = (Vec::new(), Vec::new());
         for UserCommand { user, command } in commands {
             let SessionCommand {
@@ -105,7 +109,10 @@ impl Master {
                 op,
             } = command;
             let source = self.command_source(asker, user.as_deref(), symlinks).await?;
-            let admitted = self.admit(request, &op).await;
+            let admitted = match changes_admin_state(&op) && std::mem::replace(&mut has_changed_state, true) {
+                true => Err(one_change_at_a_time()),
+                false => self.admit(request, &op).await,
+            };
             let command = source.command(ClientRequest {
                 request,
                 answered_below,

@@ -86,6 +86,7 @@ fn a_copy_moves_to_the_empty_server_unless_an_operator_stopped_it() {
                 | Order::Compact(_)
                 | Order::CompactWithHint(..)
                 | Order::RetireRoots { .. }
+                | Order::BalanceDisks { .. }
                 | Order::Encode(_)
                 | Order::CheckStripe(_) => None,
             })

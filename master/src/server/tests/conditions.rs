@@ -110,6 +110,7 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
                 | Order::Compact(_)
                 | Order::CompactWithHint(..)
                 | Order::RetireRoots { .. }
+                | Order::BalanceDisks { .. }
                 | Order::Encode(_)
                 | Order::CheckStripe(_) => None,
             })

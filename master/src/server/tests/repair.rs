@@ -85,6 +85,7 @@ pub(super) fn replicate_order(orders: &[Order]) -> Option<ReplicateOrder> {
         | Order::Compact(_)
         | Order::CompactWithHint(..)
         | Order::RetireRoots { .. }
+        | Order::BalanceDisks { .. }
         | Order::Encode(_)
         | Order::CheckStripe(_) => None,
     })

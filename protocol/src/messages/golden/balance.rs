@@ -35,3 +35,9 @@ pub(super) fn balance() -> Vec<String> {
     all.extend(lines("master response", &[Response::BalancePlan(Box::new(plan))]));
     all
 }
+
+#[test]
+fn golden_order_to_balance_disks() {
+    let order = master::Order::BalanceDisks { threshold_ppm: 300 };
+    assert_eq!(lines("order", &[order]), ["order 08ac02"]);
+}

@@ -67,7 +67,7 @@ pub struct ServerPlan {
     pub needed: u64,
     /// Examples of these chunks, at most [`PLAN_EXAMPLES_MAX`].
     pub needed_ids: Vec<ChunkId>,
-    /// Number of `chunks` that have no other readable replica.
+    /// Number of `chunks` that cannot be read while this server and all servers in maintenance are down.
     pub last: u64,
     /// Examples of these chunks, at most [`PLAN_EXAMPLES_MAX`].
     pub last_ids: Vec<ChunkId>,
@@ -142,8 +142,9 @@ impl ServerPlan {
                 refuse(
                     ErrorCode::Conflict,
                     message,
-                    "wait until these chunks are re-replicated, or use --force if you accept that the affected files \
-                     will be unreadable while the server is down",
+                    "other chunkservers in maintenance count as down, so end their maintenance first, or wait until \
+                     these chunks are re-replicated; use --force if you accept that the affected files will be \
+                     unreadable while the server is down",
                 )
             }
             (AdminStateChange::Maintain { .. }, _) => Ok(()),

@@ -77,7 +77,8 @@ pub enum Order {
         /// The number of the replica; another replica of the same chunk stays.
         replica: ReplicaNumber,
     },
-    /// Make this replica: the masters have logged its row. Repeated with each heartbeat until a result is reported.
+    /// Make this replica: the masters have logged its row. Repeated with each heartbeat until a result is reported. From
+    /// [`super::LEVEL_MENDING`] on, it may name a damaged replica, whose bad blocks are then rewritten.
     Replicate(ReplicateOrder),
     /// Read this replica again, because a reader reported it, and report whether it is damaged.
     Verify {
@@ -103,6 +104,12 @@ pub enum Order {
     /// Read all shards of a new stripe, and prove by decoding that they can replace the chunk. Repeated with each heartbeat until
     /// [`OrderResult::StripeChecked`] is reported. Needs [`crate::erasure::LEVEL_ERASURE`].
     CheckStripe(super::StripeInfo),
+    /// Move replicas between this server's own disks if they are unevenly full. It is repeated with each heartbeat for as long as
+    /// it applies. Needs [`super::LEVEL_DISK_BALANCE`].
+    BalanceDisks {
+        /// How far a disk's utilisation may be from the server's mean, in millionths of the disk's space.
+        threshold_ppm: u32,
+    },
 }
 
 /// An order to make a replica of a sealed chunk from others.

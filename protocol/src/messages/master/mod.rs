@@ -65,7 +65,7 @@ pub use cluster::{
 };
 pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, Stage};
 pub use condition::{AdminState, AdminStateChange, ServerPlan, ServerState};
-pub use disk::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
+pub use disk::{DiskInfo, DiskOrder, DiskReport, DiskState, LEVEL_DISK_BALANCE, LEVEL_MENDING, ServerDisks};
 pub use edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
     SourceRange,

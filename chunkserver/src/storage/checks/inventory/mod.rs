@@ -80,6 +80,7 @@ impl Store {
         after: Option<ChunkId>,
         limit: usize,
     ) -> Result<Listed, DiskError> {
+        let _listing = self.0.listing.read().await;
         let mut replicas = BTreeSet::new();
         let mut whole_until = None;
         for disk in self.serving() {

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use gabion_client::terminal::{Failure, text};
 use gabion_client::{Error, Operator};
 use gabion_protocol::health::Overview;
-use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED};
+use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED, STRIPES_CROWDED};
 use gabion_protocol::messages::master::{Health, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
@@ -304,12 +304,29 @@ fn advice(obstacle: Obstacle<'_>) -> String {
 fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
     let voters = overview.masters.iter().filter(|master| master.info.voter).count();
     let has_single_replicas = overview.chunks.groups.iter().any(|group| group.wanted == 1);
+    let has_crowded_stripes = overview
+        .findings
+        .iter()
+        .any(|finding| finding.code == STRIPES_CROWDED.code);
+    let is_other_in_maintenance = |restarted: &Server| {
+        let mut others = overview
+            .servers
+            .iter()
+            .filter(|other| other.info.name != restarted.name);
+        others.any(|other| other.is_in_maintenance())
+    };
     match step {
         Step::RestartMaster(_) if voters < 3 => {
             Some("with fewer than three masters, clients have to wait until this master has restarted")
         }
         Step::RestartChunkserver(_) if has_single_replicas => {
             Some("files with a single replica cannot be read while their chunkserver restarts")
+        }
+        Step::RestartChunkserver(_) if has_crowded_stripes => {
+            Some("some stripes are crowded, so their files may be unreadable while this chunkserver restarts")
+        }
+        Step::RestartChunkserver(server) if is_other_in_maintenance(server) => {
+            Some("another chunkserver is in maintenance; keep it running until this chunkserver has restarted")
         }
         Step::RestartChunkserver(_) if overview.fleet.alive < 3 => {
             Some("with fewer than three chunkservers, writes have to wait until this chunkserver has restarted")
