@@ -42,6 +42,9 @@ pub(in crate::storage) const READ_THREADS: usize = 4;
 /// Most bytes kept free if the configuration sets no reserve: enough for the index to compact and for orders to be recorded.
 const RESERVE_MAX: u64 = 1 << 30;
 
+/// Most bytes of [`Disk::headroom`]: the full write-back queues of four mounts.
+const HEADROOM_MAX: u64 = 128 << 20;
+
 /// Why a disk takes no new chunks after a write to it has failed.
 pub(super) const WRITING_FAILED: &str =
     "a write to it failed, so it accepts no new chunks until the chunkserver is restarted";
@@ -377,7 +380,24 @@ impl Disk {
         self.reserve.saturating_sub(self.kept.held())
     }
 
-    /// Allocates space for `file` up to `end`, and more in advance as far as the reserve stays whole.
+    /// Returns the bytes above the reserve that only small chunks may use. They are not reported as free, so the masters stop placing
+    /// chunks before they are used up. A mount can then still store small writes that it has already acknowledged.
+    pub(super) fn headroom(&self) -> u64 {
+        HEADROOM_MAX.min(self.reserve / 2)
+    }
+
+    /// Returns how much of `space` any new chunk can use.
+    pub(crate) fn usable(&self, space: Space) -> u64 {
+        match space.lacks_inodes {
+            true => 0,
+            false => space
+                .free
+                .saturating_sub(self.left_free())
+                .saturating_sub(self.headroom()),
+        }
+    }
+
+    /// Allocates space for `file` up to `end`, and more in advance as far as the reserve and the headroom stay whole.
     ///
     /// # Errors
     /// [`DiskError::NoSpace`] if the reserve would be touched; [`DiskError::Failed`] if the disk takes no new chunks;
@@ -387,8 +407,8 @@ impl Disk {
             return Ok(());
         }
         let _one_at_a_time = self.room.lock();
-        let spare = self.check_room(file.growth(end), self.space.ask()?)?;
-        file.allocate(end, spare)
+        let spare = self.check_room(file.growth(end) + self.headroom(), self.space.ask()?)?;
+        file.allocate(end, spare - self.headroom())
     }
 
     /// Checks that `bytes` more can be written without touching the reserve.

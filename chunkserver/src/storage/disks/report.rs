@@ -81,17 +81,18 @@ impl Disk {
     /// Describes the disk. `warning` is reported as the reason if the disk is serving.
     fn info(&self, warning: &str) -> DiskInfo {
         let space = self.space.last();
-        let spare = space.free.saturating_sub(self.left_free());
+        let spare = self.usable(space);
         let failed = self.index().err().map(|error| error.to_string());
         let (state, why) = match failed {
             Some(why) => (DiskState::OutOfService, why),
             None if self.is_failing() => (DiskState::Failing, WRITING_FAILED.to_owned()),
             None if self.is_draining() => (DiskState::Draining, "an operator is draining it".to_owned()),
+            None if space.lacks_inodes => (DiskState::Full, "its file system has no free inodes".to_owned()),
             None if spare == 0 || !self.writable(space.free) => {
                 let why = format!(
                     "it has {} bytes free and must keep {} bytes in reserve",
                     space.free,
-                    self.left_free()
+                    self.left_free() + self.headroom()
                 );
                 (DiskState::Full, why)
             }

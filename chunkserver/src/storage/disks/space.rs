@@ -23,6 +23,8 @@ pub struct Space {
     pub total: u64,
     /// Bytes that this process can still use.
     pub free: u64,
+    /// Whether the file system cannot create another file, however many bytes are free.
+    pub lacks_inodes: bool,
 }
 
 impl Space {
@@ -32,6 +34,8 @@ impl Space {
         Ok(Self {
             total: stat.f_blocks * stat.f_frsize,
             free: stat.f_bavail * stat.f_frsize,
+            // A file system that allocates inodes on demand reports none at all.
+            lacks_inodes: stat.f_files > 0 && stat.f_favail == 0,
         })
     }
 }
@@ -132,7 +136,11 @@ mod tests {
     fn free(_: &Path) -> Result<Space, DiskError> {
         ASKED.fetch_add(1, Ordering::Relaxed);
         let free = *FREE.lock();
-        Ok(Space { total: 9, free })
+        Ok(Space {
+            total: 9,
+            free,
+            lacks_inodes: false,
+        })
     }
 
     #[test]

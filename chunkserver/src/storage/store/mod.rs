@@ -273,7 +273,7 @@ impl Store {
             let space = disk.space.last();
             load.bytes_total += space.total;
             if disk.writable(space.free) {
-                let spare = space.free.saturating_sub(disk.left_free());
+                let spare = disk.usable(space);
                 // The space of removed small chunks is freed later. Not more than is free is counted, so that it is freed in
                 // time.
                 let garbage = disk.index().map_or(0, |index| index.garbage());
@@ -431,10 +431,14 @@ impl Store {
     /// first; if there is none, the write to the chosen disk returns the reason.
     pub(super) fn disk_for(&self, chunk: ChunkId) -> Result<Arc<Disk>, DiskError> {
         let rank = |disk: &&Arc<Disk>| {
-            let free = disk.space.last().free;
-            let spare = free.saturating_sub(disk.left_free());
-            let score = placement::rendezvous_score(chunk, disk.id(), spare);
-            (disk.writable(free), score)
+            let space = disk.space.last();
+            let score = placement::rendezvous_score(chunk, disk.id(), disk.usable(space));
+            // If all disks are full, a small chunk goes to the one with the most headroom left.
+            (
+                disk.writable(space.free),
+                score,
+                space.free.saturating_sub(disk.left_free()),
+            )
         };
         self.serving().max_by_key(rank).cloned().ok_or(DiskError::NoDisk)
     }
