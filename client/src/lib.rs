@@ -95,6 +95,7 @@ mod at;
 mod attributes;
 mod bandwidth;
 mod builder;
+mod capacity;
 mod client;
 mod clock;
 mod config;
@@ -145,7 +146,6 @@ pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::data::ReplicaCheck;
-pub use gabion_protocol::messages::master::HolderInfo;
 pub use gabion_protocol::messages::master::{
     Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
     ChunkReport, ChunkState, Defaults, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, Load, MasterInfo,
@@ -161,6 +161,7 @@ pub use gabion_protocol::messages::master::{
     AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, ConnectionKind, DefaultAccess, KeyChange,
     KeyInfo, KeyList, KeyPlan, KeyUse, OwnRights,
 };
+pub use gabion_protocol::messages::master::{Capacity, HolderInfo};
 pub use gabion_protocol::messages::master::{HeldRoots, MasterRoots, OldKey, RootId, RootStatus};
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::messages::master::{

@@ -100,6 +100,15 @@ impl Room {
         }
     }
 
+    /// Returns the space of all chunkservers. It is free only as far as files can be replicated into it, which is `usable` bytes.
+    fn of_cluster(status: &Status, usable: u64) -> Self {
+        let room = Self::of(counted(status));
+        Self {
+            bytes_free: room.bytes_free.min(usable),
+            ..room
+        }
+    }
+
     fn percent_used(&self) -> String {
         match self.bytes_total {
             0 => "-".to_owned(),
@@ -147,12 +156,15 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
     let trash = context.client.trash_page(None, 1).await?.totals;
     let reclaimable = context.operator.reclaimable().await?;
     let savings = context.operator.erasure_savings().await?;
+    let defaults = context.client.defaults().await?;
+    let capacity = context.client.capacity(defaults).await?;
+    let room = Room::of_cluster(&status, capacity.bytes_free.saturating_mul(defaults.replicas.into()));
     let record = SpaceRecord {
         erasure_coding: savings.filter(|savings| savings.encoded_bytes > 0),
-        ..record(&status, trash, reclaimable)
+        ..record(&status, room, trash, reclaimable)
     };
     print_record(space.printing.output, &record, &|output| {
-        output.bytes(shown(&status, trash, reclaimable, &space).as_bytes())?;
+        output.bytes(shown(&status, room, trash, reclaimable, &space).as_bytes())?;
         record.erasure_coding.map_or(Ok(()), |savings| {
             let size = |bytes| text::size_or_bytes(bytes, space.bytes);
             let (encoded, saved) = (size(savings.encoded_bytes), size(savings.saved_bytes));
@@ -161,7 +173,7 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
     })
 }
 
-fn record(status: &Status, trash: TrashTotals, reclaimable_bytes: Option<u64>) -> SpaceRecord {
+fn record(status: &Status, room: Room, trash: TrashTotals, reclaimable_bytes: Option<u64>) -> SpaceRecord {
     let server = |server: &ServerInfo| ServerRoom {
         server: server.server.0,
         name: server.name.clone(),
@@ -170,7 +182,7 @@ fn record(status: &Status, trash: TrashTotals, reclaimable_bytes: Option<u64>) -
         chunks: server.load.chunks,
     };
     SpaceRecord {
-        room: Room::of(counted(status)),
+        room,
         servers_counted: counted(status).count(),
         files: status.files,
         directories: status.directories,
@@ -183,7 +195,7 @@ fn record(status: &Status, trash: TrashTotals, reclaimable_bytes: Option<u64>) -
     }
 }
 
-fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
+fn shown(status: &Status, room: Room, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
     let mut rows = Vec::new();
     if space.long {
         for server in &status.servers {
@@ -195,7 +207,7 @@ fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &
         }
     }
     let servers = text::count(counted(status).count() as u64, "chunkserver");
-    rows.push((servers, Room::of(counted(status))));
+    rows.push((servers, room));
     let table = Columns::of(&rows)
         .names("of", |(name, _)| name)
         .sizes("size", space.bytes, |(_, room)| room.bytes_total)
@@ -269,6 +281,11 @@ mod tests {
         }
     }
 
+    /// Shows a cluster in which all free space can be used.
+    fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
+        super::shown(status, Room::of_cluster(status, u64::MAX), trash, reclaimable, space)
+    }
+
     fn trash() -> TrashTotals {
         TrashTotals {
             entries: 1,
@@ -313,7 +330,7 @@ OF                 SIZE     USED     FREE   USE
         one.servers.truncate(1);
         let expected = r#"{"bytes_total":1073741824,"bytes_used":0,"bytes_free":1073741824,"servers_counted":1,"files":2,"directories":1,"file_bytes":5242880,"trash_entries":1,"trash_bytes":1048576,"reclaimable_bytes":300,"servers":[{"server":1,"name":"c1","health":"alive","bytes_total":1073741824,"bytes_used":0,"bytes_free":1073741824,"chunks":7}]}"#;
         assert_eq!(
-            serde_json::to_string(&record(&one, trash(), Some(300))).unwrap(),
+            serde_json::to_string(&record(&one, Room::of_cluster(&one, u64::MAX), trash(), Some(300))).unwrap(),
             expected
         );
     }

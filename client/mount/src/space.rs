@@ -3,16 +3,20 @@
 //! Many programs ignore the result of `close`, so a write that may not fit is not buffered. The masters decide on it
 //! before it returns. A wrong prediction therefore costs time, and never refuses a write that fits.
 
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use gabion_client::{Client, Error, FsPath, Health, Ino};
+use gabion_client::{Capacity, Client, Defaults, Error, FsPath, Ino};
 use tokio::sync::Mutex;
 
 /// How long the space that is left under a quota counts at most.
 const QUOTA_LIFETIME: Duration = Duration::from_secs(1);
-/// How long the free space of the disks counts, for every hundred chunkservers. The answer lists all of them.
+/// How long ample free space on the disks counts, for every hundred chunkservers. The leader looks at all of them for its answer.
 const DISKS_LIFETIME: Duration = Duration::from_secs(5);
+/// Free space is ample if it is at least this many bytes, and at least a hundredth of the cluster.
+const AMPLE_BYTES_MIN: u64 = 4 << 30;
 /// How long a write waits for an answer of the masters. During an outage, writes are buffered by what was known before.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,7 +30,8 @@ pub(crate) struct Space {
     quota_lifetime: Duration,
     /// Bytes that all writes so far may have used. Each limit assumes that all of them count against it.
     used: AtomicU64,
-    disks: Allowance,
+    /// The space on the disks, by the replicas and the chunk size of the file.
+    disks: parking_lot::Mutex<HashMap<(u8, u64), Arc<Allowance>>>,
 }
 
 /// How far [`Space::used`] may rise under one limit, and until when that counts.
@@ -40,7 +45,10 @@ pub(crate) struct Demand<'a> {
     pub(crate) bytes: u64,
     /// Bytes by which the file grows.
     pub(crate) growth: u64,
-    pub(crate) replicas: u8,
+    /// The replicas and the chunk size of the file.
+    pub(crate) layout: Defaults,
+    /// Bytes that must remain free on the disks afterwards.
+    pub(crate) margin: u64,
     /// The directory of the file; `None` if the file was removed.
     pub(crate) directory: Option<Ino>,
     /// What the file knows of its quotas.
@@ -52,7 +60,7 @@ impl Space {
         Self {
             quota_lifetime: QUOTA_LIFETIME.min(cache_time),
             used: AtomicU64::default(),
-            disks: Allowance::default(),
+            disks: parking_lot::Mutex::default(),
         }
     }
 
@@ -76,8 +84,11 @@ impl Space {
                 return false;
             }
         }
-        let ask = async || left_on_disks(client, demand.replicas).await;
-        self.disks.covers(stored, needed, DISKS_LIFETIME, ask).await
+        let Defaults { replicas, chunk_bytes } = demand.layout;
+        let disks = Arc::clone(self.disks.lock().entry((replicas, chunk_bytes)).or_default());
+        let ask = async || left_on_disks(client, demand.layout).await;
+        let needed = needed.saturating_add(demand.margin);
+        disks.covers(stored, needed, DISKS_LIFETIME, ask).await
     }
 }
 
@@ -115,23 +126,16 @@ async fn left_under_quotas(client: &Client, directory: Ino) -> Result<u64, Error
     Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
 }
 
-async fn left_on_disks(client: &Client, replicas: u8) -> Result<Left, Error> {
-    // Unlike the list of chunkservers, the status is open to confined keys.
-    let servers = client.operator().status().await?.servers;
-    let serving = servers.iter().filter(|server| server.health != Health::Lost);
-    let free: Vec<_> = serving.map(|server| server.load.bytes_free).collect();
-    let hundreds = servers.len().div_ceil(100).max(1) as u32;
-    Ok((storable(&free, replicas), DISKS_LIFETIME * hundreds))
+async fn left_on_disks(client: &Client, layout: Defaults) -> Result<Left, Error> {
+    let capacity = client.capacity(layout).await?;
+    Ok((capacity.bytes_free, lifetime_of(capacity)))
 }
 
-/// Returns how many bytes fit with `replicas` replicas on chunkservers that have these numbers of `free` bytes.
-fn storable(free: &[u64], replicas: u8) -> u64 {
-    let total = free.iter().copied().fold(0, u64::saturating_add);
-    match replicas {
-        ..=1 => total,
-        // A write needs at least two servers.
-        _ => (total / u64::from(replicas)).min(total - free.iter().max().unwrap_or(&0)),
-    }
+/// Returns how long `capacity` counts. The less is free, the sooner other clients can use it up.
+fn lifetime_of(capacity: Capacity) -> Duration {
+    let ample = AMPLE_BYTES_MIN.max(capacity.bytes_total / 100);
+    let longest = DISKS_LIFETIME * capacity.servers.div_ceil(100).max(1);
+    longest.mul_f64(capacity.bytes_free.min(ample) as f64 / ample as f64)
 }
 
 #[cfg(test)]
@@ -139,10 +143,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_server_with_free_space_is_not_enough() {
-        assert_eq!(storable(&[90, 90, 90], 3), 90);
-        assert_eq!(storable(&[900, 0, 0], 3), 0);
-        assert_eq!(storable(&[900, 0, 0], 1), 900);
-        assert_eq!(storable(&[], 3), 0);
+    fn free_space_counts_for_a_shorter_time_when_there_is_little() {
+        let millis = |gib_total: u64, gib_free: u64, servers| {
+            let capacity = Capacity {
+                bytes_total: gib_total << 30,
+                bytes_free: gib_free << 30,
+                servers,
+            };
+            lifetime_of(capacity).as_millis()
+        };
+        assert_eq!([0, 1, 4, 50].map(|free| millis(100, free, 3)), [0, 1250, 5000, 5000]);
+        assert_eq!([500, 5000].map(|free| millis(100_000, free, 200)), [5000, 10_000]);
     }
 }

@@ -6,10 +6,12 @@
 //! answer for long receives the request again.
 
 mod ask;
+mod capacity;
 mod cluster_level;
 mod command_batcher;
 mod endpoint;
 mod envelope;
+mod failures;
 mod in_doubt;
 mod on_behalf;
 mod request;
@@ -62,6 +64,7 @@ pub(crate) struct Masters {
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
     records: Sessions,
     level: ClusterLevel,
+    last_report: failures::LastReport,
     /// Commands that wait to be sent together.
     batches: Arc<CommandBatches>,
     /// For the tasks that send them.
@@ -180,6 +183,7 @@ impl Masters {
             sessions: Sessions::default(),
             records: Sessions::default(),
             level: ClusterLevel::default(),
+            last_report: failures::LastReport::default(),
             batches: Arc::default(),
             me: Weak::clone(me),
         })

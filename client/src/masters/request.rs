@@ -74,6 +74,8 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Append(_)
         | Request::Locks(_)
         | Request::Watch { .. }
+        | Request::Capacity(_)
+        | Request::ReportFailure(_)
         | Request::Admin(_) => true,
     }
 }
@@ -94,6 +96,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::QueryWithOptions { .. }
         | Request::Access { .. }
         | Request::Locks(_)
+        | Request::Capacity(_)
         // Numbered by the sender, or a read.
         | Request::Admin(
             Admin::StartScrub { .. }
@@ -130,6 +133,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Program(_)
         | Request::Addresses(_)
         | Request::Append(_)
+        | Request::ReportFailure(_)
         // The answer to one of two requests would be thrown away, with its notices.
         | Request::Watch { .. } => false,
     }

@@ -91,12 +91,8 @@ fn why_not(server: &ServerInfo, chunk_bytes: u64) -> Option<(String, bool)> {
         Health::Suspect => Some((format!("suspect: {beat}"), false)),
         Health::Lost => Some((format!("lost: {beat}"), false)),
         Health::Alive if server.load.disks_ok == 0 => Some(("none of its disks is in service".to_owned(), false)),
-        Health::Alive if server.load.bytes_free < chunk_bytes => {
-            let free = server.load.bytes_free;
-            Some((
-                format!("full: {free} bytes are free, but a chunk needs up to {chunk_bytes} bytes"),
-                true,
-            ))
+        Health::Alive if server.load.bytes_free == 0 => {
+            Some((format!("full: no space for a chunk of {chunk_bytes} bytes"), true))
         }
         Health::Alive => None,
     }
@@ -183,6 +179,7 @@ mod tests {
     fn only_space_is_told_as_space() {
         let mut servers = [server(1, Health::Alive), server(2, Health::Alive)];
         assert_eq!(shortage(&servers, needed(3), 100), None);
+        servers.iter_mut().for_each(|server| server.load.bytes_free = 0);
         let error = shortage(&servers, needed(3), 101).unwrap();
         assert_eq!(error.code, ErrorCode::NoSpace);
         assert!(error.report().contains("c1") && error.report().contains("full"));

@@ -20,7 +20,7 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::BLOCK_BYTES;
 use gabion_protocol::messages::data::{Request, Response};
-use gabion_protocol::messages::master::{Extent, Replica};
+use gabion_protocol::messages::master::{Direction, Extent, FailureReport, Replica};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::locate::is_hole;
@@ -115,7 +115,7 @@ impl<'a> Fetch<'a> {
             let zeros = Blocks::zeros(&self.piece);
             return Ok((self.piece, zeros));
         }
-        let mut round = 0;
+        let (mut round, began) = (0, Instant::now());
         loop {
             let is_given_up = self.is_given_up().await?;
             let found = match is_given_up {
@@ -135,9 +135,17 @@ impl<'a> Fetch<'a> {
             if is_away && !is_lost {
                 self.give_up();
             }
+            let (masters, failure) = (&self.reader.0.inner.masters, self.failure());
+            let report = FailureReport {
+                direction: Direction::Read,
+                code: failure.code(),
+                servers: self.tried.iter().map(|(server, _)| *server).collect(),
+            };
             if is_lost || is_away {
-                return Err(self.failure());
+                masters.report_failure(report).await;
+                return Err(failure);
             }
+            masters.report_stall(began.elapsed(), report).await;
             if round > 1 {
                 tokio::time::sleep(Duration::from_millis(50 + random() % 100)).await;
             }

@@ -15,7 +15,7 @@ use gabion_protocol::hint::Origin;
 use gabion_protocol::ids::{ChunkId, Ino, UploadGeneration};
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::data::{FromServer, Request, Response, ToServer};
-use gabion_protocol::messages::master::{RecordPosition, Seal, SignedAppend};
+use gabion_protocol::messages::master::{Direction, FailureReport, RecordPosition, Seal, SignedAppend};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
 use gabion_protocol::{Action, ErrorCode, WireError};
@@ -36,6 +36,9 @@ const ACKS: usize = 256;
 /// For so long, a chunkserver may be too busy for a chunk before others are used instead: it has memory again when another
 /// write ends, and with fewer servers the file would have fewer replicas.
 const BUSY_MAX: Duration = Duration::from_secs(1);
+/// A chunk fails once this many chains in a row have had no space for it. The masters usually stop granting chunks long before,
+/// but they do not see every reason why a disk is full.
+const FULL_CHAINS_MAX: u32 = 20;
 /// The pause after a tolerated delay. Without it, a refused connection between two chunkservers would cause a busy loop.
 const DELAY_PAUSE: Duration = Duration::from_millis(500);
 /// Longest wait for a free place in a connection's queue before the chunkservers are probed.
@@ -76,6 +79,8 @@ pub(super) struct Attempts {
     /// The failures that were only delays. Within the stall timeout, they do not count as trouble.
     delays: Trouble,
     count: u32,
+    /// How many of the last attempts have failed for lack of space.
+    full_chains: u32,
     tried: Vec<(String, String)>,
 }
 
@@ -86,6 +91,7 @@ impl Attempts {
             trouble: Trouble::default(),
             delays: Trouble::default(),
             count: 0,
+            full_chains: 0,
             tried: Vec::new(),
         }
     }
@@ -93,7 +99,7 @@ impl Attempts {
     /// Records that `chain` failed when the attempts together had stored `stored` bytes.
     ///
     /// # Errors
-    /// The reason to stop: `failure` is final, or there was no progress for [`crate::Config::wait`].
+    /// The reason to stop: `failure` is final, the chunkservers stay full, or there was no progress for [`crate::Config::wait`].
     pub(super) async fn failed(&mut self, chain: &Chain<'_>, failure: Failure, stored: u64) -> Result<(), Error> {
         let servers = &self.inner.servers;
         if failure.is_delay && tolerates_delay(self.delays.since(stored, Instant::now()).0, servers.stall_timeout()) {
@@ -126,15 +132,29 @@ impl Attempts {
         self.tried.retain(|(known, _)| *known != who);
         self.tried.push((who, failure.error.message.clone()));
         if is_new {
-            self.count = 0;
+            (self.count, self.full_chains) = (0, 0);
         }
-        if failure.is_final || trouble > self.inner.config.wait {
+        self.full_chains = match failure.error.code {
+            ErrorCode::NoSpace => self.full_chains + 1,
+            _ => 0,
+        };
+        let report = FailureReport {
+            direction: Direction::Write,
+            code: failure.error.code,
+            servers: blamed.clone(),
+        };
+        if failure.is_final || trouble > self.inner.config.wait || self.full_chains == FULL_CHAINS_MAX {
+            // A final failure is this client's own.
+            if !failure.is_final {
+                self.inner.masters.report_failure(report).await;
+            }
             let mut error = failure.error;
             for (what, result) in self.tried.drain(..) {
                 error = error.tried(what, result);
             }
             return Err(error.into());
         }
+        self.inner.masters.report_stall(trouble, report).await;
         self.count += 1;
         if self.count > 1 || is_busy {
             // The first retry is immediate unless the server needs time; after that, pauses protect a cluster that has problems already.

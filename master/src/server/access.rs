@@ -327,6 +327,8 @@ impl OrderAccess {
 pub(super) struct FleetAtTime {
     pub(super) fleet: FleetView,
     pub(super) now: Duration,
+    /// The cluster's chunk size, which decides how much of the free space can be used.
+    pub(super) chunk_bytes: u64,
 }
 
 impl FleetAtTime {
@@ -342,7 +344,9 @@ impl FleetAtTime {
             server,
             health: self.fleet.health(server, row.incarnation, self.now),
             beat_age_ms: seen.map(|seen| Span(self.now.saturating_sub(seen.last)).millis()),
-            load: seen.map(|seen| seen.load).unwrap_or_default(),
+            load: seen
+                .map(|seen| seen.load.usable_for(self.chunk_bytes))
+                .unwrap_or_default(),
             name: row.name,
             address: row.address,
             rack: row.rack,

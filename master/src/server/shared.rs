@@ -200,6 +200,7 @@ impl Master {
         FleetAtTime {
             fleet: self.fleet.read(Clone::clone),
             now: monotonic(),
+            chunk_bytes: self.settings().cluster.chunk_size.0,
         }
     }
 

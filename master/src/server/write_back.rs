@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::FsPath;
 use gabion_protocol::error::WireError;
-use gabion_protocol::ids::{Incarnation, Ino};
+use gabion_protocol::ids::{Incarnation, Ino, SessionId};
 use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
 use gabion_protocol::messages::master::{Op, Query, WriteBack};
 use tokio::time::{Instant, timeout_at};
@@ -101,6 +101,24 @@ impl Master {
                 return Ok(false);
             }
         }
+    }
+
+    /// Asks all holders to return their delegations. No request waits for that, so no holder is evicted.
+    pub(in crate::server) async fn recall_all(&self) -> Result<(), WireError> {
+        let term = self.leading()?.term;
+        for (directory, holder) in self.read_stale(|view| delegations::all(view)).await? {
+            self.with_holders(term, |memory| memory.recall_directory(holder, directory))?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether `op` is a step by which a mount stores its queue. Such a step is not refused for lack of space: programs
+    /// were told that those changes have succeeded, and other clients cannot even remove files in the directory until they are stored.
+    pub(in crate::server) async fn stores_queue(&self, session: SessionId, op: &Op) -> Result<bool, WireError> {
+        if !matches!(op, Op::OpenChunkPool { .. } | Op::WriteBack(WriteBack::Store { .. })) {
+            return Ok(false);
+        }
+        self.read_stale(move |view| delegations::has_any(view, session)).await
     }
 
     /// Refuses to delegate a directory that a request is waiting for. Busy mounts could otherwise keep it waiting for ever.

@@ -138,6 +138,24 @@ checks! {
         "A disk may not be mounted where you expect it. The space on the shared file system is counted only once.",
         "Mount the missing disk, or drain one of the directories. If the directories are meant to share a file \
          system, set `allow_shared_disks = true`.";
+    WRITES_FAILING: Warning, exit EXIT_WARNING, grace 0,
+        "At least three writes have failed or stalled within 15 minutes, the last one within 30 seconds, and no other \
+         finding explains why. Refusals such as an exceeded quota or a denied path do not count.",
+        "Some clients cannot store data.",
+        "Run `gabion admin health --detail` to see the errors, and the keys and chunkservers involved. Then check the \
+         logs and disks of those chunkservers, and the network between them and the clients.";
+    READS_FAILING: Warning, exit EXIT_WARNING, grace 0,
+        "At least three reads have failed or stalled within 15 minutes, the last one within 30 seconds, and no other \
+         finding explains why. Refusals such as a missing file or a denied path do not count.",
+        "Some clients cannot read data.",
+        "Run `gabion admin health --detail` to see the errors, and the keys and chunkservers involved. Then check the \
+         logs and disks of those chunkservers, and the network between them and the clients.";
+    TOO_FEW_MASTERS: Warning, exit EXIT_WARNING, grace 0,
+        "The cluster has fewer than three masters, and fewer than the leader's `members` setting lists. After a \
+         restore, the chunkservers' `masters` settings count too.",
+        "The cluster stops if one master fails. With a single master, all metadata is on one disk.",
+        "Add masters with `gabion admin raft add`. If you want no more masters, remove the others from the \
+         configuration files and restart the servers.";
     CHUNKS_LAST_REPLICA: Warning, exit EXIT_WARNING, grace 60,
         "A chunk that should have several replicas has only one left.",
         "One more failure could cause data loss. Such chunks are repaired first.",

@@ -8,6 +8,8 @@
 //! | `access` | whether grants are effective |
 //! | `erasure` | the checks about erasure coding |
 //! | `racks` | whether the replicas of each chunk are in several racks |
+//! | `failures` | reads and writes that keep failing, whatever the cause |
+//! | `masters` | whether masters are missing from the cluster |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
@@ -15,7 +17,9 @@
 mod access;
 pub mod checks;
 mod erasure;
+mod failures;
 mod locks;
+mod masters;
 mod observations;
 mod racks;
 mod recovery;
@@ -25,7 +29,9 @@ mod rules;
 pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
 pub use erasure::ErasureFacts;
+pub use failures::FailureLog;
 pub use locks::lock_scope_finding;
+pub use masters::few_masters_finding;
 pub use observations::{Observations, Subjects};
 pub use racks::one_rack_finding;
 pub use recovery::{RecoveryFacts, describe_overruled};

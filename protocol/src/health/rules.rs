@@ -402,7 +402,6 @@ fn takers(overview: &Overview) -> (u64, u64) {
 /// Returns how many chunkservers with one of the `accepted` states of health are in service, and how many of those have
 /// space for a chunk. One that has not sent a heartbeat to this master yet counts as both.
 fn takers_among(overview: &Overview, accepted: &[Health]) -> (u64, u64) {
-    let chunk_bytes = overview.defaults.map_or(1, |defaults| defaults.chunk_bytes);
     let (mut serving, mut with_space) = (0, 0);
     for ServerOverview { info, admin_state, .. } in &overview.servers {
         let is_unknown = info.beat_age_ms.is_none();
@@ -411,7 +410,7 @@ fn takers_among(overview: &Overview, accepted: &[Health]) -> (u64, u64) {
             && (is_unknown || info.load.disks_ok > 0)
         {
             serving += 1;
-            with_space += u64::from(is_unknown || info.load.bytes_free >= chunk_bytes);
+            with_space += u64::from(is_unknown || info.load.bytes_free > 0);
         }
     }
     (serving, with_space)
@@ -465,7 +464,9 @@ fn space(overview: &Overview, thresholds: &Thresholds) -> Option<Finding> {
     let (defaults, fleet) = (overview.defaults?, &overview.fleet);
     let (serving, with_space) = takers(overview);
     let few = format!("{} of {} full", serving - with_space, count(serving, "chunkserver"));
-    let percent = (u128::from(fleet.bytes_free) * 100).checked_div(fleet.bytes_total.into())?;
+    // The size is 0 before the first heartbeat, but also while every disk is being drained.
+    let percent = (u128::from(fleet.bytes_free) * 100).checked_div(fleet.bytes_total.into());
+    let percent = percent.unwrap_or(100);
     let free = format!(
         "{} of {} free ({percent} %)",
         size(fleet.bytes_free),
@@ -492,9 +493,8 @@ fn space(overview: &Overview, thresholds: &Thresholds) -> Option<Finding> {
         return None;
     };
     let full = servers(overview, |ServerOverview { info, .. }| {
-        let is_full =
-            info.health != Health::Lost && info.beat_age_ms.is_some() && info.load.bytes_free < defaults.chunk_bytes;
-        is_full.then(|| format!("{} free", size(info.load.bytes_free)))
+        let is_full = info.health != Health::Lost && info.beat_age_ms.is_some() && info.load.bytes_free == 0;
+        is_full.then(|| "no space for another chunk".to_owned())
     });
     finding(
         check,

@@ -24,7 +24,7 @@ fn disk(state: DiskState) -> DiskInfo {
 }
 
 /// Returns a healthy cluster of three masters and `servers` chunkservers.
-fn healthy(servers: u32) -> Overview {
+pub(super) fn healthy(servers: u32) -> Overview {
     let master = |id| MasterInfo {
         id: MasterId(id),
         raft_address: format!("h{id}:7101"),
@@ -96,7 +96,7 @@ fn low_master_disk(overview: &mut Overview) {
 }
 
 /// Returns a cluster of three chunkservers that has had `fault` for `seconds`.
-fn after(seconds: u64, fault: impl FnOnce(&mut Overview)) -> Overview {
+pub(super) fn after(seconds: u64, fault: impl FnOnce(&mut Overview)) -> Overview {
     let mut overview = healthy(3);
     fault(&mut overview);
     overview.findings = findings(&overview, &Thresholds::default(), |_| Duration::from_secs(seconds));
@@ -159,7 +159,11 @@ fn each_fault_has_its_finding_and_no_other() {
         (&[], 0, |o| o.fleet.bytes_free = 45 << 30),
         (&["SPACE_LOW"], 8, |o| o.fleet.bytes_free = 44 << 30),
         (&["SPACE_LOW"], 8, |o| o.fleet.days_left = Some(6)),
-        (&["SPACE_LOW"], 8, |o| o.servers[0].info.load.bytes_free = 63 << 20),
+        (&["SPACE_LOW"], 8, |o| o.servers[0].info.load.bytes_free = 0),
+        (&["SPACE_FULL"], 9, |o| {
+            o.servers.iter_mut().for_each(|server| server.info.load.bytes_free = 0);
+            o.fleet.bytes_total = 0;
+        }),
         (&["SPACE_FULL"], 9, |o| {
             o.servers[0].info.load.bytes_free = 0;
             o.servers[1].info.load.bytes_free = 0;
@@ -201,6 +205,8 @@ fn each_fault_has_its_finding_and_no_other() {
     };
     covered.extend(erasure.findings().iter().map(|finding| &finding.check().unwrap().code));
     assert_eq!(ErasureFacts::default().findings(), []);
+    // These have tests of their own.
+    covered.extend([&"WRITES_FAILING", &"READS_FAILING", &"TOO_FEW_MASTERS"]);
     covered.extend(OBSERVED.iter().map(|case| &case.0));
     assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
 }
@@ -241,6 +247,19 @@ fn each_observation_has_a_finding_that_names_its_subject() {
         replaced.is_settled(),
         "a script that replaces disks and waits continues"
     );
+}
+
+#[test]
+fn masters_are_too_few_only_if_more_are_configured_and_none_may_fail() {
+    let are_few = |(voters, configured)| {
+        let mut overview = healthy(3);
+        overview.masters[voters..]
+            .iter_mut()
+            .for_each(|master| master.info.voter = false);
+        few_masters_finding(&overview, configured).is_some()
+    };
+    assert_eq!([(1, 2), (1, 3), (2, 3)].map(are_few), [true; 3]);
+    assert_eq!([(0, 3), (1, 0), (1, 1), (2, 2), (3, 6)].map(are_few), [false; 5]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod access;
 mod addresses;
 mod balance;
 mod batches;
+mod capacity;
 mod changes;
 mod chunks;
 mod conditions;
@@ -174,6 +175,7 @@ fn golden_messages() {
     all.extend(erasure::erasure());
     all.extend(large_fleets::large_fleets());
     all.extend(write_back::write_back());
+    all.extend(capacity::capacity());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

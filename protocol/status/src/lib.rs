@@ -30,4 +30,4 @@ pub use connection::respond_in_memory;
 pub use port::HttpPort;
 pub use probe::probe;
 pub use settings::HttpSettings;
-pub use source::{ClusterSource, Source, Subject};
+pub use source::{ClusterDetails, ClusterSource, Source, Subject};

@@ -174,9 +174,10 @@ async fn cluster_page(cluster: &dyn ClusterSource, uri: &Uri) -> Result<Option<P
     let steps: Vec<_> = uri.path().split('/').skip(1).collect();
     Ok(match steps[..] {
         [""] => {
-            let (overview, programs) = tokio::try_join!(cluster.overview(), cluster.programs())?;
+            let (overview, details, programs) =
+                tokio::try_join!(cluster.overview(), cluster.details(), cluster.programs())?;
             let events = cluster.events(EVENTS_FEW).await?;
-            Some(page::cluster(&overview, &programs, &events, page_number(uri)))
+            Some(page::cluster(&overview, &details, &programs, &events, page_number(uri)))
         }
         ["server", name] => {
             let (overview, programs) = tokio::try_join!(cluster.overview(), cluster.programs())?;

@@ -59,7 +59,9 @@ fn a_survivor_has_every_acknowledged_write_and_running_clients_go_on() {
     let report = load.stop();
     report.assert_kept(&cluster);
 
+    cluster.await_finding("TOO_FEW_MASTERS", 8);
     Procedure::read(PAGE, "Complete the recovery", "m1").run(&mut cluster);
+    cluster.await_no_finding("TOO_FEW_MASTERS");
     cluster.assert_clean();
     // The new masters are full members: they carry on without the restored one.
     cluster.kill("m1");

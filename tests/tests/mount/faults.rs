@@ -155,8 +155,12 @@ fn full_disks_are_reported_and_room_is_used_again() {
     let mut program = writer(&mount, "f");
     disk.fill();
     program.fails(WRITE_ON, "ENOSPC");
-    program.fails("close(f)", "ENOSPC");
-    assert_prefix(&cluster, "/f");
+    // The mount may have learnt in time that the disk is full. It has then acknowledged nothing that it cannot store.
+    let acknowledged = program.run("lseek(f, 0, SEEK_CUR)");
+    program.begin("close(f)");
+    let closed = program.finish().map(drop);
+    let is_complete = assert_prefix(&cluster, "/f").to_string() == acknowledged;
+    assert_eq!(closed, if is_complete { Ok(()) } else { Err("ENOSPC".to_owned()) });
     disk.relieve();
     mount.run("seq 300000 > $L/g; soon 'cp $L/g g'; gabion cat /g | cmp - $L/g");
 }

@@ -17,6 +17,7 @@ mod costs;
 mod differential;
 mod exercisers;
 mod faults;
+mod full_cluster;
 mod locks;
 mod memory;
 mod mounting;

@@ -7,6 +7,7 @@ pub(crate) mod health;
 pub(crate) mod local;
 pub(crate) mod mistakes;
 pub(crate) mod monitoring;
+pub(crate) mod outcomes;
 pub(crate) mod report;
 pub(crate) mod settings;
 pub(crate) mod setup;

@@ -40,8 +40,9 @@ pub(crate) struct Usage {
 #[command(disable_help_flag = true)]
 #[command(after_help = "\
 The figures are raw disk space, so every replica counts. They come from each chunkserver's latest
-heartbeat and exclude the space that the chunkserver keeps in reserve. Chunkservers that are not
-sending heartbeats are not included.
+heartbeat. Only space that a write can use is free: the reserve and the last chunk on each disk count
+as used, and the total excludes space that has no room for a second replica elsewhere, or that is on
+chunkservers out of service. Chunkservers that are not sending heartbeats are not included.
 
 The space used by deleted and replaced files is reclaimed within a minute, or within seconds if
 space is low. Until then it counts as used, and is also shown on a separate line.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use gabion_client::{AttributeChange, AttributeFilter, FsPath, Health, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata};
 use gabion_protocol::access::Right;
 use gabion_protocol::messages::master::{EditAction, OwnRights};
 use nix::fcntl::OFlag;
@@ -287,12 +287,12 @@ impl Filesystem {
         let (client, operator) = (&self.context.client, self.context.client.operator());
         let (status, quotas) = tokio::join!(operator.status(), client.quota(&self.context.directory));
         let status = status.map_err(by_inode)?;
-        let replicas = u64::from(client.defaults().await.map_err(by_inode)?.replicas.max(1));
-        let mut bytes = Room { total: 0, free: 0 };
-        for server in status.servers.iter().filter(|server| server.health != Health::Lost) {
-            bytes.total = bytes.total.saturating_add(server.load.bytes_total / replicas);
-            bytes.free = bytes.free.saturating_add(server.load.bytes_free / replicas);
-        }
+        let defaults = client.defaults().await.map_err(by_inode)?;
+        let capacity = client.capacity(defaults).await.map_err(by_inode)?;
+        let mut bytes = Room {
+            total: capacity.bytes_total,
+            free: capacity.bytes_free,
+        };
         let mut files = Room {
             total: status.files + status.directories + FILES_FREE,
             free: FILES_FREE,

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, QueuedChange};
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, Mutated, MutationTimes};
-use gabion_protocol::process::write_time_us;
+use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutated, MutationTimes};
+use gabion_protocol::process::{wall_ms, write_time_us};
 
 use super::prediction::{Demand, Obstacle, SmallWrite, plain};
-use super::queue::{BYTES_MAX, CHANGES_MAX, Item};
+use super::queue::{CHANGES_MAX, Item};
 use super::state::{Room, State, WriteBack};
-use super::tree::{Concerned, Tree, entries_of};
+use super::tree::{Concerned, Tree, entries_of, removed_by};
 use crate::locks::Author;
 
 /// The most questions that one change asks in order to be queued.
@@ -18,7 +18,7 @@ const QUESTIONS_MAX: usize = 8;
 /// How long the room under a quota counts.
 const ROOM_LIFETIME: Duration = Duration::from_secs(1);
 /// The bytes and the entries that must remain under every quota, because other clients may use that room at the same time.
-const ROOM_LEFT_MIN: [u64; 2] = [4 * BYTES_MAX, 4 * CHANGES_MAX as u64];
+const ROOM_LEFT_MIN: [u64; 2] = [WriteBack::BYTES_LEFT_MIN, 4 * CHANGES_MAX as u64];
 /// How long no directory is asked for after a direct change with an unknown outcome. The masters may apply it for some time yet.
 const DOUBT: Duration = Duration::from_secs(60);
 
@@ -26,7 +26,10 @@ const DOUBT: Duration = Duration::from_secs(60);
 #[derive(Debug, PartialEq, Eq)]
 enum Hindrance {
     Obstacle(Obstacle),
-    QueueFull,
+    /// The queue is full. That does not hold up a removal if the queue waits for space.
+    QueueFull {
+        is_removal: bool,
+    },
     /// The room under the quotas of this anchor is not known.
     Room(Ino),
 }
@@ -95,8 +98,9 @@ impl WriteBack {
             }
             // A question that fails leaves it to the masters to say why.
             match &hindrance {
-                Hindrance::QueueFull => {
-                    self.until(|state| !self.is_queue_full(state)).await?;
+                Hindrance::QueueFull { is_removal } => {
+                    self.until(|state| !self.is_queue_full(state) || (*is_removal && state.lacks_space()))
+                        .await?;
                     continue;
                 }
                 Hindrance::Room(anchor) => Box::pin(self.learn_room(*anchor)).await,
@@ -132,12 +136,21 @@ impl WriteBack {
             growth,
             needs_number,
         } = state.tree.check(&change.mutation.mutation.edit)?;
-        if !state.in_use.contains_key(&root) || (needs_number && state.numbers.is_empty()) {
-            self.work.notify_one();
-            return Err(Obstacle::Direct.into());
-        }
-        if self.is_queue_full(state) {
-            return Err(Hindrance::QueueFull);
+        let removed = removed_by(&change.mutation.mutation.edit);
+        match removed.filter(|_| state.lacks_space()) {
+            // It frees space only if it overtakes the queue.
+            Some(removed) if state.queue.last_of(removed) == 0 => return Err(Obstacle::Direct.into()),
+            // It must follow the queued changes of its file. There are only so many such files, so the queue stays bounded.
+            Some(_) => {}
+            None if !state.in_use.contains_key(&root) || (needs_number && state.numbers.is_empty()) => {
+                self.work.notify_one();
+                return Err(Obstacle::Direct.into());
+            }
+            None if self.is_queue_full(state) => {
+                let is_removal = removed.is_some();
+                return Err(Hindrance::QueueFull { is_removal });
+            }
+            None => {}
         }
         let added_before = state.added;
         if let Some((anchor, bytes)) = growth {
@@ -165,7 +178,11 @@ impl WriteBack {
         if state.queue.push(item, touched) {
             self.work.notify_one();
         }
-        state.in_use.insert(root, now);
+        if let Some(last) = state.returning.get_mut(&root) {
+            *last = state.queue.last();
+        } else {
+            state.in_use.insert(root, now);
+        }
         state.policy.queued(now);
         Ok(answer)
     }
@@ -237,15 +254,20 @@ impl WriteBack {
             self.until(|state| in_the_way.iter().all(|root| !state.returning.contains_key(root)))
                 .await?;
         }
-        self.begin(|tree| tree.concerned_by(edit)).await
+        self.begin(|tree| tree.concerned_by(edit), removed_by(edit)).await
     }
 
     /// Waits until a write to `file` may be sent directly.
     pub(crate) async fn begin_write(&self, file: Ino) -> Result<DirectChange<'_>, Error> {
-        self.begin(|_| Concerned::content_of(file)).await
+        self.begin(|_| Concerned::content_of(file), None).await
     }
 
-    async fn begin(&self, concerned: impl FnOnce(&Tree) -> Concerned) -> Result<DirectChange<'_>, Error> {
+    /// Waits for the queue. A change that only removes the inode `removed` does not wait for a queue that lacks space.
+    async fn begin(
+        &self,
+        concerned: impl FnOnce(&Tree) -> Concerned,
+        removed: Option<Ino>,
+    ) -> Result<DirectChange<'_>, Error> {
         let mut direct = {
             let tree = &mut self.state.lock().tree;
             let concerned = concerned(tree);
@@ -256,7 +278,14 @@ impl WriteBack {
                 is_in_doubt: false,
             }
         };
-        self.sync().await?;
+        let last = {
+            let queue = &mut self.state.lock().queue;
+            queue.hurry(queue.last());
+            queue.last()
+        };
+        let overtakes = |state: &State| state.lacks_space() && removed.is_some_and(|ino| state.queue.last_of(ino) == 0);
+        self.until(|state| state.queue.has_stored(last) || overtakes(state))
+            .await?;
         direct.is_in_doubt = true;
         Ok(direct)
     }
@@ -264,22 +293,28 @@ impl WriteBack {
 
 impl DirectChange<'_> {
     /// Records the `result` of `edit`.
-    pub(crate) fn end_edit(self, edit: &Edit, result: &Result<Mutated, Error>) {
-        self.end(result.as_ref().ok().map(|answer| (edit, answer)), result.as_ref().err());
+    pub(crate) fn end_edit(mut self, edit: &Edit, result: &Result<Mutated, Error>) {
+        let state = &mut *self.write_back.state.lock();
+        let is_subdirectory = removed_by(edit).is_some_and(|removed| state.tree.directories.contains_key(&removed));
+        // After a removal that has overtaken the queue, the masters still lack changes of the directory. So its inode is kept.
+        let is_pending = removed_by(edit).is_some() && state.queue.last_of(edit.base) > 0;
+        let directory = is_pending.then(|| state.tree.inodes.remove(&edit.base)).flatten();
+        self.is_in_doubt = result.as_ref().is_err_and(Error::is_outcome_unknown);
+        let succeeded = result.as_ref().ok().map(|answer| (edit, answer));
+        state.tree.forget_direct(&self.concerned, succeeded);
+        if let Some(directory) = directory {
+            state.tree.inodes.insert(edit.base, directory);
+            if result.is_ok() {
+                let now = FileTime::from_ms(wall_ms());
+                state.tree.entries_changed(edit.base, -i64::from(is_subdirectory), now);
+            }
+        }
     }
 
     /// Records that a write has ended, perhaps with an `error`.
-    pub(crate) fn end_write(self, error: Option<&Error>) {
-        self.end(None, error);
-    }
-
-    fn end(mut self, succeeded: Option<(&Edit, &Mutated)>, error: Option<&Error>) {
+    pub(crate) fn end_write(mut self, error: Option<&Error>) {
         self.is_in_doubt = error.is_some_and(Error::is_outcome_unknown);
-        self.write_back
-            .state
-            .lock()
-            .tree
-            .forget_direct(&self.concerned, succeeded);
+        self.write_back.state.lock().tree.forget_direct(&self.concerned, None);
     }
 }
 

@@ -416,7 +416,7 @@ impl Tree {
         Some(ino)
     }
 
-    fn entries_changed(&mut self, directory: Ino, subdirectories: i64, now: FileTime) {
+    pub(super) fn entries_changed(&mut self, directory: Ino, subdirectories: i64, now: FileTime) {
         let inode = self
             .inodes
             .get_mut(&directory)

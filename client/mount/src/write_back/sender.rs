@@ -220,6 +220,10 @@ impl Sender<'_> {
             None => storing.await,
         };
         let state = &mut *self.write_back.state.lock();
+        state.space_refusals = match &stored {
+            Err(error) if error.code() == ErrorCode::NoSpace => state.space_refusals + 1,
+            _ => 0,
+        };
         match stored {
             // The queue has been given up meanwhile.
             _ if state.has_failed => {}

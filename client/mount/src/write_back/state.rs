@@ -56,6 +56,8 @@ pub(super) struct State {
     pub(super) granted: Option<Instant>,
     /// Whether the mount is about to end, and must ask for no further directory.
     is_ending: bool,
+    /// How often the sender has been refused for lack of space since it last stored something.
+    pub(super) space_refusals: u64,
     /// Whether changes have been lost.
     pub(super) has_failed: bool,
 }
@@ -89,6 +91,11 @@ impl State {
         self.registration.as_ref().is_some_and(|current| current.is_trusted())
     }
 
+    /// Returns whether the queue waits for free space.
+    pub(super) fn lacks_space(&self) -> bool {
+        self.space_refusals > 0
+    }
+
     /// Returns whether the mount may take a new delegation.
     pub(super) fn may_delegate(&self, now: Instant) -> bool {
         !self.has_failed && !self.is_ending && self.paused_until <= Some(now)
@@ -110,6 +117,10 @@ impl State {
 }
 
 impl WriteBack {
+    /// A write is queued only if this many bytes remain free, on the disks and under every quota. Other clients may use that space
+    /// before the queue is stored.
+    pub(crate) const BYTES_LEFT_MIN: u64 = 4 * BYTES_MAX;
+
     /// Returns a write-back that takes up to `memory` bytes. It delegates nothing until [`Self::send`] runs.
     pub(crate) fn new(client: Client, locks: Arc<Locks>, wait: Duration, memory: usize) -> Self {
         Self {
@@ -191,9 +202,18 @@ impl WriteBack {
         self.until(|state| state.queue.has_stored(number)).await
     }
 
-    /// Waits until the sender has made `is_done` true. Fails if that takes too long, or if changes have been lost.
+    /// Waits until the sender has made `is_done` true. Fails if that takes too long, if the sender's next attempt finds the
+    /// cluster full, or if changes have been lost.
     pub(super) async fn until(&self, is_done: impl Fn(&State) -> bool) -> Result<(), Error> {
-        self.work.notify_one();
+        if !is_done(&self.state.lock()) {
+            self.work.notify_one();
+        }
+        let no_space = || {
+            let message = "the cluster has no space for the queued changes; the mount keeps trying";
+            Error::new(ErrorCode::NoSpace, message)
+        };
+        // An earlier refusal does not count, because space may have been freed since.
+        let earlier_refusals = self.state.lock().space_refusals;
         let waiting = async {
             loop {
                 let progress = self.progress.notified();
@@ -202,12 +222,18 @@ impl WriteBack {
                     if state.has_failed || is_done(&state) {
                         return state.check();
                     }
+                    if state.lacks_space() && state.space_refusals != earlier_refusals {
+                        return Err(no_space());
+                    }
                 }
                 progress.await;
             }
         };
         let message = "the queued changes are not stored yet; the mount keeps trying";
         let done = tokio::time::timeout(self.wait, waiting).await;
-        done.unwrap_or_else(|_| Err(Error::new(ErrorCode::Timeout, message)))
+        done.unwrap_or_else(|_| match self.state.lock().lacks_space() {
+            true => Err(no_space()),
+            false => Err(Error::new(ErrorCode::Timeout, message)),
+        })
     }
 }

@@ -94,6 +94,14 @@ pub(super) fn only_name(path: &FsPath) -> Option<&str> {
         .filter(|name| name.len() + 1 == path.as_str().len() && !path.is_in_snapshot())
 }
 
+/// Returns the inode that `edit` removes, if it is a removal.
+pub(super) fn removed_by(edit: &Edit) -> Option<Ino> {
+    match (&edit.action, &edit.options.precondition) {
+        (EditAction::Remove | EditAction::MoveToTrash, Some(Precondition::Inode(ino))) => Some(*ino),
+        _ => None,
+    }
+}
+
 /// Returns the directory entries that `edit` names. For a rename, its target comes first.
 pub(super) fn entries_of(edit: &Edit) -> impl Iterator<Item = (Ino, &str)> {
     let other = match &edit.action {

@@ -58,7 +58,13 @@ pub(in crate::server) async fn watch(master: Arc<Master>) {
                     tracing::warn!(heir, %error, "leadership transfer failed");
                 }
             }
-            WritePolicy::Open | WritePolicy::Closed | WritePolicy::HandOver(_) | WritePolicy::HandOverFirst(_) => {}
+            // The queues of mounts are still stored, so they must stop growing.
+            WritePolicy::Closed => {
+                if let Err(error) = master.recall_all().await {
+                    tracing::debug!(%error, "cannot recall the delegations");
+                }
+            }
+            WritePolicy::Open | WritePolicy::HandOver(_) | WritePolicy::HandOverFirst(_) => {}
         }
     }
 }
@@ -87,6 +93,9 @@ impl Master {
             }
             (WritePolicy::Closed, voters) => refusal(&cannot(), voters),
         };
+        if self.stores_queue(request.session, op).await? {
+            return Ok(());
+        }
         // The command may be in the log and not applied yet, from an earlier attempt that the client gave up.
         if !self.raft.applied_all(APPLY_MAX).await {
             let message = format!("{}: the masters' disks are slow", cannot());

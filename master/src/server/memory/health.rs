@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::health::Overview;
+use gabion_protocol::health::{FailureLog, Overview};
 use parking_lot::Mutex;
 
 use super::activity::ActivityLog;
@@ -20,6 +20,7 @@ pub(crate) struct HealthMemory {
     /// The progress of repair; `None` while it has no work.
     pub(crate) repair: Mutex<Option<RepairPace>>,
     pub(crate) activity: Mutex<ActivityLog>,
+    pub(crate) failures: Mutex<FailureLog>,
 }
 
 impl HealthMemory {
@@ -28,6 +29,7 @@ impl HealthMemory {
         self.since.lock().clear();
         *self.activity.lock() = ActivityLog::default();
         *self.repair.lock() = None;
+        *self.failures.lock() = FailureLog::default();
     }
 
     /// Records that chunkservers have made `replicas` new replicas.

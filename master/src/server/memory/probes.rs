@@ -76,6 +76,8 @@ pub(crate) struct Probes {
     pub(crate) masters: BTreeMap<MasterId, ProbeHistory>,
     /// The addresses of masters in the chunkservers' configurations, and when each was last reported.
     listed: BTreeMap<String, Duration>,
+    /// The most masters that one chunkserver's configuration names, and when that was last reported.
+    pub(crate) most_listed: (usize, Duration),
     /// The masters at listed addresses that belong to another Raft group.
     pub(crate) split_masters: Subjects,
     /// The masters at listed addresses that belong to no Raft group.
@@ -93,6 +95,10 @@ impl Probes {
 
     /// Records that a chunkserver's configuration names masters at `addresses`.
     pub(crate) fn record_listed(&mut self, addresses: Vec<String>, now: Duration) {
+        let (most, reported) = self.most_listed;
+        if addresses.len() >= most || now >= reported + LISTED_KEPT {
+            self.most_listed = (addresses.len(), now);
+        }
         for address in addresses {
             if self.listed.len() < LISTED_MAX || self.listed.contains_key(&address) {
                 self.listed.insert(address, now);

@@ -2,16 +2,22 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::WireError;
 use gabion_protocol::health::{Event, EventsFrom, Overview};
-use gabion_protocol::messages::master::Programs;
+use gabion_protocol::limits::ERASURE_POLICIES_MAX;
+use gabion_protocol::messages::master::{Defaults, Programs};
 use gabion_protocol::net::ConnectionLimiter;
 use gabion_status::metrics::{Scrape, measure_connections};
-use gabion_status::{ClusterSource, Source, Subject};
+use gabion_status::{ClusterDetails, ClusterSource, Source, Subject};
 
 use crate::server::shared::Master;
+use crate::state::erasure::policies;
+
+/// Longest wait for a new count of the chunks while the status page is made.
+const COUNT_MAX: Duration = Duration::from_secs(1);
 
 /// A master as its HTTP port sees it.
 #[derive(Debug)]
@@ -108,6 +114,31 @@ impl ClusterSource for MasterSource {
 
     fn overview(&self) -> BoxFuture<'_, Result<Arc<Overview>, WireError>> {
         Box::pin(self.master.overview())
+    }
+
+    fn details(&self) -> BoxFuture<'_, Result<ClusterDetails, WireError>> {
+        let master = &self.master;
+        Box::pin(async move {
+            let (at, view) = (master.fleet_now(), master.raft.stale_view().await);
+            let counts = master
+                .memory
+                .replica_counts
+                .count(view, &at.fleet, at.now, COUNT_MAX)
+                .await;
+            let policies = master.read_stale(|view| policies::page(view, None, ERASURE_POLICIES_MAX));
+            let schemes = policies.await?.into_iter().map(|(_, policy)| policy.scheme).collect();
+            let layout = Defaults {
+                replicas: master.settings().cluster.replicas,
+                chunk_bytes: at.chunk_bytes,
+            };
+            Ok(ClusterDetails {
+                capacity: master.capacity(layout).await?,
+                backup_age: master.backup_age().await?,
+                tls: master.tls.setting().mode,
+                schemes,
+                savings: counts.savings,
+            })
+        })
     }
 
     fn programs(&self) -> BoxFuture<'_, Result<Programs, WireError>> {

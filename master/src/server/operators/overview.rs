@@ -10,7 +10,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::{
     self, BackgroundWork, FleetSummary, MasterDisk, Observations, Overview, RecoveryFacts, checks,
 };
-use gabion_protocol::ids::{MasterId, ServerId};
+use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::messages::master::{AdminState, Defaults};
 use gabion_protocol::process::{monotonic, wall_ms};
 
@@ -274,18 +274,35 @@ impl Master {
             .chain(locks)
             .chain(erasure.findings())
             .chain(health::one_rack_finding(in_one_rack).filter(|_| overview.is_from_leader()))
+            .chain(health::few_masters_finding(overview, self.configured_masters(overview)))
         {
             let age_ms = Span(age(&finding.code)).millis();
             findings.push(health::Finding { age_ms, ..finding });
         }
-        for finding in &mut findings {
-            let mute = log
-                .mutes
-                .get(&finding.code)
-                .filter(|mute| mute.until > overview.now && covers(mute, finding));
-            finding.muted_for_ms = mute.map(|mute| mute.until.0 - overview.now.0);
+        let state_time = overview.now;
+        let apply_mute = |mut finding: health::Finding| {
+            let mute = log.mutes.get(&finding.code);
+            let mute = mute.filter(|mute| mute.until > state_time && covers(mute, &finding));
+            finding.muted_for_ms = mute.map(|mute| mute.until.0 - state_time.0);
+            finding
+        };
+        overview.findings = findings.into_iter().map(apply_mute).collect();
+        // These come last, because they cover what the others do not explain.
+        let failing = self.memory.health.failures.lock().findings(overview, now);
+        for finding in failing {
+            let age_ms = Span(age(&finding.code)).millis();
+            overview
+                .findings
+                .push(apply_mute(health::Finding { age_ms, ..finding }));
         }
-        health::sort(&mut findings);
-        overview.findings = findings;
+        health::sort(&mut overview.findings);
+    }
+
+    /// Returns how many masters the configuration files list. A chunkserver may list two addresses of one master, so its list
+    /// counts only after a restore, when the master's own file is often written from scratch.
+    fn configured_masters(&self, overview: &Overview) -> usize {
+        let was_restored = Timeline::of_number(overview.term) > Timeline::FIRST;
+        let (listed, _) = self.memory.probes.lock().most_listed;
+        self.config.members.len().max(if was_restored { listed } else { 0 })
     }
 }

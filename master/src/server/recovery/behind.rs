@@ -56,14 +56,19 @@ impl Master {
         )))
     }
 
+    /// Returns the age of the last backup; `None` if the cluster was never backed up.
+    pub(in crate::server) async fn backup_age(&self) -> Result<Option<Duration>, WireError> {
+        self.read_stale(|view| {
+            let (now, last) = (read::now(view)?, key::get(view, &LastBackupKey)?);
+            Ok(last.map(|backup| Duration::from_millis(now.0.saturating_sub(backup.at.0))))
+        })
+        .await
+    }
+
     /// Returns what the health checks need to know about backups and restores.
     pub(in crate::server) async fn recovery_facts(&self) -> Result<RecoveryFacts, WireError> {
-        let stored = self.read_stale(|view| {
-            let now = read::now(view)?;
-            let age = key::get(view, &LastBackupKey)?.map(|backup| now.0.saturating_sub(backup.at.0));
-            Ok((restored::is_open(view)?, age.map(Duration::from_millis)))
-        });
-        let (is_restore_open, backup_age) = stored.await?;
+        let is_restore_open = self.read_stale(|view| restored::is_open(view)).await?;
+        let backup_age = self.backup_age().await?;
         let limit = self.settings().health.backup_age.0;
         Ok(RecoveryFacts {
             overruled: self.overruled(),

@@ -2,7 +2,7 @@
 //! its answer.
 
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::ids::{RequestId, ServerId};
+use gabion_protocol::ids::{RequestId, ServerId, SessionId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, GRANT_CHUNKS_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::master::{
@@ -71,7 +71,7 @@ impl Master {
         };
         let command = match self.chunks_needed(&op).await? {
             None => logged(op.into_logged(asker, Vec::new())),
-            Some(wish) => self.place_chunks(asker, op, wish, logged).await?,
+            Some(wish) => self.place_chunks(asker, request.session, op, wish, logged).await?,
         };
         let outcome = self.propose_after_recalls(&command).await?;
         self.respond(asker, request, outcome).await
@@ -194,6 +194,7 @@ impl Master {
     async fn place_chunks(
         &self,
         asker: &Identity,
+        session: SessionId,
         op: Op,
         wish: ChunkRequest,
         logged: impl Fn(ClientCommand) -> Command,
@@ -223,7 +224,18 @@ impl Master {
             return Ok(bare);
         }
         let wait = self.settings().timing.placement_wait.0;
-        let chains = self.place_or_wait(wanted, &bare.cannot(), wait).await?;
+        let cannot = bare.cannot();
+        let mut placed = self.place_or_wait(wanted.clone(), &cannot, wait).await;
+        let lacks_space = placed.as_ref().is_err_and(|error| error.code == ErrorCode::NoSpace);
+        if lacks_space && self.stores_queue(session, &op).await? {
+            // The chunkservers keep some space for small chunks that they do not report as free.
+            let anywhere = Placement {
+                chunk_bytes: 0,
+                ..wanted
+            };
+            placed = self.place_or_wait(anywhere, &cannot, wait).await;
+        }
+        let chains = placed.inspect_err(|error| self.note_failed_placement(asker, wish.replicas, error))?;
         Ok(logged(op.into_logged(asker, of_all(chains))))
     }
 

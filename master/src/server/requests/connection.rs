@@ -19,7 +19,7 @@ use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::roles;
+use super::{failures, roles};
 use crate::roots::is_probe;
 use crate::server::keys::uses::InUse;
 use crate::server::shared::Master;
@@ -182,10 +182,15 @@ async fn handle(
             ),
         )
     };
+    let direction = failures::direction(&request);
     let (durations, began) = (master.memory.counters.count(&request), Instant::now());
     let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, request)).await;
     durations.record(began.elapsed());
-    done.unwrap_or_else(|_| Err(timeout()))
+    let answer = done.unwrap_or_else(|_| Err(timeout()));
+    if let (Some(direction), Err(error)) = (direction, &answer) {
+        master.note_failed_request(&peer.identity, direction, error);
+    }
+    answer
 }
 
 /// Passes a request to the function that answers it.
@@ -242,6 +247,8 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Request::Append(records) => Box::pin(master.append(identity, *records)),
         Request::Locks(request) => Box::pin(master.lock_request(identity, request)),
         Request::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
+        Request::Capacity(layout) => Box::pin(master.answer_capacity(identity, layout)),
+        Request::ReportFailure(report) => Box::pin(master.failure_report(identity, report)),
         Request::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.
             if admin.is_read_only() {

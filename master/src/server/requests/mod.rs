@@ -8,12 +8,16 @@
 //! | `command` | runs a client's command: placement, one log entry, signed tokens in the answer |
 //! | `records` | appends that chunkservers forward in batches |
 //! | `placement` | chooses chunkservers for new chunks, and waits while there are too few |
+//! | `capacity` | how much file data still fits |
+//! | `failures` | records failed reads and writes for the health checks |
 //! | `query`, `metadata` | reads; entries with their versions and attributes |
 //! | `notices` | tells mounts what is outdated in their caches |
 //! | `open_files` | locates the bytes of files, including open files that were renamed |
 
+mod capacity;
 pub(super) mod command;
 pub(super) mod connection;
+mod failures;
 pub(super) mod listen;
 pub(super) mod metadata;
 mod notices;

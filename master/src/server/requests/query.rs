@@ -262,6 +262,12 @@ impl Master {
         })
     }
 
+    /// Refuses a key that may read nothing. The error's message begins with `cannot`.
+    pub(super) async fn check_any_grant(&self, asker: &Identity, cannot: &'static str) -> Result<(), WireError> {
+        let view = self.confine(asker, self.raft.stale_view().await).await?;
+        read::rights::check_query(&view, &Query::Status).map_err(|error| refused(cannot, error))
+    }
+
     /// Returns the address of the chunkserver `id` and a ticket to connect to it.
     pub(in crate::server) async fn access(&self, asker: &Identity, id: ServerId) -> Result<Response, WireError> {
         let view = self.confine(asker, self.raft.stale_view().await).await?;

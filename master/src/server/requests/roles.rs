@@ -65,7 +65,9 @@ fn kind(request: &Request) -> Kind {
         | Request::Query { .. }
         | Request::QueryWithOptions { .. }
         | Request::Locks(_)
-        | Request::Watch { .. } => Kind::Files,
+        | Request::Watch { .. }
+        | Request::Capacity(_)
+        | Request::ReportFailure(_) => Kind::Files,
         Request::Access { .. } => Kind::Access,
         Request::Register(_)
         | Request::Beat(_)

@@ -97,6 +97,8 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Nothing: Locks(LockRequest::Scope),
         Nothing: Watch { cache_ms: 0 },
         AnyGrant: Access { server },
+        AnyGrant: Capacity(Defaults { replicas: 3, chunk_bytes: 1 }),
+        AnyGrant: ReportFailure(FailureReport { direction: Direction::Read, code: ErrorCode::Timeout, servers: vec![server] }),
         Read: Query { query: query(), freshness },
         Read: QueryWithOptions { query: query(), freshness, options: QueryOptions { base: None } },
         Write: Command { request: request(1), answered_below: 1, op: change() },

@@ -256,8 +256,8 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
         EditAction::CopyRange(source) => on("copy from ", &source.path).and(" to ", &edit.path).needs_space(),
         EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
-        EditAction::Remove => on("remove ", &edit.path),
-        EditAction::MoveToTrash => on("remove ", &edit.path).needs_space(),
+        // The trash takes a few rows, but a program in a mount has no way to ask for a permanent removal instead.
+        EditAction::Remove | EditAction::MoveToTrash => on("remove ", &edit.path),
         EditAction::Update if edit.options.attributes.changes.is_empty() => on("change ", &edit.path),
         EditAction::Update => on("change ", &edit.path).needs_space(),
         EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),

@@ -2,13 +2,15 @@
 //!
 //! The root therefore has a row exactly while any delegation exists. A climb from any directory can stop at the first row.
 
-use gabion_protocol::ids::{HolderId, Incarnation, Ino};
+use gabion_protocol::ids::{HolderId, Incarnation, Ino, SessionId};
 use gabion_protocol::limits::{DELEGATIONS_MAX, DEPTH_MAX};
 use gabion_protocol::messages::master::{Defaults, Delegated};
 use gabion_protocol::path::FsPath;
 
 use crate::state::commands::reply::Refusal;
-use crate::state::key::{self, Delegation, DelegationKey, InodeKey, Key as _};
+use crate::state::key::{
+    self, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey, SessionHolder, SessionHolderKey,
+};
 use crate::state::namespace::names;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx, at_most, if_allowed};
@@ -57,7 +59,22 @@ pub fn at_or_below(rows: &dyn Rows, directory: Ino) -> Result<Vec<(Ino, HolderId
     Ok(found)
 }
 
-fn all(rows: &dyn Rows) -> Result<Vec<(Ino, HolderId)>, RowsError> {
+/// Returns whether `session` has joined a holder that has a delegation.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn has_any(rows: &dyn Rows, session: SessionId) -> Result<bool, RowsError> {
+    let Some(SessionHolder(holder)) = key::get(rows, &SessionHolderKey(session))? else {
+        return Ok(false);
+    };
+    Ok(key::get(rows, &LockHolderKey(holder))?.is_some_and(|holder| holder.write_back.delegations > 0))
+}
+
+/// Returns all delegated directories with their holders.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn all(rows: &dyn Rows) -> Result<Vec<(Ino, HolderId)>, RowsError> {
     let all = key::scan_prefix::<DelegationKey>(rows, DelegationKey::ALL, usize::MAX)?;
     let delegated = |(DelegationKey(directory), row)| match row {
         Delegation::Here { holder, .. } => Some((directory, holder)),

@@ -44,7 +44,7 @@ pub struct Heartbeat {
 pub struct Load {
     /// Size of its disks, bytes.
     pub bytes_total: u64,
-    /// Bytes free for chunks, the reserve not counted.
+    /// Bytes free for chunks, the reserve not counted. In the masters' answers, it is what [`Self::usable_for`] leaves.
     pub bytes_free: u64,
     /// Number of chunks that it holds.
     pub chunks: u64,

@@ -9,6 +9,7 @@ mod addresses;
 mod attributes;
 mod audit;
 mod balance;
+mod capacity;
 mod change;
 mod chunk;
 mod cluster;
@@ -17,6 +18,7 @@ mod condition;
 mod disk;
 mod edit;
 mod erasure;
+mod failure;
 mod finding;
 mod fleet;
 mod freshness;
@@ -57,6 +59,7 @@ pub use addresses::AddressReport;
 pub use attributes::{AttributeChange, Attributes};
 pub use audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
 pub use balance::{BalancePlan, ServerFill, ServerMoves};
+pub use capacity::{Capacity, LEVEL_CAPACITY};
 pub use change::{Change, FileChange, SharedChunk, SpliceAt};
 pub use chunk::{ChunkReport, ReplicaRepairState, ReplicaReport};
 pub use cluster::{
@@ -74,6 +77,7 @@ pub use erasure::{
     DirectoryPolicy, EncodeOrder, ErasureAnswer, ErasurePolicy, ErasureRequest, ErasureSavings, ErasureUsage,
     FoundShard, FoundStripe, LostStripe, SHARD_GENERATION, ShardInfo, StripeInfo, StripeState,
 };
+pub use failure::{Direction, FailureReport, LEVEL_FAILURE_REPORTS};
 pub use finding::{Event, EventPage, EventsFrom, Finding, Severity};
 pub use fleet::{
     CompactOrder, CompactionInput, Damage, Heartbeat, Load, Order, OrderResult, Registration, ReplicaSource,
@@ -234,6 +238,12 @@ pub enum Request {
     CommandWithoutSymlinks(Box<UserCommand>),
     /// Does the same for the commands of [`Self::CommandsFor`].
     CommandsWithoutSymlinks(Vec<UserCommand>),
+    /// Asks the leader how much data fits into files with these replicas and chunks. Answer: [`Response::Capacity`]. Masters know
+    /// it from [`LEVEL_CAPACITY`] on.
+    Capacity(Defaults),
+    /// A client tells the leader that a read or write keeps failing. Answer: [`Response::Done`]. Masters know it from
+    /// [`LEVEL_FAILURE_REPORTS`] on.
+    ReportFailure(FailureReport),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].

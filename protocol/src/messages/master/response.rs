@@ -384,4 +384,6 @@ pub enum Response {
     Inodes(std::ops::Range<u64>),
     /// What has changed since a mount last asked.
     Notices(Notices),
+    /// How much file data fits.
+    Capacity(super::Capacity),
 }

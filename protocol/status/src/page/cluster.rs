@@ -1,19 +1,26 @@
 //! The first page of a master: the whole cluster.
 
 use gabion_protocol::health::{ChunkGroup, Event, MasterOverview, Overview, Severity, checks};
-use gabion_protocol::messages::master::{Health, Programs};
+use gabion_protocol::messages::master::{Capacity, Health, Programs};
 use gabion_protocol::text::{count, printable, size};
 use maud::{Markup, html};
 
 use super::frame::Page;
 use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table, version};
-use super::{activity, events, findings, servers};
+use super::{activity, events, findings, protection, servers};
+use crate::source::ClusterDetails;
 
 /// A count of chunks that is older than this is shown with its age.
 const COUNT_FRESH_MS: u64 = 10_000;
 
 /// Returns the page with the chunkservers of page `number`.
-pub(crate) fn cluster(overview: &Overview, programs: &Programs, events: &[Event], number: usize) -> Page {
+pub(crate) fn cluster(
+    overview: &Overview,
+    details: &ClusterDetails,
+    programs: &Programs,
+    events: &[Event],
+    number: usize,
+) -> Page {
     if overview.masters.is_empty() {
         return not_formed(overview);
     }
@@ -21,7 +28,8 @@ pub(crate) fn cluster(overview: &Overview, programs: &Programs, events: &[Event]
     let body = html! {
         (banner(tone, &title, &servers_up(overview)))
         (findings::list(overview))
-        div.tiles { (space(overview)) (replicas(overview)) (files(overview)) }
+        div.tiles { (space(overview, details.capacity)) (replicas(overview)) (files(overview)) }
+        (protection::tiles(overview, details))
         h2 { "Masters" }
         (table(
             ["Name", "State", "Version", "Address", "Log", "Space"],
@@ -94,7 +102,7 @@ fn servers_up(overview: &Overview) -> String {
     )
 }
 
-fn space(overview: &Overview) -> Markup {
+fn space(overview: &Overview, capacity: Capacity) -> Markup {
     let fleet = &overview.fleet;
     if fleet.bytes_total == 0 {
         return html! { section { h2 { "Space" } b { "No disk in service" } } };
@@ -113,9 +121,9 @@ fn space(overview: &Overview) -> Markup {
     html! {
         section.(tone.class()) {
             h2 { "Space" }
-            b { (size(fleet.bytes_free)) " free" }
+            b { (size(capacity.bytes_free)) " free for new files" }
             progress max="100" value=(used) aria-label="used" {}
-            p { (used) " % of " (size(fleet.bytes_total)) " used" }
+            p { (used) " % of " (size(fleet.bytes_total)) " used, including replicas" }
             @if let Some((used, name)) = fullest { p { "Fullest: " (printable(name)) ", " (used) " %" } }
             @if let Some(days) = fleet.days_left {
                 p { "Full in " (count(days.into(), "day")) " at last week's growth rate" }

@@ -12,6 +12,7 @@ mod events;
 mod findings;
 mod frame;
 mod parts;
+mod protection;
 mod servers;
 
 pub(crate) use cluster::cluster;

@@ -5,6 +5,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
 
 use super::Page;
+use crate::ClusterDetails;
 
 /// An overview in which every text that another machine chose is `text`, or begins with it.
 fn overview(servers: u32, text: &str) -> Overview {
@@ -70,7 +71,13 @@ fn programs(overview: &Overview, version: &str) -> Programs {
 }
 
 fn cluster(overview: &Overview, number: usize) -> Page {
-    super::cluster(overview, &programs(overview, "0.2.0"), &[], number)
+    super::cluster(
+        overview,
+        &ClusterDetails::default(),
+        &programs(overview, "0.2.0"),
+        &[],
+        number,
+    )
 }
 
 fn finding(code: &str, severity: Severity, text: &str) -> Finding {
@@ -116,7 +123,13 @@ fn names_stay_text() {
         operator: Some(text.to_owned()),
     }];
     let pages = [
-        super::cluster(&overview, &programs(&overview, text), &events, 1),
+        super::cluster(
+            &overview,
+            &ClusterDetails::default(),
+            &programs(&overview, text),
+            &events,
+            1,
+        ),
         super::server(&overview, &programs(&overview, text), &format!("{text}1")).unwrap(),
         super::own_disks("c1", &Ok(()), &overview.servers[0].disks),
         super::help(&checks::SERVER_LOST, &overview),

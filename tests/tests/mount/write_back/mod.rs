@@ -10,7 +10,7 @@ use gabion_tests::{Cluster, DEADLINE, until};
 
 use crate::operations::monitoring::http::metrics;
 
-fn small_plan() -> Plan {
+pub(super) fn small_plan() -> Plan {
     Cluster::plan()
         .masters(1)
         .chunkservers(1)
@@ -26,7 +26,7 @@ fn mount(cluster: &Cluster) -> Mount {
 }
 
 /// Creates `directory`, and returns a program that works in it as soon as its changes there are queued.
-fn program_in_delegation(cluster: &Cluster, mount: &Mount, directory: &str) -> Program {
+pub(super) fn program_in_delegation(cluster: &Cluster, mount: &Mount, directory: &str) -> Program {
     let leader = cluster.wait_leader();
     let commands = || metrics(cluster, &leader)[r#"gabion_master_request_duration_seconds_count{operation="command"}"#];
     let mut program = mount.program();

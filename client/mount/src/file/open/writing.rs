@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use futures_util::future::try_join;
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use gabion_client::{AttributeFilter, Error, File, Metadata};
+use gabion_client::{AttributeFilter, Defaults, Error, File, Metadata};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -51,7 +51,11 @@ impl OpenFile {
             Demand {
                 bytes: edit.data_bytes() as u64,
                 growth: edit.length_after(view.length()).saturating_sub(counted),
-                replicas: view.known.entry.replicas,
+                layout: Defaults {
+                    replicas: view.known.entry.replicas,
+                    chunk_bytes: view.known.entry.chunk_bytes,
+                },
+                margin: 0,
                 directory: view.known.parent,
                 quota: &self.quota,
             }
@@ -60,7 +64,9 @@ impl OpenFile {
             let is_small = edit.length_after(self.length()) <= SMALL_CHUNK_BYTES;
             // The masters may not know the file's directory yet.
             let directory = demand.directory.map(|directory| write_back.anchor(directory));
-            demand.directory = directory.filter(|_| !is_small || !write_back.is_new(self.place.base));
+            let may_be_queued = is_small && write_back.is_new(self.place.base);
+            demand.directory = directory.filter(|_| !may_be_queued);
+            demand.margin = if may_be_queued { WriteBack::BYTES_LEFT_MIN } else { 0 };
         }
         // The other edits are stored immediately anyway, or need no space.
         demand.bytes == 0

@@ -1,0 +1,56 @@
+//! Tells the leader about reads and writes that keep failing on the chunkservers, so that the cluster's health shows them.
+
+use std::time::{Duration, Instant};
+
+use gabion_protocol::messages::master::{FailureReport, LEVEL_FAILURE_REPORTS, Request};
+use parking_lot::Mutex;
+
+use super::Masters;
+use super::in_doubt::InDoubt;
+
+/// An operation that is still being retried is reported once it has stalled for this long, and then again at this interval.
+const STALL: Duration = Duration::from_secs(10);
+/// The shortest time between two reports. The chunks of one transfer usually fail together.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The longest time by which a report delays its operation.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// When this client has last sent a report.
+#[derive(Debug, Default)]
+pub(super) struct LastReport(Mutex<Option<Instant>>);
+
+impl LastReport {
+    /// Returns whether `pause` has passed since then. Only one caller is told so.
+    fn is_older_than(&self, pause: Duration) -> bool {
+        let mut last = self.0.lock();
+        let is_older = last.is_none_or(|last| last.elapsed() >= pause);
+        if is_older {
+            *last = Some(Instant::now());
+        }
+        is_older
+    }
+}
+
+impl Masters {
+    /// Reports an operation that is about to fail. The caller waits for the report, because its program may exit after the error.
+    pub(crate) async fn report_failure(&self, report: FailureReport) {
+        self.report_after(PAUSE, report).await;
+    }
+
+    /// Reports an operation that is still being retried, if it has been `stalled` for long enough.
+    pub(crate) async fn report_stall(&self, stalled: Duration, report: FailureReport) {
+        if stalled >= STALL {
+            self.report_after(STALL, report).await;
+        }
+    }
+
+    async fn report_after(&self, pause: Duration, report: FailureReport) {
+        if !self.has_reached(LEVEL_FAILURE_REPORTS) || !self.last_report.is_older_than(pause) {
+            return;
+        }
+        let asking = self.ask_within(Request::ReportFailure(report), TIMEOUT, InDoubt::default());
+        if let Err(error) = asking.await {
+            tracing::debug!(%error, "cannot report a failed read or write to the masters");
+        }
+    }
+}

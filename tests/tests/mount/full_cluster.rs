@@ -1,0 +1,183 @@
+//! A full cluster: free space can be written, no acknowledged write is lost, and files can be removed to make room.
+
+use gabion_tests::disk::SmallDisk;
+use gabion_tests::mount::{Mount, Program};
+use gabion_tests::skip::skip;
+use gabion_tests::{Cluster, DEADLINE, MIB, content, until};
+
+use super::write_back::{program_in_delegation, small_plan};
+
+/// Returns a cluster of one chunkserver on a disk of `bytes`, or `None` if the test is skipped. The disk must be dropped last.
+fn on_small_disk(bytes: u64, reserve: &str, tables: &str) -> Option<(SmallDisk, Cluster)> {
+    let skipped = |why: &String| skip(std::thread::current().name().unwrap_or("full_cluster"), why);
+    let disk = SmallDisk::new(bytes).inspect_err(skipped).ok()?;
+    let plan = small_plan().master_tables(tables);
+    let plan = plan.chunkserver_lines(&format!("reserve = \"{reserve}\"\n"));
+    let cluster = plan.dir("c1", &disk.path().join("data")).start();
+    Some((disk, cluster))
+}
+
+/// Returns the free bytes that `statvfs`, `gabion df` and the status show.
+fn free_bytes(cluster: &Cluster, program: &mut Program) -> [u64; 3] {
+    let df = cluster.gabion().args(["df", "-o", "json"]).run().ok().json();
+    [
+        program
+            .run("(lambda of: of.f_bavail * of.f_frsize)(statvfs('.'))")
+            .parse()
+            .unwrap(),
+        df["bytes_free"].as_u64().unwrap(),
+        cluster.status().servers[0].load.bytes_free,
+    ]
+}
+
+/// Writes `path` as a shell does, which ignores the result of `close`. Checks that the write fails or is stored, and returns which.
+fn echo(cluster: &Cluster, mount: &Mount, path: &str) -> bool {
+    let echoed = mount.shell(&format!("echo important > {path}")).run();
+    if echoed.code() != 0 {
+        assert!(echoed.stderr.contains("No space left on device"), "{echoed}");
+        return false;
+    }
+    let stored = cluster.gabion().args(["cat", &format!("/{path}")]).run().ok();
+    assert_eq!(stored.text(), "important\n");
+    true
+}
+
+#[test]
+fn less_than_a_chunk_is_not_shown_as_free_and_a_redirect_loses_nothing() {
+    needs!();
+    let Some((_disk, cluster)) = on_small_disk(128 * MIB, "2MiB", "") else {
+        return;
+    };
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    let [shown, ..] = free_bytes(&cluster, &mut program);
+    let (mut files, bytes) = (0, content::bytes(1, 4 * MIB));
+    loop {
+        // The mount has seen free space just before another client takes the last of it.
+        echo(&cluster, &mount, &format!("before-{files}"));
+        let upload = cluster
+            .gabion()
+            .args(["upload", "-", &format!("/{files}")])
+            .run_with(&bytes);
+        if upload.code() != 0 {
+            upload.fails(9, &[]);
+            break;
+        }
+        files += 1;
+    }
+    // The notes and the chunkserver's own files take some space too.
+    assert!(
+        shown > 0 && (files + 1) * 4 * MIB >= shown,
+        "{shown} bytes were shown, but {files} files fit"
+    );
+    echo(&cluster, &mount, "after");
+    cluster.await_finding("SPACE_FULL", 9);
+    assert_eq!(free_bytes(&cluster, &mut program), [0; 3]);
+    assert!(!echo(&cluster, &mount, "later"));
+
+    mount.run("rm [0-9]*");
+    cluster.gabion().args(["trash", "empty", "-f"]).run().ok();
+    until("the space is free again", DEADLINE, || {
+        (free_bytes(&cluster, &mut program)[0] > 0).then_some(())
+    });
+    assert!(echo(&cluster, &mount, "again"));
+}
+
+#[test]
+fn a_chunkserver_that_takes_no_chunks_has_no_free_space() {
+    needs!();
+    let cluster = small_plan().start();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = mount.program();
+    assert!(free_bytes(&cluster, &mut program).iter().all(|free| *free > 0));
+    cluster.begin_maintenance(&["c1"]);
+    assert_eq!(free_bytes(&cluster, &mut program)[..2], [0; 2]);
+}
+
+#[test]
+fn write_back_fills_the_cluster_without_a_loss_and_every_client_can_remove() {
+    needs!();
+    let Some((_disk, cluster)) = on_small_disk(256 * MIB, "2MiB", "") else {
+        return;
+    };
+    let (mount, other) = (Mount::start(&cluster, &["--write-back"]), Mount::start(&cluster, &[]));
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    program.run("data = random.randbytes(120000)");
+    program.fails("for n in range(3000): Path(str(n)).write_bytes(data)", "ENOSPC");
+    let (closed, crc) = (program.run("n"), program.run("zlib.crc32(data)"));
+    program.run("unlink('0'); fsync(open('.', O_RDONLY))");
+    let mut reader = other.program();
+    let crcs = format!("{{zlib.crc32(Path(f'd/{{n}}').read_bytes()) for n in range(1, {closed})}}");
+    assert_eq!(reader.run(&crcs), format!("{{{crc}}}"));
+    reader.run("unlink('d/1')");
+    cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
+}
+
+/// Queues the file `d/queued` in a mount that last saw ample space, although `fill` has used all of it up.
+fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, fill: impl FnOnce()) -> Program {
+    let mut program = program_in_delegation(cluster, mount, "d");
+    // The write is acknowledged now, and is queued when the file is closed.
+    program.run("Path('old').write_bytes(b'old'); fsync(open('.', O_RDONLY))");
+    program.run("f = open('queued', O_CREAT | O_WRONLY); write(f, b'queued' * 20000)");
+    fill();
+    program.begin("close(f)");
+    // On a slow machine, the mount may have returned the idle delegation, and then `close` itself reports the error.
+    let closed = program.finish();
+    assert!(closed.is_ok() || closed == Err("ENOSPC".to_owned()), "{closed:?}");
+    program.run(&format!("is_closed = {}", u8::from(closed.is_ok())));
+    program
+}
+
+fn assert_stored_if_closed(cluster: &Cluster, program: &mut Program) {
+    if program.run("is_closed") == "1" {
+        let stored = cluster.gabion().args(["cat", "/d/queued"]).run().ok();
+        assert!(stored.text() == "queued".repeat(20000));
+    }
+}
+
+#[test]
+fn a_queue_is_stored_although_the_masters_place_no_more_chunks() {
+    needs!();
+    let Some((disk, cluster)) = on_small_disk(320 * MIB, "8MiB", "") else {
+        return;
+    };
+    let mount = Mount::start(&cluster, &["--write-back"]);
+    let mut program = queue_into_full_cluster(&cluster, &mount, || {
+        disk.fill();
+        disk.spare(6 * MIB);
+        until("the masters know that the disk is full", DEADLINE, || {
+            (cluster.status().servers[0].load.bytes_free == 0).then_some(())
+        });
+    });
+    assert_stored_if_closed(&cluster, &mut program);
+    cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
+}
+
+#[test]
+fn removals_overtake_a_queue_that_waits_for_space() {
+    needs!();
+    let tables = "[cluster]\nchunk_size = \"4MiB\"\n[timing]\ntoken = \"5s\"";
+    let Some((disk, cluster)) = on_small_disk(320 * MIB, "8MiB", tables) else {
+        return;
+    };
+    let upload = cluster.gabion().args(["upload", "-", "/large"]);
+    upload.run_with(&content::bytes(1, 40 * MIB)).ok();
+    let mount = Mount::start(&cluster, &["--write-back", "--now"]);
+    let mut program = queue_into_full_cluster(&cluster, &mount, || disk.fill());
+    if program.run("is_closed") == "1" {
+        program.fails("fsync(open('.', O_RDONLY))", "ENOSPC");
+        program.fails("mkdir('new')", "ENOSPC");
+    }
+    program.run("unlink('old')");
+    assert_eq!(
+        program.run("path.exists('old'), path.exists('queued')"),
+        "(False, True)"
+    );
+    program.run("unlink('../large')");
+    until("the queue is stored in the space of the removed file", DEADLINE, || {
+        program.begin("fsync(open('.', O_RDONLY))");
+        program.finish().inspect_err(|errno| assert_eq!(errno, "ENOSPC")).ok()
+    });
+    assert_stored_if_closed(&cluster, &mut program);
+    assert_eq!(cluster.names("/d"), ["queued"]);
+}
