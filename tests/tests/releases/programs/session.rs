@@ -250,6 +250,11 @@ fn a_session_of_fba1805_goes_as_it_went() {
     replay("session-fba1805.txt", include_str!("session-fba1805.txt"));
 }
 
+#[test]
+fn a_session_of_afcdb17_goes_as_it_went() {
+    replay("session-afcdb17.txt", include_str!("session-afcdb17.txt"));
+}
+
 fn replay(file: &str, session: &'static str) {
     let mut steps = steps(session);
     let can_mount = steps.iter().any(|step| step.needs_mount) && mount::is_possible(&[]);
