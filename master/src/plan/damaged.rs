@@ -55,6 +55,15 @@ impl Retries {
     }
 }
 
+/// The chunks whose other replicas are re-read before a damaged one is dropped to make room.
+#[derive(Debug, Clone, Default)]
+pub struct Rereading {
+    /// For each such chunk, whether one of its replicas has proved intact by now.
+    pub has_intact_replica: BTreeMap<ChunkId, bool>,
+    /// How many more chunks may be re-read.
+    pub room: usize,
+}
+
 impl ClusterView {
     /// Returns whether a replica of the chunk can only be made with the help of damaged replicas or shards, and enough of them are
     /// on responding servers to try.
@@ -130,6 +139,19 @@ mod tests {
             1,
             "an intact source needs no pause"
         );
+    }
+
+    #[test]
+    fn a_damaged_replica_makes_room_only_after_another_has_proved_intact() {
+        let mut progress = Progress::default();
+        progress.rereading.room = 1;
+        let first = planned(3, 1, &progress);
+        assert_eq!((first.rereads.len(), first.drops.len()), (2, 0));
+        for is_intact in [false, true] {
+            progress.rereading.has_intact_replica = [(first.rereads[0].chunk, is_intact)].into();
+            let next = planned(3, 1, &progress);
+            assert_eq!((next.rereads.len(), next.drops.len()), (0, usize::from(is_intact)));
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@
 //!   without it;
 //! * a replica is dropped only if as many as are wanted are present without it, on servers that have been steady for a
 //!   while and have proved since they came back that they hold them (`verified_replicas`). A damaged one goes first;
-//!   one that is damaged also makes room on its server, if no other server is left;
+//!   one that is damaged also makes room on its server, if no other server is left and another replica has been re-read;
 //! * a replica that is to take another one's place (`balance`) is needed as long as that one is well and replicas may
 //!   be moved, and when it is there the other one goes, unless fewer racks would be left than otherwise. It counts in
 //!   no budget here: a move holds up no repair.
@@ -39,12 +39,12 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 
 use self::targets::Targets;
 use super::cluster_view::{Assessment, ChunkView, ClusterView, ServerAvailability};
-use super::damaged::Retries;
+use super::damaged::{Rereading, Retries};
 use super::erasure::repair::ShardRank;
 use super::placement::{Candidate, Placement, count_racks, extend, wants_new_rack};
 use super::search::REPLICATIONS_MAX;
 use crate::state::erasure::DecodedChunk;
-use crate::state::key::{Phase, ReplicaState, ReplicationKey};
+use crate::state::key::{Phase, Replica, ReplicaState, ReplicationKey};
 use crate::state::repair::{REPLICAS_MAX, ReplicaDrop, ReplicationPlan};
 
 /// Least bytes that a replica counts in a budget: what small ones cost is requests and log entries, not bytes.
@@ -74,6 +74,8 @@ pub struct Progress {
     pub retries: Retries,
     /// How many more replicas may be mended at this time.
     pub mends_left: usize,
+    /// Chunks whose replicas are re-read before a damaged one is dropped.
+    pub rereading: Rereading,
 }
 
 /// The server that each replica in progress is read from first, by its chunk and its target.
@@ -140,6 +142,8 @@ pub struct Plan {
     pub decoded: Vec<DecodedChunk>,
     /// Damaged replicas whose bad blocks are to be rewritten in place. This changes no row.
     pub mends: Vec<ReplicationKey>,
+    /// Replicas that their servers are to re-read. This changes no row.
+    pub rereads: Vec<ReplicationKey>,
     /// The chunks among `adds` and `mends` that rely on damaged replicas.
     pub last_resorts: Vec<ChunkId>,
 }
@@ -254,9 +258,24 @@ impl Planner<'_> {
             });
         } else if self.has_no_other_target(&taken) {
             match self.damaged_replica_to_replace(view, seen) {
-                Some(server) => self.drop(view, server),
+                Some(server) => self.make_room(view, seen, server),
                 None => self.mend(view, seen),
             }
+        }
+    }
+
+    /// Plans to drop the damaged replica on `server` before it has a replacement, or to re-read the other replicas first.
+    fn make_room(&mut self, view: &ChunkView, seen: &Assessment, server: ServerId) {
+        let rereading = &mut self.progress.rereading;
+        match rereading.has_intact_replica.get(&view.id).copied() {
+            Some(false) => {}
+            None if rereading.room > 0 && view.stripe.is_none() => {
+                rereading.room -= 1;
+                let live = view.chunk.replicas_in(ReplicaState::Live);
+                let others = live.filter(|replica| seen.present.contains(&replica.server));
+                self.plan.rereads.extend(others.map(|replica| key_of(view, replica)));
+            }
+            Some(true) | None => self.drop(view, server),
         }
     }
 
@@ -268,11 +287,9 @@ impl Planner<'_> {
         }
         self.progress.mends_left -= replicas.len();
         self.plan.last_resorts.push(view.id);
-        self.plan.mends.extend(replicas.iter().map(|replica| ReplicationKey {
-            server: replica.server,
-            chunk: view.id,
-            number: replica.number,
-        }));
+        self.plan
+            .mends
+            .extend(replicas.iter().map(|replica| key_of(view, replica)));
     }
 
     /// Returns how many of the missing replicas of a chunk may begin now.
@@ -455,6 +472,14 @@ impl Planner<'_> {
             planned: view.chunk.replicas.clone(),
             server,
         });
+    }
+}
+
+fn key_of(view: &ChunkView, replica: &Replica) -> ReplicationKey {
+    ReplicationKey {
+        server: replica.server,
+        chunk: view.id,
+        number: replica.number,
     }
 }
 

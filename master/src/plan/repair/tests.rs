@@ -559,7 +559,7 @@ impl Sim {
             sources,
             give_ups,
             drops,
-            decoded: _,
+            ..
         } = plan.clone();
         self.assigned.extend(sources);
         for (command, what) in [

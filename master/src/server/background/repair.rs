@@ -178,9 +178,11 @@ impl Master {
             misplaced: Arc::clone(&self.memory.replica_counts.last().misplaced),
         };
         let (looked, mends_left) = (hints.leaving.clone(), self.memory.repairs.mends_left(now));
+        let rereading = self.memory.rereads.for_round(now);
         let looking = read_with(view, move |view| {
             let look = search.round(view, &fleet, &hints, now).and_then(|mut chunks| {
                 let mut progress = state.count_in_progress(&fleet, &chunks, now);
+                progress.rereading = rereading;
                 if read::level(view)? >= LEVEL_MENDING {
                     progress.mends_left = mends_left;
                 }
@@ -213,12 +215,14 @@ impl Master {
             drops,
             decoded,
             mends,
+            rereads,
             last_resorts,
         } = plan;
         for chunk in last_resorts {
             tracing::warn!(%chunk, "repairing a chunk with the intact blocks of damaged replicas or shards");
         }
         self.memory.repairs.begin_mends(&mends, monotonic());
+        self.memory.rereads.begin(rereads, monotonic());
         Arc::make_mut(&mut self.memory.repairs.state.lock().assigned).extend(sources);
         if adds.len() + give_ups.len() + drops.len() > 0 {
             let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());

@@ -199,6 +199,13 @@ impl Master {
                 Box::pin(self.log_results(server, heartbeat.done, &heartbeat.damaged)).await?;
             }
             let mut orders = self.verify_orders(server).await?;
+            let rereads = self
+                .memory
+                .rereads
+                .on(server)
+                .into_iter()
+                .take(ORDERS_MAX.saturating_sub(orders.len()));
+            orders.extend(rereads.map(|(chunk, replica)| Order::Verify { chunk, replica }));
             if heartbeat.load.disks_ok > 1 && servers.level >= LEVEL_DISK_BALANCE {
                 orders.extend(self.disk_balance_order(server));
             }

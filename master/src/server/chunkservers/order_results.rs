@@ -50,7 +50,12 @@ impl Master {
                     tracing::warn!(%server, %chunk, why, "a chunkserver failed to mend a damaged replica");
                 }
                 OrderResult::Dropped { chunk, replica } => removed.push((chunk, replica)),
-                OrderResult::Intact { chunk, replica } => intact.push((chunk, replica)),
+                OrderResult::Intact { chunk, replica } => {
+                    if self.memory.rereads.found_intact(chunk) {
+                        repairs.wake();
+                    }
+                    intact.push((chunk, replica));
+                }
                 OrderResult::Replicated {
                     chunk,
                     replica: number,

@@ -25,6 +25,7 @@ pub(crate) mod reclaims;
 pub(crate) mod repairs;
 pub(crate) mod replica_counts;
 pub(crate) mod request_limits;
+pub(crate) mod rereads;
 mod scan_pacer;
 pub(crate) mod scrubs;
 pub(crate) mod server_scans;
@@ -61,6 +62,7 @@ pub(crate) struct Memory {
     pub(crate) counters: counters::Counters,
     pub(crate) space: space::SpaceStatus,
     pub(crate) repairs: repairs::Repairs,
+    pub(crate) rereads: rereads::Rereads,
     /// Starts a round of balance at once, because a replica has ended and another one may begin.
     pub(crate) balance: Notify,
     pub(crate) compactions: compactions::Compactions,
