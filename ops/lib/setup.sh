@@ -103,6 +103,12 @@ need_tshark() {
     || say "note: tshark is not installed; the TLS capture test will be skipped"
 }
 
+# For the long test that runs the programs on older processors.
+need_qemu() {
+  have qemu-x86_64 || install_packages 'to emulate older processors' qemu-user qemu-user qemu-user qemu-linux-user qemu-x86_64 \
+    || say "note: qemu-x86_64 is not installed; the test of older processors will be skipped"
+}
+
 # need_cargo_fuzz DIR: builds it into DIR, unless the machine has it.
 need_cargo_fuzz() {
   export PATH=$PATH:$1/bin

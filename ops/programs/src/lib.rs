@@ -1,13 +1,19 @@
-//! What every program does before its own `main`: it checks that the processor has the instructions that this build
-//! uses. Otherwise the program would die of `SIGILL`, without a message and possibly in the middle of its work.
+//! Checks that the processor has the instructions that this build uses. Otherwise a program would die of `SIGILL`, without a
+//! message and possibly in the middle of its work. Every program links this library.
 
-use std::process::ExitCode;
+/// The check runs before `main`, and before the constructors of RocksDB, which already use such instructions.
+#[used]
+#[allow(
+    unsafe_code,
+    reason = "the loader calls the entries of this section, and this one is a function that it may call"
+)]
+#[unsafe(link_section = ".init_array.00100")]
+static CHECK: extern "C" fn() = check_processor;
 
-/// Runs a program's `main`, or explains why this processor cannot run it.
-pub fn run(main: fn() -> ExitCode) -> ExitCode {
+extern "C" fn check_processor() {
     let missing = missing_instructions();
     if missing.is_empty() {
-        return main();
+        return;
     }
     eprintln!(
         "error: this build of Gabion needs instructions that the processor lacks: {}\n  \
@@ -15,7 +21,7 @@ pub fn run(main: fn() -> ExitCode) -> ExitCode {
          help   otherwise, build Gabion for this processor; see \"Processors\" in docs/install.md",
         missing.join(", ")
     );
-    ExitCode::FAILURE
+    std::process::exit(1);
 }
 
 /// Returns the missing instructions, by their names in `/proc/cpuinfo`.

@@ -5,3 +5,4 @@ pub(crate) mod examples;
 pub(crate) mod identifiers;
 pub(crate) mod imports;
 pub(crate) mod manual;
+pub(crate) mod processors;

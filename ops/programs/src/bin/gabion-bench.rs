@@ -1,3 +1,5 @@
+use gabion as _;
+
 fn main() -> std::process::ExitCode {
-    gabion::run(gabion_bench::main)
+    gabion_bench::main()
 }

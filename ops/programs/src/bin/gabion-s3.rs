@@ -1,3 +1,5 @@
+use gabion as _;
+
 fn main() -> std::process::ExitCode {
-    gabion::run(gabion_s3::main)
+    gabion_s3::main()
 }

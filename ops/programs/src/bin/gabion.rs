@@ -1,3 +1,5 @@
+use gabion as _;
+
 fn main() -> std::process::ExitCode {
-    gabion::run(gabion_cli::main)
+    gabion_cli::main()
 }
