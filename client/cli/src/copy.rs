@@ -10,16 +10,26 @@ use crate::args::{Concat, Copy};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::names::Target;
+use crate::tree::remote_root::RemoteRoot;
 use crate::tree_size::{self, TreeSize};
 
 pub(crate) async fn copy_all(context: &Context, copy: Copy) -> Result<(), Failure> {
     let (sources, target) = Target::split(context, "cp", &copy.paths, copy.no_target_directory).await?;
     target.refuse_collisions("copy", &sources)?;
+    let remote_root = match copy.recursive && target.into {
+        true => RemoteRoot::resolve(context, &target.path).await?,
+        false => RemoteRoot::default(),
+    };
+    let writing = remote_root.writer(context);
     let mut tally = Tally::default();
     let mut copied = TreeSize::default();
     let began = Instant::now();
     each(&sources, &mut tally, async |source| {
-        tree_size::add(&mut copied, copy_one(context, &copy, source, &target).await?);
+        let (source, to) = (
+            &remote_root.source(context, source).await?,
+            remote_root.locate(&target.of(source)?)?,
+        );
+        tree_size::add(&mut copied, copy_one(&writing, &copy, source, to).await?);
         Ok(())
     })
     .await;
@@ -39,7 +49,7 @@ fn summary(copied: &TreeSize, took: Duration) -> String {
     line
 }
 
-async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, target: &Target) -> Result<TreeSize, Failure> {
+async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, to: FsPath) -> Result<TreeSize, Failure> {
     let options = CopyOptions {
         replace: copy.force,
         parents: copy.parents,
@@ -51,7 +61,6 @@ async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, target: &Targ
         true => Some(context.client.stat(source).await?),
         false => None,
     };
-    let to = target.of(source)?;
     let entry = match found.map(|found| (found.kind, found.modified_ms)) {
         Some((EntryKind::Directory, _)) if copy.recursive => return copy_tree(context, source, &to, options).await,
         Some((EntryKind::Link { target }, modified_ms)) => {

@@ -165,7 +165,7 @@ fn size(bytes: u64, exact: bool) -> String {
 pub(crate) struct Target {
     pub(crate) path: FsPath,
     /// Whether it is a directory that takes each source under its own name.
-    into: bool,
+    pub(crate) into: bool,
 }
 
 impl Target {

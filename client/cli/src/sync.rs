@@ -49,12 +49,11 @@ struct Trees<'a> {
 pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     let trees = Trees::of(&sync)?;
     let jobs = Jobs::new(sync.parallel.jobs);
-    // Before the listing, so that nothing is removed from a tree other than the one that the path named at the start.
     let remote_root = match trees.is_up {
         true => RemoteRoot::resolve(context, &trees.remote).await?,
         false => RemoteRoot::default(),
     };
-    let plan = plan(context, &sync, &trees, &jobs).await?;
+    let plan = plan(context, &sync, &trees, &remote_root.locate(&trees.remote)?, &jobs).await?;
     plan.notes.iter().for_each(|note| context.say(&text::printable(note)));
     // The changes are made even if the reader of their list is gone.
     let printed = show(&plan, &sync);
@@ -139,9 +138,15 @@ impl<'a> Trees<'a> {
     }
 }
 
-/// Compares the trees and decides what has to be done.
-async fn plan(context: &Context, sync: &Sync, trees: &Trees<'_>, jobs: &Jobs) -> Result<Plan, Failure> {
-    let (local, remote) = (trees.local, &trees.remote);
+/// Compares the trees and decides what has to be done. `remote` is where the named path on the cluster leads.
+async fn plan(
+    context: &Context,
+    sync: &Sync,
+    trees: &Trees<'_>,
+    remote: &FsPath,
+    jobs: &Jobs,
+) -> Result<Plan, Failure> {
+    let local = trees.local;
     // In the target, symlinks are never followed.
     let selection = |is_source: bool| Selection {
         is_target: !is_source,

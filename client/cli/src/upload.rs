@@ -54,12 +54,14 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
         has_one_source: sources.len() == 1,
         selection: upload.patterns.selection(upload.moving.dereference),
     };
-    let plan = plan(sources, &target, found.map(|entry| entry.is_directory()), slash, taking)?;
+    let is_directory = found.map(|entry| entry.is_directory());
+    let plan = plan(sources, &target, is_directory, slash, taking)?;
     plan.notes.iter().for_each(|note| context.say(&text::printable(note)));
     if upload.dry_run {
         return report::show_plan(plan, upload.printing.output, "uploaded");
     }
-    let remote_root = match upload.recursive && sources.iter().any(|source| source.is_dir()) {
+    let is_one_file = matches!(sources, [source] if !source.is_dir()) && is_directory != Some(true) && !slash;
+    let remote_root = match upload.recursive && !is_one_file {
         true => RemoteRoot::resolve(context, &target).await?,
         false => RemoteRoot::default(),
     };

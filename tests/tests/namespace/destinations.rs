@@ -58,6 +58,16 @@ fn an_upload_follows_the_named_symlink_and_no_other() {
         assert_eq!(other_team(&cluster), before);
         assert_eq!(run(&cluster, "cat /a/site/page").ok().text(), "page");
     }
+    for copy in [
+        upload(&cluster, "-rf", &site.join("page"), "/current/site"),
+        cluster.gabion().args(["cp", "-rf", "/current/page", "/current/site"]),
+    ] {
+        put(&cluster, "/a/page", "page");
+        run(&cluster, "ln -sf /b/settings /a/site/page").ok();
+        copy.run().ok();
+        assert_eq!(run(&cluster, "cat /a/site/page").ok().text(), "page");
+        assert_eq!(other_team(&cluster), before);
+    }
     let sync = cluster.gabion().args(["sync", "-p", "--delete"]).arg(&site);
     sync.arg("gabion:/current/site").run().ok();
     run(&cluster, "chmod -R 700 /current").ok();

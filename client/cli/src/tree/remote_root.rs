@@ -31,6 +31,22 @@ impl RemoteRoot {
         self.0.is_none()
     }
 
+    /// Returns the context with which to make the changes.
+    pub(crate) fn writer(&self, context: &Context) -> Context {
+        match self.follows_symlinks() {
+            true => context.clone(),
+            false => context.without_symlinks(),
+        }
+    }
+
+    /// Returns the path by which that context can copy from `named`. A symlink at its end stays.
+    pub(crate) async fn source(&self, context: &Context, named: &FsPath) -> Result<FsPath, Failure> {
+        match named.parent_and_name().filter(|_| !self.follows_symlinks()) {
+            Some((parent, _)) => Self::resolve(context, &parent).await?.locate(named),
+            None => Ok(named.clone()),
+        }
+    }
+
     /// Returns the path by which to change `path`, which is the named path or lies below it.
     pub(crate) fn locate(&self, path: &FsPath) -> Result<FsPath, Failure> {
         match &self.0 {

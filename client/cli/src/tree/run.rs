@@ -122,10 +122,7 @@ struct Runner<'a> {
 /// # Errors
 /// [`Failure`] if the user has stopped the command, or the cluster went away, while metadata was transferred.
 pub(crate) async fn run(context: &Context, options: &Options, mut plan: Plan) -> Result<Done, Failure> {
-    let context = &match options.remote_root.follows_symlinks() {
-        true => context.clone(),
-        false => context.without_symlinks(),
-    };
+    let context = &options.remote_root.writer(context);
     let bytes = plan.of(Act::Copy).filter_map(Step::bytes).sum();
     let progress = Progress::new(options.quiet, plan.of(Act::Copy).count() as u64, bytes);
     let mut runner = Runner {
