@@ -6,7 +6,7 @@ use crate::fba1805::{health, objects};
 use crate::terminal::NUMBERS;
 
 /// Each code, the word that scripts find in `error[WORD]`, and what a command that fails with it exits with.
-const CODES: [(ErrorCode, &str, u8); 36] = [
+const CODES: [(ErrorCode, &str, u8); 38] = [
     (ErrorCode::Internal, "INTERNAL", 1),
     (ErrorCode::InvalidArgument, "INVALID_ARGUMENT", 2),
     (ErrorCode::InvalidPath, "INVALID_PATH", 2),
@@ -44,6 +44,9 @@ const CODES: [(ErrorCode, &str, u8); 36] = [
     (ErrorCode::QuotaExceeded, "QUOTA_EXCEEDED", 9),
     // Since fba1805.
     (ErrorCode::PreconditionFailed, "PRECONDITION_FAILED", 4),
+    // Since afcdb17.
+    (ErrorCode::Unknown, "UNKNOWN", 1),
+    (ErrorCode::HolderEnded, "HOLDER_ENDED", 4),
 ];
 
 #[test]
@@ -80,7 +83,7 @@ fn a_directory_is_created_with_the_same_defaults() {
 
 #[test]
 fn health_checks_keep_their_codes() {
-    for (check, code) in health::CODES {
+    for (check, code) in health::CODES.into_iter().chain(crate::afcdb17::health::CODES) {
         assert_eq!(gabion_client::health::Check::named(code), Some(&check));
     }
 }
