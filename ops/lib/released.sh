@@ -6,6 +6,7 @@
 releases=(
   'e3b02ca gabion gabion-master gabion-chunkserver gabion-verify'
   'fba1805 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
+  'afcdb17 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
 )
 
 # build_release DIR COMMIT PROGRAM…: builds the programs of COMMIT into DIR/COMMIT, unless that directory exists. An

@@ -3,8 +3,11 @@
 //!
 //! It is JSON: `tree` holds what has a name, `snapshots` what each of them shows, then there are `trash`, `quotas`, `servers` and
 //! `balance`. Left out is what changes by itself: heartbeats, free space, how long something is kept, in how many chunks a file
-//! lies. From feature level 2 on there are also `events`, `muted` and, if the cluster has buckets, `s3`.
+//! lies. From feature level 2 on there are also `events`, `muted` and, if the cluster has buckets, `s3`. From level 3 on
+//! there are `administration` and, if the cluster has the sample's buckets with settings, `bucket_access`.
 
+mod administration;
+pub mod bucket_access;
 mod s3;
 
 use std::path::Path;
@@ -12,7 +15,7 @@ use std::path::Path;
 use serde_json::{Map, Value, json};
 
 use crate::cluster::Cluster;
-use crate::sample::level2;
+use crate::sample::{level2, level3};
 use crate::{content, seconds};
 
 /// All of it.
@@ -47,12 +50,19 @@ pub fn all(cluster: &Cluster) -> Value {
         "servers": each(servers, &["id", "name", "rack", "condition"]),
         "balance": { "runs": balance },
     });
-    if cluster.status().level >= level2::LEVEL {
+    let level = cluster.status().level;
+    if level >= level2::LEVEL {
         all["events"] = events(cluster);
         all["muted"] = muted(cluster);
     }
+    if level >= level3::LEVEL {
+        all["administration"] = administration::all(cluster);
+    }
     if all["tree"].get("/s3").is_some() {
         all["s3"] = s3::all(cluster);
+    }
+    if all["tree"].get("/s3/site").is_some() {
+        all["bucket_access"] = bucket_access::all(cluster);
     }
     all
 }
@@ -165,7 +175,8 @@ pub fn assert_same(kept: &Value, now: &Value) {
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), first.join("\n"));
 }
 
-fn query_json(cluster: &Cluster, arguments: &[&str]) -> Value {
+/// Runs `gabion` as an operator, and returns its JSON document.
+pub(crate) fn query_json(cluster: &Cluster, arguments: &[&str]) -> Value {
     cluster
         .operator()
         .args(arguments)

@@ -9,6 +9,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::hello::LEVEL_MAX;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::command::Tool;
@@ -34,6 +35,11 @@ pub const FBA1805: Release = Release {
     name: "fba1805",
     level: 2,
 };
+/// Release 0.2.0, which added grants, TLS, backups, erasure coding and the settings of buckets.
+pub const AFCDB17: Release = Release {
+    name: "afcdb17",
+    level: 3,
+};
 
 /// The environment variable that names a directory with one subdirectory of programs for each release.
 const PROGRAMS: &str = "GABION_TEST_RELEASED";
@@ -58,6 +64,31 @@ impl Release {
     #[must_use]
     pub fn data(self) -> PathBuf {
         Path::new("tests/releases/stored_data").join(self.name)
+    }
+
+    /// Returns the [catalogue](crate::catalogue) of the release's data, as its own programs reported it.
+    ///
+    /// # Panics
+    /// If it cannot be read.
+    #[must_use]
+    pub fn contents(self) -> Value {
+        let text = std::fs::read_to_string(self.data().join("contents.json")).expect("the release has a catalogue");
+        serde_json::from_str(&text).expect("a catalogue is JSON")
+    }
+
+    /// Unpacks one of the release's archives, and prepares a cluster of the servers in it. Call [`hold_host`] first.
+    ///
+    /// # Panics
+    /// If it cannot be unpacked.
+    #[must_use]
+    pub fn unpack(self, archive: &str) -> Cluster {
+        let dir = unpack(&self.data().join(archive));
+        let count = |kind: char| {
+            let exists = |number: &u64| dir.path().join(format!("{kind}{number}")).is_dir();
+            (1..).take_while(exists).last().expect("the archive has such servers")
+        };
+        let plan = Cluster::plan().masters(count('m')).chunkservers(count('c'));
+        plan.host(HOST).left_in(dir).prepare()
     }
 }
 

@@ -5,6 +5,7 @@
 //! level has a module. Stored releases were written with this code, so add to it but do not change what it writes.
 
 pub mod level2;
+pub mod level3;
 
 use gabion_client::CreateOptions;
 use gabion_protocol::messages::master::{Query, Response};

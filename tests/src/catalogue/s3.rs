@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::cluster::Cluster;
 use crate::s3::{Gateway, encode};
 use crate::sample::level2::GATEWAY_ARGUMENTS;
+use crate::sample::level3::buckets::BUCKETS;
 
 /// The headers that the objects of the sample have.
 const HEADERS: [&str; 7] = [
@@ -27,7 +28,8 @@ pub(super) fn all(cluster: &Cluster) -> Value {
     }
     let (mut objects, mut uploads) = (Map::new(), Map::new());
     let buckets = s3.request("GET", "/").ok().all("Name");
-    for bucket in &buckets {
+    // Some of the buckets with settings deny these requests. `bucket_access` describes them all.
+    for bucket in buckets.iter().filter(|bucket| !BUCKETS.contains(&bucket.as_str())) {
         let path = |key: &str| encode(&format!("/{bucket}/{key}"));
         for key in s3.request("GET", &format!("/{bucket}?list-type=2")).ok().all("Key") {
             objects.insert(path(&key), object(&s3, &path(&key)));

@@ -1,15 +1,17 @@
 //! What a release has stored all later ones open: whole, byte for byte, and go on with it.
 //!
-//! Each directory beside this file is what one release left, written by its own programs (`released/write.rs`). None is ever
+//! Each directory beside this file is what one release left, written by its own programs (`write.rs`). None is ever
 //! changed: whoever changes a format proves here that the former one is still read.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+mod recovery;
 
 use std::collections::BTreeMap;
 
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::released::{self, Release};
-use gabion_tests::sample::{self, level2};
+use gabion_tests::sample::{self, level2, level3};
 use gabion_tests::{Cluster, DEADLINE, MIB, mount, until};
 use serde_json::Value;
 
@@ -32,16 +34,19 @@ fn the_data_of_fba1805_is_there_and_work_goes_on() {
     open(released::FBA1805, Finish::BeforeWork);
 }
 
+#[test]
+fn the_data_of_afcdb17_is_there_and_work_goes_on() {
+    open(released::AFCDB17, Finish::AfterWork);
+    open(released::AFCDB17, Finish::BeforeWork);
+}
+
 fn open(release: Release, finish: Finish) {
-    let kept = std::fs::read_to_string(release.data().join("contents.json")).unwrap();
-    let kept: Value = serde_json::from_str(&kept).unwrap();
+    let kept = release.contents();
     let _host = released::hold_host();
     eprintln!("opening the data of {} ({finish:?})", release.name);
-    let dir = released::unpack(&release.data().join("data.tar.gz"));
-    let mut cluster = Cluster::plan().host(released::HOST).left_in(dir).prepare();
+    let mut cluster = release.unpack("data.tar.gz");
     for name in [cluster.masters(), cluster.chunkservers()].concat() {
         let directory = &cluster.node(&name).dir;
-        assert!(directory.is_dir(), "{name} has no data");
         cluster.verify().arg("offline").arg(directory).run().ok();
     }
     cluster.start_all();
@@ -49,10 +54,19 @@ fn open(release: Release, finish: Finish) {
     if finish == Finish::BeforeWork {
         released::finish_upgrade(&cluster);
     }
+    if release.level >= level3::LEVEL {
+        assert_crash_lost_nothing(&cluster);
+    }
     assert_same(&kept, &catalogue::all(&cluster));
     // The master that was killed has replayed its log, and the same commands must have produced the same rows.
     cluster.assert_clean();
 
+    if release.level >= level3::LEVEL {
+        level3::use_all(&cluster);
+        if mount::is_possible(&[]) {
+            level3::mounts::use_files(&cluster);
+        }
+    }
     go_on(&cluster, &kept);
     if release.level >= level2::LEVEL {
         level2::use_objects(&cluster);
@@ -75,9 +89,20 @@ fn open(release: Release, finish: Finish) {
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
     if release.level >= level2::LEVEL && finish == Finish::AfterWork {
-        cluster.start_new_chunkserver(5);
+        cluster.start_new_chunkserver(6);
         encode_everything(&cluster);
     }
+}
+
+/// Checks what the release was doing when it was killed. This must come first, because reading the tree evicts the holder.
+fn assert_crash_lost_nothing(cluster: &Cluster) {
+    assert!(
+        level3::mounts::has_holder(cluster),
+        "the dead mount's locks or delegation are gone"
+    );
+    // No master has this command in its log's database. Two have it in their journals.
+    let keys = cluster.operator().args(["admin", "key", "list"]).run().ok();
+    assert!(keys.text().contains("in-the-journal"), "{keys}");
 }
 
 /// Encodes what is large enough, which includes a file from before the upgrade was finished. No file may read differently.

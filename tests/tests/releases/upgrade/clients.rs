@@ -11,7 +11,7 @@ use gabion_tests::s3::Gateway;
 use gabion_tests::{Cluster, DEADLINE, KIB, content, sample, until};
 
 /// The directories that the clients write to.
-pub(super) const DIRECTORIES: [&str; 3] = ["/former", "/former-mount", "/s3/former"];
+pub(super) const DIRECTORIES: [&str; 4] = ["/former", "/former-mount", "/former-write-back", "/s3/former"];
 /// The number of files that the command line keeps at a time.
 const FILES: usize = 5;
 /// The pause between two rounds, which leaves most of the processor to the servers.
@@ -100,6 +100,27 @@ impl OldClient {
                 test "$(echo *)" = 'file log'"#
             );
             mount.shell(&script).run_with(&data(round)).ok();
+        })
+    }
+
+    /// Mounts the cluster with its current programs and write-back, and creates, links and removes files under a lock.
+    pub(super) fn write_back_mount(cluster: &Cluster) -> Self {
+        let mount = Mount::start(cluster, &["--now", "--write-back"]);
+        mount.run("mkdir former-write-back");
+        Self::start("mount with write-back", move |round| {
+            // The command line is another client, so it makes the masters recall the delegation.
+            let script = format!(
+                r#"cd former-write-back
+                exec 3>>lock
+                python3 -c 'import fcntl; fcntl.flock(3, fcntl.LOCK_EX)'
+                mkdir {round}
+                for file in $(seq 20); do echo "$file" >{round}/"$file"; done
+                ln {round}/20 {round}/linked
+                test "$(gabion --wait 100s cat /former-write-back/{round}/linked)" = 20
+                rm -r {round}
+                test "$(echo *)" = lock"#
+            );
+            mount.run(&script);
         })
     }
 

@@ -12,11 +12,11 @@ use std::path::PathBuf;
 
 use clients::OldClient;
 use gabion_protocol::hello::LEVEL_MAX;
-use gabion_tests::catalogue::{self, assert_same};
+use gabion_tests::catalogue::{self, assert_same, bucket_access};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect};
 use gabion_tests::released::{self, Release};
-use gabion_tests::sample::{self, level2};
+use gabion_tests::sample::{self, level2, level3};
 use gabion_tests::{Cluster, DEADLINE, mount, seconds, until};
 use serde_json::Value;
 
@@ -49,6 +49,11 @@ struct Upgrade {
 }
 
 #[test]
+fn from_afcdb17() {
+    upgrade_from(released::AFCDB17);
+}
+
+#[test]
 fn from_fba1805() {
     upgrade_from(released::FBA1805);
 }
@@ -75,12 +80,20 @@ fn upgrade_from(release: Release) {
     if has_mount {
         level2::fill_through_mount(&cluster);
     }
+    let has_level_3 = release.level >= level3::LEVEL;
+    if has_level_3 {
+        level3::fill(&cluster);
+    }
+    if has_level_3 && has_mount {
+        level3::mounts::fill(&cluster);
+    }
     sample::settle(&cluster);
     let kept = catalogue::all(&cluster);
 
     let mut old_clients = vec![OldClient::command_line(&cluster)];
     old_clients.extend(has_level_2.then(|| OldClient::gateway(&cluster)));
     old_clients.extend(has_mount.then(|| OldClient::mount(&cluster)));
+    old_clients.extend((has_level_3 && has_mount).then(|| OldClient::write_back_mount(&cluster)));
     let mut upgrade = Upgrade {
         old_clients,
         load: Load::start(&cluster, 1),
@@ -91,7 +104,9 @@ fn upgrade_from(release: Release) {
     };
     upgrade.cluster.use_programs(None);
     upgrade.roll_forward_and_back();
+    upgrade.gateways_agree(&kept);
     upgrade.finish();
+    upgrade.gateways_agree(&kept);
     upgrade.old_tools_work();
     upgrade.old_servers_are_refused();
 
@@ -107,6 +122,12 @@ fn upgrade_from(release: Release) {
     }
     if has_mount {
         level2::use_mount(&cluster);
+    }
+    if has_level_3 {
+        level3::use_all(&cluster);
+    }
+    if has_level_3 && has_mount {
+        level3::mounts::use_files(&cluster);
     }
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
@@ -197,6 +218,13 @@ impl Upgrade {
         });
     }
 
+    /// A new gateway allows and denies what the release did, and so does an old gateway that starts after it.
+    fn gateways_agree(&mut self, kept: &Value) {
+        let Some(kept) = kept.get("bucket_access") else { return };
+        assert_same(kept, &bucket_access::all(&self.cluster));
+        self.with_old_programs(|cluster| assert_same(kept, &bucket_access::all(cluster)));
+    }
+
     /// The release's tools for operators can read a cluster whose feature level they do not know.
     fn old_tools_work(&mut self) {
         self.with_old_programs(|cluster| {
@@ -229,6 +257,25 @@ impl Upgrade {
                 // The exit code depends on the findings of the moment.
                 assert!(admin("health -o json").json()["findings"].is_array());
             });
+        }
+        if self.release.level >= level3::LEVEL {
+            self.with_old_programs(|cluster| {
+                let admin = |line: &str| cluster.operator().arg("admin").args(line.split(' '));
+                for line in [
+                    "key list",
+                    "audit",
+                    "config list",
+                    "tls status",
+                    "root status",
+                    "holder list",
+                ] {
+                    admin(line).run().ok();
+                }
+                // A timer on a machine that is not upgraded yet keeps making backups.
+                admin("backup create").arg(cluster.scratch("backups")).run().ok();
+            });
+            let verify = self.cluster.verify().arg("backup");
+            verify.arg(self.cluster.scratch("backups")).run().ok();
         }
     }
 

@@ -8,6 +8,11 @@ use gabion_tests::{Cluster, DEADLINE, until};
 use crate::operations::setup::commands;
 
 #[test]
+fn from_afcdb17() {
+    follow_the_manual(released::AFCDB17);
+}
+
+#[test]
 fn from_fba1805() {
     follow_the_manual(released::FBA1805);
 }
