@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::buffer::Pool;
+use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::{ChunkId, DiskId, ServerId};
 use parking_lot::Mutex;
 
@@ -296,8 +297,10 @@ impl Disk {
     /// the reserve file. It blocks: do not call it on a runtime thread.
     pub(in crate::storage) fn maintain_free_space(&self) -> Result<(), DiskError> {
         self.open_files.close_unused();
-        let free = self.space.ask()?.free;
-        if free < self.left_free() {
+        let space = self.space.ask()?;
+        let free = space.free;
+        // The masters stop placing chunks at about this point, so no refused write would ask for room.
+        if self.usable(space) < CHUNK_BYTES_DEFAULT {
             self.index()?.want_room();
         }
         self.kept.maintain(free >= self.reserve && self.writable(free));

@@ -101,11 +101,11 @@ impl CleanerWakeups {
 }
 
 /// Selects the segments to empty while `free` bytes are free. There are none while little of the log is garbage, nor if that is
-/// less than `least` bytes.
-fn select_segments(held: &[SegmentUsage], free: u64, least: u64) -> BTreeSet<u32> {
+/// less than `least` bytes. If the disk `is_full`, any share of garbage is worth the work.
+fn select_segments(held: &[SegmentUsage], free: u64, least: u64, is_full: bool) -> BTreeSet<u32> {
     let total: u64 = held.iter().map(|held| held.size).sum();
     let garbage: u64 = held.iter().map(SegmentUsage::garbage).sum();
-    let is_crowded = garbage >= free;
+    let is_crowded = is_full || garbage >= free;
     if garbage < least || !(garbage >= total / 3 || is_crowded) {
         return BTreeSet::new();
     }
@@ -171,7 +171,7 @@ impl Cleaner {
         while !self.shared.rows()?.is_to_read() {
             let mut held = self.shared.log.held(self.flushed);
             held.retain(|held| !self.stuck.contains(&held.segment));
-            let chosen = select_segments(&held, self.free(), self.shared.log.segment_bytes());
+            let chosen = select_segments(&held, self.free(), self.shared.log.segment_bytes(), room_wanted);
             if chosen.is_empty() {
                 break;
             }

@@ -14,7 +14,16 @@ fn held(live: &[u64]) -> Vec<SegmentUsage> {
 }
 
 fn chosen(live: &[u64], free: u64) -> Vec<u32> {
-    select_segments(&held(live), free, 64 * MIB).into_iter().collect()
+    select_segments(&held(live), free, 64 * MIB, false)
+        .into_iter()
+        .collect()
+}
+
+#[test]
+fn a_full_disk_is_cleaned_of_garbage_that_would_otherwise_stay() {
+    let held = held(&[54; 8]);
+    let is_cleaned = |is_full| !select_segments(&held, 1024 * MIB, 64 * MIB, is_full).is_empty();
+    assert_eq!([false, true].map(is_cleaned), [false, true]);
 }
 
 #[test]
