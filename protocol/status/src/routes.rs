@@ -124,6 +124,12 @@ impl Site {
             && overview.is_from_leader()
         {
             metrics::cluster::measure(&mut scrape, &overview);
+            if let Ok(details) = in_time(cluster.details()).await {
+                let help = "File data that can still be written with the default number of replicas, in bytes";
+                scrape
+                    .gauge("gabion_writable_bytes", help)
+                    .is(details.capacity.bytes_free);
+            }
         }
         scrape
     }

@@ -3,7 +3,7 @@
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::mount::{Mount, Program};
 use gabion_tests::skip::skip;
-use gabion_tests::{Cluster, DEADLINE, MIB, content, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, long, until};
 
 use super::write_back::{program_in_delegation, small_plan};
 
@@ -73,7 +73,8 @@ fn less_than_a_chunk_is_not_shown_as_free_and_a_redirect_loses_nothing() {
     echo(&cluster, &mount, "after");
     cluster.await_finding("SPACE_FULL", 9);
     assert_eq!(free_bytes(&cluster, &mut program), [0; 3]);
-    assert!(!echo(&cluster, &mount, "later"));
+    // The chunks that the mount was granted in advance still take a few writes.
+    assert!((0..200).any(|number| !echo(&cluster, &mount, &format!("later-{number}"))));
 
     mount.run("rm [0-9]*");
     cluster.gabion().args(["trash", "empty", "-f"]).run().ok();
@@ -97,13 +98,20 @@ fn a_chunkserver_that_takes_no_chunks_has_no_free_space() {
 #[test]
 fn write_back_fills_the_cluster_without_a_loss_and_every_client_can_remove() {
     needs!();
-    let Some((_disk, cluster)) = on_small_disk(256 * MIB, "2MiB", "") else {
+    let Some((disk, cluster)) = on_small_disk(256 * MIB, "2MiB", "") else {
         return;
     };
     let (mount, other) = (Mount::start(&cluster, &["--write-back"]), Mount::start(&cluster, &[]));
     let mut program = program_in_delegation(&cluster, &mount, "d");
     program.run("data = random.randbytes(120000)");
-    program.fails("for n in range(3000): Path(str(n)).write_bytes(data)", "ENOSPC");
+    // These take the free space from above the limit for queueing to below it.
+    program.run("for n in range(400): Path(str(n)).write_bytes(data)");
+    program.run("fsync(open('.', O_RDONLY))");
+    if !long() {
+        disk.fill();
+        disk.spare(72 * MIB);
+    }
+    program.fails("for n in range(400, 3000): Path(str(n)).write_bytes(data)", "ENOSPC");
     let (closed, crc) = (program.run("n"), program.run("zlib.crc32(data)"));
     program.run("unlink('0'); fsync(open('.', O_RDONLY))");
     let mut reader = other.program();
@@ -117,11 +125,16 @@ fn write_back_fills_the_cluster_without_a_loss_and_every_client_can_remove() {
 fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, fill: impl FnOnce()) -> Program {
     let mut program = program_in_delegation(cluster, mount, "d");
     // The write is acknowledged now, and is queued when the file is closed.
+    program.run("Path('direct').write_bytes(bytes(200000))");
     program.run("Path('old').write_bytes(b'old'); fsync(open('.', O_RDONLY))");
     program.run("f = open('queued', O_CREAT | O_WRONLY); write(f, b'queued' * 20000)");
     fill();
-    program.begin("close(f)");
-    // On a slow machine, the mount may have returned the idle delegation, and then `close` itself reports the error.
+    until("the chunkserver knows that its disk is full", DEADLINE, || {
+        (cluster.status().servers[0].load.bytes_free == 0).then_some(())
+    });
+    // The file `unwanted` is queued behind the content.
+    program.begin("close(f); close(open('unwanted', O_CREAT | O_WRONLY))");
+    // On a slow machine, the mount may have flushed the file and returned the delegation. `close` may then report the error.
     let closed = program.finish();
     assert!(closed.is_ok() || closed == Err("ENOSPC".to_owned()), "{closed:?}");
     program.run(&format!("is_closed = {}", u8::from(closed.is_ok())));
@@ -145,9 +158,6 @@ fn a_queue_is_stored_although_the_masters_place_no_more_chunks() {
     let mut program = queue_into_full_cluster(&cluster, &mount, || {
         disk.fill();
         disk.spare(6 * MIB);
-        until("the masters know that the disk is full", DEADLINE, || {
-            (cluster.status().servers[0].load.bytes_free == 0).then_some(())
-        });
     });
     assert_stored_if_closed(&cluster, &mut program);
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
@@ -167,8 +177,12 @@ fn removals_overtake_a_queue_that_waits_for_space() {
     if program.run("is_closed") == "1" {
         program.fails("fsync(open('.', O_RDONLY))", "ENOSPC");
         program.fails("mkdir('new')", "ENOSPC");
+        // This removal cannot overtake the queue, because the masters do not know the file.
+        program.run("unlink('unwanted')");
     }
-    program.run("unlink('old')");
+    program.run("unlink('old'); Path('unwanted').unlink(missing_ok=True)");
+    // Only the masters know the attributes of `direct`, and only the mount knows the other changes.
+    assert_eq!(program.run("sorted(listdir('.'))"), "['direct', 'queued']");
     assert_eq!(
         program.run("path.exists('old'), path.exists('queued')"),
         "(False, True)"
@@ -179,5 +193,26 @@ fn removals_overtake_a_queue_that_waits_for_space() {
         program.finish().inspect_err(|errno| assert_eq!(errno, "ENOSPC")).ok()
     });
     assert_stored_if_closed(&cluster, &mut program);
-    assert_eq!(cluster.names("/d"), ["queued"]);
+    assert_eq!(cluster.names("/d"), ["direct", "queued"]);
+}
+
+#[test]
+fn full_masters_still_store_a_queue_and_take_removals() {
+    needs!();
+    let disk = match SmallDisk::new(512 * MIB) {
+        Ok(disk) => disk,
+        Err(why) => return skip("full_masters_still_store_a_queue_and_take_removals", &why),
+    };
+    let cluster = small_plan().dir("m1", &disk.path().join("data")).start();
+    cluster.gabion().args(["upload", "-", "/old"]).run_with(b"old").ok();
+    let mount = Mount::start(&cluster, &["--write-back"]);
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    program.run("import itertools, time");
+    program.begin("for n in itertools.count(): Path(str(n)).write_bytes(b'x'); time.sleep(0.005)");
+    disk.fill();
+    assert_eq!(program.finish(), Err("ENOSPC".to_owned()));
+    program.run("fsync(open('.', O_RDONLY)); unlink('../old')");
+    let closed: u64 = program.run("n").parse().unwrap();
+    assert_eq!(cluster.stat("/d").unwrap().length, closed);
+    cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
 }

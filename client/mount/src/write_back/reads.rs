@@ -114,7 +114,22 @@ impl WriteBack {
                 return Ok(page);
             }
         }
-        let asked = self.prepare(base, path).await?;
+        let asked = if path.is_root() {
+            let last = self.state.lock().queue.last_of(base);
+            if last > 0 {
+                self.state.lock().queue.hurry(last);
+                self.until(|state| state.queue.has_stored(last) || state.lacks_space())
+                    .await?;
+            }
+            let is_stuck = !self.state.lock().queue.has_stored(last);
+            if is_stuck && let Some(page) = Box::pin(self.list_past_queue(base, after, limit)).await? {
+                return Ok(page);
+            }
+            self.store_up_to(last).await?;
+            self.state.lock().tree.now()
+        } else {
+            self.prepare(base, path).await?
+        };
         let mut page = self
             .client
             .at(base)
@@ -127,6 +142,46 @@ impl WriteBack {
             });
         }
         Ok(page)
+    }
+
+    /// Lists `directory` although the queue waits for space, because users must see what they can remove. Returns `None` if the tree
+    /// cannot complete the masters' answer.
+    async fn list_past_queue(
+        &self,
+        directory: Ino,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Option<MetadataPage>, Error> {
+        let mut after = after.map(str::to_owned);
+        loop {
+            let asked = self.state.lock().tree.now();
+            let (at, itself) = (self.client.at(directory), FsPath::root());
+            let page = match at
+                .list(&itself, after.as_deref(), limit, AttributeFilter::for_stat())
+                .await
+            {
+                // The directory itself is still queued.
+                Err(error) if error.is_not_found() => MetadataPage {
+                    entries: Vec::new(),
+                    more: false,
+                },
+                page => page?,
+            };
+            let next = page
+                .entries
+                .last()
+                .filter(|_| page.more)
+                .map(|last| last.entry.name.clone());
+            let overlaid = self.state.lock().tree.overlay(directory, after.as_deref(), page, asked);
+            let Some(mut entries) = overlaid else { return Ok(None) };
+            // A page whose entries have all been removed would give the caller no name to continue with.
+            if !entries.is_empty() || next.is_none() {
+                let more = next.is_some() || entries.len() > limit as usize;
+                entries.truncate(limit as usize);
+                return Ok(Some(MetadataPage { entries, more }));
+            }
+            after = next;
+        }
     }
 
     /// Waits until the masters can answer a question about `path` below `base`, and returns the moment of the question.

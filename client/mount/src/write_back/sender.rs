@@ -231,6 +231,12 @@ impl Sender<'_> {
                 state.queue.pop(batch.len());
                 (self.limit, self.refusals) = (self.limit.saturating_mul(2), 0);
             }
+            Err(error) if error.code() == ErrorCode::NoSpace => {
+                // The changes before the first write may free space, and one write may fit where many do not.
+                let before_first_write = batch.iter().take_while(|change| change.content.is_none());
+                self.limit = before_first_write.count().max(1);
+                return Err(error);
+            }
             Err(error) if !is_refusal(&error) => return Err(error),
             Err(_) if batch.len() > 1 => self.limit = batch.len() / 2,
             Err(error) => {

@@ -275,6 +275,40 @@ impl Tree {
         })
     }
 
+    /// Lays the queued changes over the masters' `page` of `directory` after the name `after`, which was asked for at the moment
+    /// `asked`. The result ends where that page ends. Returns `None` if the tree may have forgotten a change since then.
+    pub(super) fn overlay(
+        &self,
+        directory: Ino,
+        after: Option<&str>,
+        page: MetadataPage,
+        asked: Moment,
+    ) -> Option<Vec<Metadata>> {
+        let known = self
+            .directories
+            .get(&directory)
+            .filter(|_| self.is_current(directory, asked))?;
+        let end = page
+            .entries
+            .last()
+            .filter(|_| page.more)
+            .map(|last| last.entry.name.clone());
+        let remaining = page
+            .entries
+            .into_iter()
+            .filter(|found| known.slot(&found.entry.name) != Slot::Absent);
+        let mut all = BTreeMap::from_iter(remaining.map(|found| (found.entry.name.clone(), found)));
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let following = known.entries.range::<str, _>((start, Bound::Unbounded));
+        for (name, ino) in following.take_while(|(name, _)| end.as_ref().is_none_or(|end| *name <= end)) {
+            // An inode that the tree lacks has no queued change, so the masters have listed it.
+            if let Some(inode) = ino.and_then(|ino| self.inodes.get(&ino)) {
+                all.insert(name.clone(), inode.named(directory, name));
+            }
+        }
+        Some(all.into_values().collect())
+    }
+
     /// Replaces the masters' answer about a directory that has queued entries, which change its times and its link count.
     pub(super) fn update_directory(&self, answer: &mut Metadata) {
         if let Some(known) = self.inode(answer.entry.ino).filter(|_| answer.entry.is_directory()) {

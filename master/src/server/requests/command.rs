@@ -209,7 +209,7 @@ impl Master {
             let repeated = chains.into_iter().flat_map(|chain| std::iter::repeat_n(chain, same));
             repeated.collect()
         };
-        let wanted = Placement {
+        let mut wanted = Placement {
             wanted: wish.replicas,
             count: usize::from(wish.request.chunks) / same,
             chunk_bytes: wish.chunk_bytes,
@@ -223,18 +223,12 @@ impl Master {
         if self.is_answered_without_placement(bare.clone()).await? {
             return Ok(bare);
         }
-        let wait = self.settings().timing.placement_wait.0;
-        let cannot = bare.cannot();
-        let mut placed = self.place_or_wait(wanted.clone(), &cannot, wait).await;
-        let lacks_space = placed.as_ref().is_err_and(|error| error.code == ErrorCode::NoSpace);
-        if lacks_space && self.stores_queue(session, &op).await? {
+        if self.stores_queue(session, &op).await? && self.lacks_space_for(&wanted).await? {
             // The chunkservers keep some space for small chunks that they do not report as free.
-            let anywhere = Placement {
-                chunk_bytes: 0,
-                ..wanted
-            };
-            placed = self.place_or_wait(anywhere, &cannot, wait).await;
+            wanted.chunk_bytes = 0;
         }
+        let wait = self.settings().timing.placement_wait.0;
+        let placed = self.place_or_wait(wanted, &bare.cannot(), wait).await;
         let chains = placed.inspect_err(|error| self.note_failed_placement(asker, wish.replicas, error))?;
         Ok(logged(op.into_logged(asker, of_all(chains))))
     }

@@ -95,6 +95,11 @@ impl Master {
         Ok(placed.map(|placed| self.record_placed_load(placed.chains)))
     }
 
+    /// Returns whether `wanted` cannot be placed at present because too many chunkservers are full.
+    pub(super) async fn lacks_space_for(&self, wanted: &Placement) -> Result<bool, WireError> {
+        Ok(self.place(wanted).await?.is_err_and(|(failure, _)| failure.lacks_space))
+    }
+
     /// Returns a chain of chunkservers for each chunk. While servers or space are missing it waits, at most for `deadline`;
     /// then fewer replicas than wanted will do, if they are enough.
     ///

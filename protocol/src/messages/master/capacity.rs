@@ -20,12 +20,15 @@ pub struct Capacity {
 
 impl Load {
     /// Returns this load with only the free space that new chunks of `chunk_bytes` can use. A chunk is placed before its length is
-    /// known, and must fit on one disk, so less than a whole chunk on each disk is of no use.
+    /// known, and must fit on one disk, so up to a chunk's worth on each disk is of no use.
     #[must_use]
     pub fn usable_for(self, chunk_bytes: u64) -> Self {
-        let unusable = chunk_bytes.saturating_mul(self.disks_ok.into());
+        let disks = u64::from(self.disks_ok.max(1));
+        let on_all_disks = self.bytes_free.saturating_sub(chunk_bytes.saturating_mul(disks));
+        // The server still gets chunks while a chunk's worth is free in all, and its emptiest disk has at least its share of that.
+        let on_one_disk = self.bytes_free.saturating_sub(chunk_bytes).div_ceil(disks);
         Self {
-            bytes_free: self.bytes_free.saturating_sub(unusable),
+            bytes_free: on_all_disks.max(on_one_disk),
             ..self
         }
     }
@@ -106,7 +109,8 @@ mod tests {
             };
             load.usable_for(64).bytes_free
         };
-        assert_eq!([usable(63, 1), usable(100, 1), usable(100, 2)], [0, 36, 0]);
+        assert_eq!([usable(63, 1), usable(100, 1)], [0, 36]);
+        assert_eq!([usable(63, 2), usable(100, 2), usable(500, 2)], [0, 18, 372]);
     }
 
     #[test]

@@ -118,10 +118,16 @@ fn space(overview: &Overview, capacity: Capacity) -> Markup {
         .map(|info| (percent_used(info.load.bytes_free, info.load.bytes_total), &info.name))
         .max();
     let used = percent_used(fleet.bytes_free, fleet.bytes_total);
+    // A follower's own figure does not account for the disks of the masters.
+    let free = if overview.are_masters_full {
+        0
+    } else {
+        capacity.bytes_free
+    };
     html! {
         section.(tone.class()) {
             h2 { "Space" }
-            b { (size(capacity.bytes_free)) " free for new files" }
+            b { (size(free)) " free for new files" }
             progress max="100" value=(used) aria-label="used" {}
             p { (used) " % of " (size(fleet.bytes_total)) " used, including replicas" }
             @if let Some((used, name)) = fullest { p { "Fullest: " (printable(name)) ", " (used) " %" } }
