@@ -151,7 +151,7 @@ fn render(plan: &ServerPlan, exact: bool) -> String {
         "server     {} (number {}), {}, {}\n\
          holds      {}, {}; {} more being written or deleted\n\
          needed     {} of them would be under-replicated without this server\n\
-         last       {} of them have no other readable replica\n\
+         last       {} of them have no other readable replica on a server in service\n\
          others     {} in {} can accept replicas, {} free\n",
         text::printable(&record.name),
         record.id,

@@ -135,7 +135,8 @@ impl ServerPlan {
             (AdminStateChange::Drain, _) => Ok(()),
             (AdminStateChange::Maintain { .. }, _) if self.last > 0 && !force => {
                 let message = format!(
-                    "cannot put {name} into maintenance: it holds the only readable replica for {} of its chunks{}",
+                    "cannot put {name} into maintenance: among the servers in service, it holds the only readable \
+                     replica for {} of its chunks{}",
                     self.last,
                     examples(&self.last_ids)
                 );
@@ -170,7 +171,10 @@ impl ServerPlan {
             self.chunks,
             examples(&self.needed_ids)
         );
-        let why = format!("{} of them would have no readable replica left", self.last);
+        let why = format!(
+            "{} of them would have no readable replica left on a server in service",
+            self.last
+        );
         Err(WireError::new(ErrorCode::Conflict, message)
         .action(Action::GiveUp)
         .why(why)
