@@ -3,6 +3,8 @@
 //! A grant covers a whole subtree, and grants only add up. Whether a key may use a path therefore depends on that path
 //! alone, and a check never walks a subtree.
 
+pub mod hidden;
+
 use std::collections::BTreeSet;
 use std::fmt;
 

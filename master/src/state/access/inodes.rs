@@ -4,6 +4,7 @@
 //! the path that gives the key the most rights. An inode that the key cannot see is reported as gone, so that the answer does not
 //! reveal whether it exists.
 
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::access::{Reach, Right, S3_SECRET_ATTRIBUTE};
 use gabion_protocol::ids::{ChunkId, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
@@ -140,8 +141,9 @@ pub(in crate::state) fn without_secrets(
     ino: Ino,
     mut attributes: Attributes,
 ) -> Result<Attributes, RowsError> {
-    if attributes.extended.contains_key(S3_SECRET_ATTRIBUTE) && !allows(rows, ino, Right::Write)? {
-        attributes.extended.remove(S3_SECRET_ATTRIBUTE);
+    let is_secret = |name: &String| name.strip_prefix(HIDDEN_PREFIX).unwrap_or(name) == S3_SECRET_ATTRIBUTE;
+    if attributes.extended.keys().any(is_secret) && !allows(rows, ino, Right::Write)? {
+        attributes.extended.retain(|name, _| !is_secret(name));
     }
     Ok(attributes)
 }

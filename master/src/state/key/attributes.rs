@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use serde::{Deserialize, Serialize};
 
 use super::Revision;
@@ -20,11 +21,23 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    /// Returns the bytes of all names and values, which [`gabion_protocol::limits::ATTRIBUTES_BYTES_MAX`] limits.
+    /// Returns the bytes of all names and values, which [`gabion_protocol::limits::ATTRIBUTES_BYTES_MAX`] limits. Hidden and
+    /// ordinary attributes are counted separately, and the larger sum is returned.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let of = |(name, value): (&String, &Vec<u8>)| name.len() + value.len();
-        self.extended.iter().map(of).sum()
+        let sum = |is_hidden: bool| -> usize {
+            let all = self.extended.iter();
+            let chosen = all.filter(|(name, _)| name.starts_with(HIDDEN_PREFIX) == is_hidden);
+            chosen.map(|(name, value)| name.len() + value.len()).sum()
+        };
+        sum(false).max(sum(true))
+    }
+
+    /// Returns the attributes that a copy gets, and that a list of all attributes shows.
+    #[must_use]
+    pub fn without_hidden(mut self) -> Self {
+        self.extended.retain(|name, _| !name.starts_with(HIDDEN_PREFIX));
+        self
     }
 
     /// Returns whether there is neither an owner, nor a group, nor an extended attribute.

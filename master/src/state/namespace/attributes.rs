@@ -1,13 +1,14 @@
 //! Owner, group and extended attributes of files, directories and symlinks. They belong to the inode: renames, the
 //! trash and restoring keep them, and a file that replaces another has its own.
 
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::AttributeChange;
 use gabion_protocol::path::FsPath;
 
-use super::names;
 use super::symlinks::{self, FinalSymlink};
+use super::{names, revisions};
 use crate::state::access::paths::Need;
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::key::{Attributes, AttributesKey, InodeKey};
@@ -34,8 +35,11 @@ pub(in crate::state) fn change_of(
 ) -> Result<(), ApplyError> {
     let row = AttributesKey(ino);
     let mut attributes = tx.get(&row)?.unwrap_or_default();
+    let level = tx.world.level;
     for change in changes {
-        apply(&mut attributes, path, change)?;
+        if revisions::required_by(change, level).is_none() {
+            apply(&mut attributes, path, change, level)?;
+        }
     }
     let bytes = attributes.bytes();
     if bytes > limits::ATTRIBUTES_BYTES_MAX {
@@ -54,8 +58,8 @@ pub(in crate::state) fn change_of(
     Ok(())
 }
 
-/// Makes one change of `attributes`, or refuses it.
-fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange) -> Result<(), ApplyError> {
+/// Makes one change of `attributes` at the feature `level`, or refuses it.
+fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, level: u32) -> Result<(), ApplyError> {
     match change {
         AttributeChange::Owner { owner, group } => {
             for (slot, name) in [(&mut attributes.owner, owner), (&mut attributes.group, group)] {
@@ -68,7 +72,9 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange) -
             }
         }
         AttributeChange::Set { name, value } => {
-            if name.is_empty() || name.len() > limits::NAME_BYTES_MAX || name.contains('\0') {
+            let hidden = name.strip_prefix(HIDDEN_PREFIX);
+            let chosen = hidden.filter(|_| level >= LEVEL_HIDDEN_ATTRIBUTES).unwrap_or(name);
+            if chosen.is_empty() || name.len() > limits::NAME_BYTES_MAX || chosen.contains('\0') {
                 return Err(Refusal::AttributeName.into());
             }
             attributes.extended.insert(name.clone(), value.clone());

@@ -15,7 +15,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink, PathEnd};
-use super::{attributes, link_changes, names, targets, trash, unlinked};
+use super::{attributes, link_changes, names, revisions, targets, trash, unlinked};
 use crate::state::access::{inodes, requests};
 use crate::state::commands::reply::{Outcome, Refusal};
 use crate::state::files::upload_end::CommitChecksum;
@@ -80,6 +80,7 @@ pub(in crate::state) fn apply(
     if let Some(precondition) = edit.options.precondition {
         compare(tx, precondition, target.found)?;
     }
+    revisions::compare(tx, &edit.options.attributes.changes, target.found)?;
     let kept = match (target.found, &target.path) {
         (Some(ino), Some(path)) if edit.options.keep_open => {
             matches!(tx.require(&InodeKey(ino))?.body, Body::File(_)).then_some((ino, path))

@@ -6,7 +6,7 @@
 //! | `targets` | the rules for the path of a new file or symlink |
 //! | `symlinks`, `link_changes` | resolving paths through symlinks; creating and changing symlinks |
 //! | `attributes` | owner, group and extended attributes |
-//! | `edits` | commands that start at an inode and carry a precondition |
+//! | `edits`, `revisions` | commands that start at an inode and carry a precondition; the condition that an inode is unchanged |
 //! | `quotas` | limits on a directory, and the space that writes in progress reserve |
 //! | `tree_copies` | copying directories by reference |
 //! | `snapshots` | names for a directory's content at one revision |
@@ -19,6 +19,7 @@ pub(super) mod link_changes;
 pub(super) mod names;
 pub(super) mod quotas;
 pub(super) mod reclaim;
+pub(super) mod revisions;
 pub(super) mod snapshots;
 pub(super) mod symlinks;
 pub(super) mod targets;

@@ -320,6 +320,7 @@ fn copy_attributes(tx: &mut Tx<'_>, source: Ino, target: Ino, at: Revision, have
     // If attributes were set after the copy's revision and history has none, there were none then: they would have been
     // kept.
     if let Some(attributes) = found.filter(|found| found.since <= at) {
+        let attributes = attributes.without_hidden();
         let (attributes, since) = (inodes::without_secrets(tx.rows(), source, attributes)?, tx.moment());
         if !attributes.is_empty() {
             tx.put(&AttributesKey(target), &Attributes { since, ..attributes });

@@ -80,7 +80,8 @@ pub(in crate::state) fn copy_for_trash(
         chunks::add_reference(tx, extent.chunk)?;
         tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });
     }
-    if let Some(attributes) = tx.get(&AttributesKey(ino))? {
+    let attributes = tx.get(&AttributesKey(ino))?.map(Attributes::without_hidden);
+    if let Some(attributes) = attributes.filter(|attributes| !attributes.is_empty()) {
         tx.put(&AttributesKey(number), &Attributes { since, ..attributes });
     }
     Ok((number, copy))

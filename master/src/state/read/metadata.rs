@@ -1,5 +1,6 @@
 //! Entries together with their versions, times and attributes.
 
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES, REVISION_ATTRIBUTE};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::encode;
@@ -15,6 +16,7 @@ use crate::state::access::inodes;
 use crate::state::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
 };
+use crate::state::namespace::revisions;
 use crate::state::namespace::snapshots::{self, ResolvedEntry};
 use crate::state::namespace::symlinks::{self, FinalSymlink};
 use crate::state::rows::{Rows, RowsError};
@@ -68,7 +70,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
         AttributeFilter::None => false,
         AttributeFilter::Named(names) => names.contains(name),
-        AttributeFilter::All => true,
+        AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),
     });
     let holes = inode
         .file()
@@ -79,6 +81,8 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
     let stamp = has_stamp.then(|| rows.entries_stamp(ino)).flatten();
     let stamp = stamp.map(|stamp| (ENTRIES_ATTRIBUTE.to_owned(), stamp.to_be_bytes().to_vec()));
+    let has_revision = is_named(REVISION_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_HIDDEN_ATTRIBUTES;
+    let revision = has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?;
     Ok(Metadata {
         generation: inode.generation,
         changed_ms: stat.changed.ms(),
@@ -90,6 +94,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
                 .into_iter()
                 .chain(holes)
                 .chain(computed(stat))
+                .chain(revision.map(|revision| (REVISION_ATTRIBUTE.to_owned(), revision)))
                 .chain(extended)
                 .collect(),
         },

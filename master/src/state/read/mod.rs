@@ -171,7 +171,7 @@ pub fn attributes(rows: &dyn Rows, path: &FsPath) -> Result<Attributes, ReadErro
             ..
         }) => {
             let stored = history::get(rows, &AttributesKey(ino), at)?;
-            inodes::without_secrets(rows, ino, stored.unwrap_or_default())?
+            inodes::without_secrets(rows, ino, stored.unwrap_or_default().without_hidden())?
         }
         ResolvedEntry::Entry(_) | ResolvedEntry::List { .. } => key::Attributes::default(),
     };
