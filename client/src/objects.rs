@@ -5,6 +5,7 @@
 //! go with the files in them. What an object has besides its bytes is kept in extended attributes, as UTF-8 text.
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes, Op};
 
 use crate::{
     AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QuotaLimits,
@@ -135,7 +136,7 @@ pub async fn remove_empty_parents(client: &Client, root: &FsPath, removed: &FsPa
 /// Removes `directory` unless it is in use, and returns whether it did.
 async fn remove_if_unused(client: &Client, directory: &FsPath) -> Result<bool, Error> {
     let names = client.at(Ino::ROOT).no_symlinks();
-    let marker = AttributeFilter::Named(vec![DIRECTORY_MARKER.to_owned()]);
+    let marker = AttributeFilter::with_revision([DIRECTORY_MARKER]);
     let found = names.stat(directory, marker).await?;
     if !found.entry.is_directory()
         || found.entry.children > 0
@@ -144,13 +145,65 @@ async fn remove_if_unused(client: &Client, directory: &FsPath) -> Result<bool, E
     {
         return Ok(false);
     }
-    // By now a file may have the directory's name.
-    let options = ChangeOptions {
-        precondition: Some(Precondition::Inode(found.entry.ino)),
-        ..ChangeOptions::default()
-    };
-    names.delete(directory, options).await?;
+    // By now the directory may have a marker or a quota, or a file may have its name.
+    let options = ChangeOptions::from(Precondition::Inode(found.entry.ino));
+    names.delete(directory, options.if_unchanged(&found)).await?;
     Ok(true)
+}
+
+/// Moves the file `found` from the path `from` to `to`, without following a symlink. `found` must have been read with
+/// [`AttributeFilter::for_stat`].
+///
+/// # Errors
+/// As [`crate::At::move_over`]. From feature level 3 on, [`ErrorCode::PreconditionFailed`] if something else is at `from` by now.
+#[doc(hidden)]
+pub async fn move_file(
+    client: &Client,
+    found: &Metadata,
+    from: &FsPath,
+    to: &FsPath,
+    replace: bool,
+) -> Result<(), Error> {
+    let rename = EditAction::Rename {
+        from_base: Ino::ROOT,
+        from: from.clone(),
+        replace,
+    };
+    let check = (from, EditAction::Update, Precondition::Inode(found.entry.ino).into());
+    let rename = (to, rename, ChangeOptions::default());
+    match found.posix() {
+        Some(_) => edit_together(client, [check, rename]).await,
+        None => client.mutate(edit_without_symlinks(rename), None).await.map(drop),
+    }
+}
+
+/// Applies each action at its path, all or none, without following a symlink. This needs feature level 3.
+///
+/// # Errors
+/// The error of the first action that fails, and any error of reaching the masters ([`Error`]).
+#[doc(hidden)]
+pub async fn edit_together<const N: usize>(
+    client: &Client,
+    edits: [(&FsPath, EditAction, ChangeOptions); N],
+) -> Result<(), Error> {
+    let times = MutationTimes {
+        now: FileTime::from_ms(gabion_protocol::process::wall_ms()),
+        modified: None,
+        accessed: None,
+    };
+    let mutations = edits.map(edit_without_symlinks).map(|edit| Mutation { edit, times });
+    client.inner.masters.command(Op::Mutate(mutations.into())).await?;
+    Ok(())
+}
+
+fn edit_without_symlinks((path, action, mut options): (&FsPath, EditAction, ChangeOptions)) -> Edit {
+    options.no_symlinks = true;
+    Edit {
+        base: Ino::ROOT,
+        path: path.clone(),
+        action,
+        options,
+    }
 }
 
 #[cfg(test)]

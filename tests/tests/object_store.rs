@@ -254,3 +254,46 @@ fn no_symlink_leads_out_of_the_store() {
         assert_eq!(client.read(&fs_path("/lake/file")).await.unwrap(), "kept");
     });
 }
+
+#[test]
+fn a_copy_has_the_bytes_and_the_attributes_of_one_version() {
+    with_store(async |store, _, _| {
+        let (source, copy) = (Path::from("source"), Path::from("copy"));
+        let write = async |version: u32| {
+            let mut options = PutOptions::default();
+            options
+                .attributes
+                .insert(Attribute::ContentLanguage, version.to_string().into());
+            store
+                .put_opts(&source, version.to_string().into(), options)
+                .await
+                .unwrap();
+        };
+        write(0).await;
+        for version in 1..40 {
+            let ((), copied) = tokio::join!(write(version), store.copy(&source, &copy));
+            copied.unwrap();
+            let found = store.get(&copy).await.unwrap();
+            let described = found.attributes.get(&Attribute::ContentLanguage).unwrap().to_string();
+            assert_eq!(found.bytes().await.unwrap(), described);
+        }
+    });
+}
+
+#[test]
+fn a_rename_never_moves_a_directory_that_has_taken_the_place_of_its_source() {
+    with_store(async |store, client, _| {
+        for round in 0..40 {
+            let [from, to] = ["from", "to"].map(|name| format!("{name}-{round}"));
+            let path = fs_path(&format!("/lake/{from}"));
+            let (from, to) = (Path::from(from), Path::from(to));
+            store.put(&from, "".into()).await.unwrap();
+            let replace = async {
+                // The removal fails if the rename comes first.
+                let _ = tokio::join!(client.delete(&path), client.create_dir(&path));
+            };
+            let (renamed, ()) = tokio::join!(store.rename(&from, &to), replace);
+            assert_eq!(renamed.is_ok(), store.head(&to).await.is_ok(), "{renamed:?}");
+        }
+    });
+}

@@ -38,15 +38,16 @@ pub(crate) fn storing(attributes: &Attributes, tags: &TagSet) -> Result<ChangeOp
     Ok(setting(extended))
 }
 
-/// Returns the options of a commit that gives a copy the attributes and tags of `source`. ETag and checksums stay
-/// behind: they would be wrong if the source were replaced just before it is copied.
+/// Returns the options of a commit that gives a copy the attributes and tags of `source`. ETag, checksums and the
+/// ACL stay behind.
 pub(crate) fn copying(source: Metadata) -> ChangeOptions {
     let mut extended = source.attributes.extended;
     extended.retain(|(name, _)| name == TAGS || name.starts_with(HEADER_PREFIX) || name.starts_with(USER_PREFIX));
     setting(extended)
 }
 
-fn setting(extended: Vec<(String, Vec<u8>)>) -> ChangeOptions {
+/// Returns the options of a commit that follows no symlink, and sets the attributes `extended`.
+pub(crate) fn setting(extended: Vec<(String, Vec<u8>)>) -> ChangeOptions {
     let mut options = ChangeOptions {
         no_symlinks: true,
         ..ChangeOptions::default()

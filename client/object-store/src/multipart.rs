@@ -82,7 +82,7 @@ impl MultipartStore for GabionStore {
         let mut writer = self.client.create(&path, options).await.map_err(failed)?;
         writer.salvage_as(salvaged_part_path(&self.target(location)?, id, index).unwrap_or(path));
         let writer = upload::write(writer, payload).await.map_err(failed)?;
-        writer.finish().await.map_err(failed)?;
+        writer.finish_with(convert::setting(Vec::new())).await.map_err(failed)?;
         Ok(PartId { content_id })
     }
 
@@ -99,7 +99,7 @@ impl MultipartStore for GabionStore {
         };
         let made = made.map_err(|error| convert::error(location, error))?;
         // The object is there, and must not be reported as failed.
-        if let Err(error) = self.client.delete_all(&directory).await {
+        if let Err(error) = self.without_symlinks.delete_all(&directory).await {
             tracing::warn!(%directory, %error, "failed to delete the parts of a completed multipart upload");
         }
         Ok(convert::put_result(&made))
@@ -107,7 +107,7 @@ impl MultipartStore for GabionStore {
 
     async fn abort_multipart(&self, location: &Path, id: &MultipartId) -> Result<()> {
         let (directory, _) = self.find_upload(location, id).await?;
-        let removed = self.client.delete_all(&directory).await;
+        let removed = self.without_symlinks.delete_all(&directory).await;
         removed.map(drop).map_err(|error| convert::error(location, error))
     }
 }

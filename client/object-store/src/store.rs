@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::pin::pin;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -50,6 +51,8 @@ const GAP_BYTES_MAX: u64 = 64 << 10;
 #[derive(Debug, Clone)]
 pub struct GabionStore {
     pub(crate) client: Client,
+    /// The client for commands that have no option to refuse symlinks.
+    pub(crate) without_symlinks: Client,
     pub(crate) root: FsPath,
     uses_trash: bool,
 }
@@ -69,6 +72,7 @@ impl GabionStore {
             return Err(gabion_client::Error::new(ErrorCode::NotDirectory, message));
         }
         Ok(Self {
+            without_symlinks: client.without_symlinks(),
             client,
             root,
             uses_trash: true,
@@ -162,6 +166,24 @@ impl GabionStore {
                 }
             }
         }
+    }
+
+    /// Writes the bytes of `file`, which `reader` has open, to `target`.
+    async fn copy_bytes(
+        &self,
+        reader: &FileReader,
+        file: &Metadata,
+        target: &FsPath,
+        commit: ChangeOptions,
+    ) -> Result<Metadata, gabion_client::Error> {
+        let options = CreateOptions::default().replace(true).parents(true);
+        let options = options.mode(file.entry.mode).length_hint(file.entry.length);
+        let mut writer = self.client.create(target, options).await?;
+        let mut all = pin!(reader.stream_range(0, file.entry.length).into_bytes_stream());
+        while let Some(bytes) = all.try_next().await? {
+            writer.write(bytes).await?;
+        }
+        writer.finish_with(commit).await
     }
 
     /// Tidies up after a change that was made, and must not be reported as failed. No listing shows what stays.
@@ -309,23 +331,24 @@ impl ObjectStore for GabionStore {
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        let mut commit = convert::copying(self.stat(from, AttributeFilter::All).await?);
+        let (reader, file) = self.reader(from, AttributeFilter::All).await?;
         if from == to {
             return onto_itself(to, options.mode == CopyMode::Overwrite);
         }
+        let mut commit = convert::copying(file.clone());
         commit.precondition = (options.mode == CopyMode::Create).then_some(Precondition::Absent);
-        match self
-            .client
-            .compose(&[self.source(from)?], &self.target(to)?, commit)
-            .await
-        {
-            Ok(_) => Ok(()),
-            Err(error) if error.is_not_found() => Err(convert::error(from, error)),
-            Err(error) => Err(match convert::error(to, error) {
-                Error::Precondition { path, source } => Error::AlreadyExists { path, source },
-                other => other,
-            }),
-        }
+        let (source, target) = (self.source(from)?, self.target(to)?);
+        let copied = match self.client.copy_version(&source, &file, &target, commit.clone()).await {
+            // The source has just been replaced or removed. The reader still has the bytes that belong to the attributes.
+            Err(error) if error.is_conflict() || error.is_not_found() => {
+                Box::pin(self.copy_bytes(&reader, &file, &target, commit)).await
+            }
+            copied => copied,
+        };
+        copied.map(drop).map_err(|error| match convert::error(to, error) {
+            Error::Precondition { path, source } => Error::AlreadyExists { path, source },
+            other => other,
+        })
     }
 
     async fn rename_opts(&self, from: &Path, to: &Path, options: RenameOptions) -> Result<()> {
@@ -335,7 +358,7 @@ impl ObjectStore for GabionStore {
         // The target's directory is made when it turns out to be missing, and again if the deletion of another object
         // takes it away while it is empty.
         loop {
-            self.stat(from, AttributeFilter::None).await?;
+            let file = self.stat(from, AttributeFilter::for_stat()).await?;
             if from == to {
                 return onto_itself(to, may_replace);
             }
@@ -346,13 +369,10 @@ impl ObjectStore for GabionStore {
                     .await
                     .map_err(convert::generic)?;
             }
-            let (names, options) = (self.names(), ChangeOptions::default());
-            let moved = match may_replace {
-                true => names.move_over(&source, Ino::ROOT, &target, options).await,
-                false => names.move_to(&source, Ino::ROOT, &target, options).await,
-            };
-            match moved {
-                Ok(_) => break,
+            match objects::move_file(&self.client, &file, &source, &target, may_replace).await {
+                Ok(()) => break,
+                // Another client has replaced the source, perhaps with a directory that holds other objects.
+                Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
                 Err(error) if error.is_not_found() => {
                     missing_directory = target.parent_and_name().map(|(above, _)| above)
                 }

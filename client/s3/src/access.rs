@@ -103,7 +103,7 @@ impl Gatekeeper {
         };
         // The settings may have changed while the request was waiting.
         if began.elapsed() > RECHECK_TIME {
-            request.authorize(&admission).await?;
+            Box::pin(request.authorize_again(&admission)).await?;
         }
         request.state.place.get_or_init(|| place);
         request.admission.get_or_init(|| admission);

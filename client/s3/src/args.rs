@@ -92,8 +92,8 @@ pub(crate) struct Common {
     #[arg(long, global = true, value_name = "DIRECTORY", default_value = "/s3", value_parser = FsPath::parse)]
     pub(crate) root: FsPath,
     /// Accept only requests that are signed for this region [default: any]
-    #[arg(long, global = true, value_name = "NAME")]
-    pub(crate) region: Option<s3s::region::Region>,
+    #[arg(long, global = true, value_name = "NAME", value_parser = region_name)]
+    pub(crate) region: Option<String>,
     /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     masters: Vec<String>,
@@ -121,7 +121,7 @@ impl Common {
 
     /// Returns the region that clients are told.
     pub(crate) fn region_name(&self) -> &str {
-        self.region.as_ref().map_or(DEFAULT_REGION, |region| region.as_str())
+        self.region.as_deref().unwrap_or(DEFAULT_REGION)
     }
 }
 
@@ -229,6 +229,16 @@ fn key_name(text: &str) -> Result<String, &'static str> {
         text,
         is_valid,
         "the name must consist of 1 to 128 letters, digits, hyphens or underscores",
+    )
+}
+
+/// Accepts only what needs no escaping in responses and in the settings that are printed.
+fn region_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = !text.is_empty() && is_made_of(text, "-_.");
+    accept(
+        text,
+        is_valid,
+        "a region must consist of letters, digits, hyphens, underscores or dots",
     )
 }
 

@@ -11,6 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use s3s::dto::{self, ETag, Timestamp};
 use s3s::{S3Result, s3_error};
 
+use crate::acl::{self, Acl};
 use crate::checksums::{Algorithm, Checksum, Digests};
 use crate::encoded_words;
 use crate::headers::header;
@@ -57,6 +58,11 @@ pub(crate) fn set(name: impl Into<String>, value: impl Into<Vec<u8>>) -> Attribu
     }
 }
 
+/// Returns the changes that remove the attribute `name` if it exists. The masters would refuse to remove a missing one.
+pub(crate) fn unset(name: &str) -> [AttributeChange; 2] {
+    [set(name, ""), AttributeChange::Remove { name: name.to_owned() }]
+}
+
 /// Returns the attribute `name`, if `file` has it and it is UTF-8.
 pub(crate) fn text<'a>(file: &'a Metadata, name: &str) -> Option<&'a str> {
     str::from_utf8(file.attribute(name)?).ok()
@@ -85,16 +91,19 @@ pub(crate) fn copied(file: &Metadata, wanted: impl Fn(&str) -> bool) -> Vec<Attr
     found.map(|(name, value)| set(name, value.clone())).collect()
 }
 
-/// Returns the changes after which `file` has no other attributes of S3 than `new`.
+/// Returns the changes after which the inspected `file` has no other attributes of S3 than `new`.
 pub(crate) fn replacing(file: &Metadata, new: Vec<AttributeChange>) -> Vec<AttributeChange> {
     let old = file
         .attributes
         .extended
         .iter()
         .filter(|(name, _)| name.starts_with("s3."));
-    old.map(|(name, _)| AttributeChange::Remove { name: name.clone() })
-        .chain(new)
-        .collect()
+    let mut changes = Vec::from_iter(old.map(|(name, _)| AttributeChange::Remove { name: name.clone() }));
+    if Acl::claimed_by(file) == Acl::PublicRead {
+        changes.extend(acl::withdrawal(file.has_revision()));
+    }
+    changes.extend(new);
+    changes
 }
 
 /// Returns the attributes for the stored headers and the user metadata of a request. Fails if they are too large.

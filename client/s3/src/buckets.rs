@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
-use gabion_client::{AttributeChange, AttributeFilter, DirOptions};
+use gabion_client::{AttributeFilter, DirOptions};
 use gabion_protocol::process::wall_ms;
 use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
 use s3s::{S3Result, s3_error};
@@ -11,22 +11,27 @@ use s3s::{S3Result, s3_error};
 use crate::empty_directories::{self, WithQuota};
 use crate::errors::from_cluster;
 use crate::keys::AccessKey;
-use crate::settings::Stored;
+use crate::settings::{Kind, Stored};
 use crate::store::{self, Bucket, Store};
-use crate::{attributes, configuration, listing};
+use crate::{attributes, configuration, listing, uploads};
 
 /// The attribute with the time at which a bucket was created, in milliseconds since 1970.
 const CREATED: &str = "s3.created";
 /// The most buckets in one answer, as in S3.
 const PAGE_BUCKETS_MAX: i32 = 10_000;
 
-/// Creates `bucket` with the attributes `settings`. Fails with `BucketAlreadyOwnedByYou` if it exists.
-pub(crate) async fn create(bucket: &Bucket, settings: Vec<AttributeChange>) -> S3Result {
+/// Creates `bucket` with the documents `settings`. Fails with `BucketAlreadyOwnedByYou` if it exists.
+pub(crate) async fn create(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3Result {
     let has_settings = !settings.is_empty();
-    let change = store::change(
-        None,
-        [settings, vec![attributes::set(CREATED, wall_ms().to_string())]].concat(),
-    );
+    let mut changes = vec![attributes::set(CREATED, wall_ms().to_string())];
+    if has_settings {
+        let (root, _) = bucket.path.parent_and_name().expect("a bucket is in a directory");
+        let can_record = store::can_record(&bucket.client, &root).await.map_err(from_cluster)?;
+        for (kind, document) in &settings {
+            changes.extend(kind.changes(&bucket.name, Some(document), can_record));
+        }
+    }
+    let change = store::change(None, changes);
     match bucket
         .names()
         .create_dir(&bucket.path, DirOptions::default(), change)
@@ -122,7 +127,7 @@ pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
             bucket.name
         ));
     }
-    bucket.delete_tree(&bucket.uploads).await?;
+    uploads::remove_orphans(bucket).await?;
     // No gateway may apply the settings to a bucket that is created next under the same name.
     if stored.bytes() > 0 {
         configuration::wait_for_gateways().await;

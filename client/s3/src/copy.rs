@@ -1,7 +1,7 @@
 //! CopyObject. The copy shares the chunks of its source, so no byte is moved.
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
-use gabion_client::{AttributeChange, Error, ErrorCode, FileReader, Metadata, Precondition};
+use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
@@ -12,15 +12,16 @@ use crate::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HE
 use crate::checksums::{Algorithm, Checksum, Digests, with_checksum};
 use crate::conditions::{self, Decision};
 use crate::destination::Destination;
-use crate::errors::{from_cluster, precondition_failed};
+use crate::errors::{self, from_cluster, precondition_failed};
 use crate::headers::header;
 use crate::part_sizes::PART_SIZES;
 use crate::payload::Payload;
 use crate::policy::{Action, Target};
+use crate::read::{self, Need};
 use crate::rights::Rights;
-use crate::store::{self, Object, Store};
+use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 use crate::verified::Verified;
-use crate::write;
+use crate::{object_changes, write};
 
 /// The object that is copied.
 pub(crate) struct Source {
@@ -47,15 +48,11 @@ impl Source {
                 ));
             }
         };
-        let open = async {
-            let object = store.readable(bucket, key).await?;
-            object.open().await.map(|(reader, found)| (object, reader, found))
-        };
         let rights = request.rights_in(bucket).await?;
         if names_version {
             rights.check(Action::GetObjectVersion, Target::Object(key))?;
         }
-        let (object, reader, found) = rights.read(key, open, |(.., found)| found).await?;
+        let (object, reader, found) = read::find_allowed(store, &rights, key, Need::Bytes).await?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
         match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
             Decision::Proceed => Ok(Self {
@@ -100,18 +97,46 @@ async fn copy_to(
     target: &Object,
     request: &Verified,
 ) -> S3Result<(Metadata, Digests)> {
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(copied) = Box::pin(try_copy(store, source, target, request)).await? {
+            return Ok(copied);
+        }
+    }
+    Err(errors::contended())
+}
+
+/// Returns `None` if an object is copied to itself, and another client has changed it meanwhile.
+async fn try_copy(
+    store: &Store,
+    source: &CopySource,
+    target: &Object,
+    request: &Verified,
+) -> S3Result<Option<(Metadata, Digests)>> {
     let headers = &request.headers;
     let source = Source::open(store, source, request).await?;
     check_copied_tags(&source, target, request)?;
-    let destination = Destination::prepare(target, headers, None).await?;
-    let changes = new_attributes(&source.found, headers)?;
+    let mut destination = Destination::prepare(target, headers, None).await?;
+    let mut changes = new_attributes(&source.found, headers)?;
+    // As in S3, a copy is private unless the request says otherwise.
+    changes.extend(object_changes::initial_acl(target, Acl::of_headers(headers)?).await?);
     let digests = attributes::digests(&source.found);
     let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
     let algorithm = algorithm.map(Algorithm::parse).transpose()?;
     let needs_checksum = algorithm.is_some() && algorithm != digests.checksum.as_ref().map(|sum| sum.algorithm);
     let whole = Payload::of_object(source.reader, 0..attributes::length(&source.found), algorithm)?;
     if needs_checksum || target.is_directory() || source.object.is_directory() {
-        return Box::pin(destination.write(whole, changes)).await;
+        // An object that is rewritten from its own bytes must not replace a newer one.
+        let is_guarded = source.object.path == target.path
+            && source.found.entry.is_file()
+            && !target.is_directory()
+            && destination.precondition.is_none();
+        if is_guarded {
+            destination.precondition = Some(Precondition::Version(source.found.version()));
+        }
+        return match Box::pin(destination.write(whole, changes)).await {
+            Err(error) if is_guarded && *error.code() == S3ErrorCode::PreconditionFailed => Ok(None),
+            written => written.map(Some),
+        };
     }
 
     let has_digests = objects::stored_etag(&source.found).is_some();
@@ -120,10 +145,13 @@ async fn copy_to(
     });
     by_reference.extend_from_slice(&changes);
     let mut copied = if source.object.path == target.path {
-        copy_to_itself(destination, &source.found, by_reference, request).await?
+        match Box::pin(copy_to_itself(&destination, &source.found, by_reference, request)).await? {
+            Some(copied) => copied,
+            None => return Ok(None),
+        }
     } else {
         destination.clear().await?;
-        let staged = target.bucket.new_staging_path()?;
+        let staged = target.bucket.new_staging_path().map_err(from_cluster)?;
         let change = store::copy_change(&source.found, by_reference);
         let client = &target.bucket.client;
         match client
@@ -132,7 +160,7 @@ async fn copy_to(
         {
             // The source has just been replaced or removed. The reader still has the version that was checked.
             Err(error) if error.is_conflict() || error.is_not_found() => {
-                return Box::pin(destination.write(whole, changes)).await;
+                return Box::pin(destination.write(whole, changes)).await.map(Some);
             }
             Err(error) => return Err(from_cluster(error)),
             Ok(_) => destination.move_in(&staged, Vec::new()).await?,
@@ -144,7 +172,7 @@ async fn copy_to(
     } else {
         attributes::digests(&copied)
     };
-    Ok((copied, digests))
+    Ok(Some((copied, digests)))
 }
 
 /// Fails with `AccessDenied` if the copy would get tags from `source` that the requester may not read there, or may not set
@@ -158,13 +186,14 @@ fn check_copied_tags(source: &Source, target: &Object, request: &Verified) -> S3
     request.rights().check(Action::PutObjectTagging, to)
 }
 
-/// Copies the object `found` to itself, which only replaces its attributes with `changes`.
+/// Copies the object `found` to itself, which only replaces its attributes with `changes`. Returns `None` if the object has
+/// changed since it was read.
 async fn copy_to_itself(
-    mut destination: Destination<'_>,
+    destination: &Destination<'_>,
     found: &Metadata,
     mut changes: Vec<AttributeChange>,
     request: &Verified,
-) -> S3Result<Metadata> {
+) -> S3Result<Option<Metadata>> {
     let headers = &request.headers;
     let changes_something = ["x-amz-storage-class", "x-amz-checksum-algorithm", REDIRECT_HEADER]
         .iter()
@@ -176,36 +205,35 @@ async fn copy_to_itself(
         ));
     }
     let unchanged = Some(Precondition::Version(found.version()));
+    let object = destination.object;
+    let is_same = |current: &Metadata| {
+        let ordinary = current
+            .attributes
+            .extended
+            .iter()
+            .filter(|(name, _)| !name.contains('\0'));
+        current.version() == found.version() && ordinary.eq(&found.attributes.extended)
+    };
+    let Some(current) = object.inspect().await?.filter(is_same) else {
+        return Ok(None);
+    };
     if ![None, Some(Precondition::Exists), unchanged].contains(&destination.precondition) {
         return Err(precondition_failed());
     }
-    let Object { bucket, path, .. } = destination.object;
-    let modified = || s3_error!(SlowDown, "The object was modified during the request. Try again.");
-    let failed = |error: Error| match error.code() {
-        ErrorCode::NotFound | ErrorCode::PreconditionFailed | ErrorCode::Conflict => modified(),
-        _ => from_cluster(error),
+    // Such a copy is the usual way to keep an object from expiring. Below feature level 4 it needs a new version then, or a gateway that
+    // has just found the object expired would still remove it.
+    let needs_version = request.rights().settings.lifecycle.expires_objects();
+    let copied = if needs_version || object_changes::has_other_names(&current) {
+        object_changes::replace_by_copy(object, &current, changes, wall_ms()).await
+    } else {
+        if current.generation != 0 {
+            changes.push(attributes::set(METADATA_GENERATION, current.generation.to_string()));
+        }
+        let mut change = store::change(unchanged, attributes::replacing(&current, changes)).if_unchanged(&current);
+        change.attributes.modified_ms = Some(wall_ms());
+        object.bucket.names().update(&object.path, change).await
     };
-    // Such a copy is the usual way to keep an object from expiring. It needs a new version then, or a gateway that has
-    // just found the object expired would still remove it.
-    if request.rights().settings.lifecycle.expires_objects() {
-        let (staged, change) = (bucket.new_staging_path()?, store::copy_change(found, changes));
-        bucket
-            .client
-            .copy_version(path, found, &staged, change)
-            .await
-            .map_err(failed)?;
-        destination.precondition = unchanged;
-        return match Box::pin(destination.move_in(&staged, Vec::new())).await {
-            Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => Err(modified()),
-            moved => moved,
-        };
-    }
-    if found.generation != 0 {
-        changes.push(attributes::set(METADATA_GENERATION, found.generation.to_string()));
-    }
-    let mut change = store::change(unchanged, attributes::replacing(found, changes));
-    change.attributes.modified_ms = Some(wall_ms());
-    bucket.names().update(path, change).await.map_err(failed)
+    store::unless_outdated(copied).map_err(from_cluster)
 }
 
 /// Returns the metadata and tags of the copy, each from `source` or from `headers`, as the directives say.
@@ -225,8 +253,6 @@ fn new_attributes(source: &Metadata, headers: &HeaderMap) -> S3Result<Vec<Attrib
         true => changes.extend(attributes::for_tagging_header(headers)?),
         false => changes.extend(attributes::copied(source, |name| name == TAGS)),
     }
-    // As in S3, a copy is private unless the request says otherwise.
-    changes.extend(Acl::of_headers(headers)?.attribute());
     changes.extend(write::origin(headers).map(|id| attributes::set(ORIGIN, id)));
     Ok(changes)
 }

@@ -1,17 +1,20 @@
 //! DeleteObject and DeleteObjects.
 
 use futures_util::{StreamExt as _, stream};
-use gabion_client::{At, ChangeOptions, Error, FsPath, Precondition, objects};
+use gabion_client::{AttributeFilter, ChangeOptions, Error, ErrorCode, Metadata, Precondition, objects};
+use gabion_protocol::messages::master::EditAction;
 use s3s::dto::{self, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ObjectIdentifier};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
-use crate::errors::from_cluster;
+use crate::acl::{self, Acl, Place};
+use crate::errors::{self, from_cluster};
 use crate::headers::header;
+use crate::object_changes::has_other_names;
 use crate::policy::{Action, Target};
 use crate::rights::Rights;
-use crate::store::{self, Object, Store};
+use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 use crate::verified::Verified;
-use crate::{attributes, conditions};
+use crate::{attributes, conditions, records};
 
 /// The most keys in one request, as in S3.
 const KEYS_MAX: usize = 1000;
@@ -26,12 +29,48 @@ pub(crate) enum Removal {
 }
 
 impl Removal {
-    /// Removes the file `path`.
-    pub(crate) async fn apply(self, names: &At, path: &FsPath, change: ChangeOptions) -> Result<(), Error> {
-        match self {
-            Self::ToTrash => names.move_to_trash(path, change).await,
-            Self::ForGood => names.delete(path, change).await,
+    /// Removes the file `found`, which is `object`, under the conditions in `change`. If `found` was read with its revision, its link
+    /// count and the record of its ACL, a public ACL is withdrawn in the same step. Otherwise it would be valid again when the file
+    /// returns from the trash or from another hard link.
+    pub(crate) async fn apply(self, object: &Object, found: &Metadata, change: ChangeOptions) -> Result<(), Error> {
+        let Object { bucket, path, .. } = object;
+        if Box::pin(self.leaves_public_file(object, found)).await? {
+            let withdrawal = store::change(change.precondition, acl::withdrawal(true)).if_unchanged(found);
+            let action = match self {
+                Self::ToTrash => EditAction::MoveToTrash,
+                Self::ForGood => EditAction::Remove,
+            };
+            let edits = [
+                (path, EditAction::Update, withdrawal),
+                (path, action, ChangeOptions::default()),
+            ];
+            match objects::edit_together(&bucket.client, edits).await {
+                // Masters whose disks are full refuse changes of attributes, but deletion must still work.
+                Err(error) if error.code() == ErrorCode::NoSpace => {}
+                removed => return removed,
+            }
         }
+        match self {
+            Self::ToTrash => bucket.names().move_to_trash(path, change).await,
+            Self::ForGood => bucket.names().delete(path, change).await,
+        }
+    }
+
+    /// Whether the file `found` outlives this removal, with a public ACL that belongs to `object` alone.
+    async fn leaves_public_file(self, object: &Object, found: &Metadata) -> Result<bool, Error> {
+        if !found.has_revision() || Acl::claimed_by(found) == Acl::Private {
+            return Ok(false);
+        }
+        if !has_other_names(found) {
+            return Ok(matches!(self, Self::ToTrash));
+        }
+        let bucket = object
+            .bucket
+            .names()
+            .stat(&object.bucket.path, AttributeFilter::None)
+            .await?;
+        let acl = Place::new(bucket.entry.ino, &object.key).acl_of(found);
+        Ok(acl == Acl::PublicRead && records::find(found, acl::ATTRIBUTE).is_some())
     }
 }
 
@@ -54,28 +93,26 @@ async fn delete(store: &Store, bucket: &str, key: &str, etags: Option<&str>, rem
         object => object?,
     };
     let Object { bucket, path, .. } = object;
-    let found = match etags {
-        Some(_) => object.require().await?,
-        None => match object.find().await? {
-            Some(found) => found,
-            None => return bucket.require().await.map(drop),
-        },
-    };
-    let condition = etags
-        .filter(|etags| *etags != "*")
-        .map(|etags| conditions::if_match(&found, etags))
-        .transpose()?;
-    let mut change = store::change(condition.or(Some(Precondition::Inode(found.entry.ino))), Vec::new());
-    let deleted = match object.is_directory() {
-        true => {
-            change.attributes.changes = attributes::replacing(&found, Vec::new());
-            bucket.names().update(path, change).await.map(drop)
+    let mut attempts = 0..ATTEMPTS_MAX;
+    loop {
+        attempts.next().ok_or_else(errors::contended)?;
+        let mut found = object.find().await?;
+        if object.is_directory() || found.as_ref().map(Acl::claimed_by) == Some(Acl::PublicRead) {
+            found = Box::pin(object.inspect()).await?;
         }
-        false => removal.apply(&bucket.names(), path, change).await,
-    };
-    match condition {
-        Some(_) => deleted.map_err(from_cluster)?,
-        None => store::unless_superseded(deleted)?,
+        let found = match (found, etags) {
+            (Some(found), _) => found,
+            (None, Some(_)) => return Err(bucket.lacks(key).await),
+            (None, None) => return bucket.require().await.map(drop),
+        };
+        let precondition = match etags.filter(|etags| *etags != "*") {
+            Some(etags) => conditions::if_match(&found, etags)?,
+            None => Precondition::Inode(found.entry.ino),
+        };
+        // A change of tags can replace the file of an object, so a deletion that finds another file must start again.
+        if Box::pin(try_delete(object, &found, precondition, removal)).await? {
+            break;
+        }
     }
     // A directory that has lost its marker is like one that has lost a file.
     let removed = if object.is_directory() {
@@ -87,6 +124,19 @@ async fn delete(store: &Store, bucket: &str, key: &str, etags: Option<&str>, rem
         tracing::warn!(%error, "failed to remove the empty parent directories of a deleted object");
     }
     Ok(())
+}
+
+/// Deletes the object `found`. Returns `false` if another client has changed it first.
+async fn try_delete(object: &Object, found: &Metadata, precondition: Precondition, removal: Removal) -> S3Result<bool> {
+    let (names, path) = (object.bucket.names(), &object.path);
+    let change = |changes| store::change(Some(precondition), changes);
+    let deleted = if object.is_directory() {
+        let change = change(attributes::replacing(found, Vec::new())).if_unchanged(found);
+        names.update(path, change).await.map(drop)
+    } else {
+        removal.apply(object, found, change(Vec::new())).await
+    };
+    Ok(store::unless_outdated(deleted).map_err(from_cluster)?.is_some())
 }
 
 /// Deletes the objects that `input` names, and returns the outcome for each.

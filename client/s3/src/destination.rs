@@ -15,7 +15,7 @@ use gabion_client::{
     Precondition,
 };
 use hyper::HeaderMap;
-use s3s::{S3Error, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::checksums::Digests;
 use crate::empty_directories::{self, WithQuota};
@@ -23,13 +23,11 @@ use crate::errors::{self, from_cluster, precondition_failed};
 use crate::headers::header;
 use crate::memory::REQUEST_BYTES;
 use crate::payload::Payload;
-use crate::store::{self, Object};
+use crate::store::{self, ATTEMPTS_MAX, Object};
 use crate::{attributes, conditions};
 
 /// The longest object that is held in memory instead of being staged.
 const SHORT_BYTES_MAX: u64 = REQUEST_BYTES / 2;
-/// How often a file is offered its name while other requests remove and create directories on its path.
-const ATTEMPTS_MAX: usize = 32;
 
 /// An object that is about to be written.
 pub(crate) struct Destination<'a> {
@@ -90,7 +88,10 @@ impl<'a> Destination<'a> {
         let bucket = &self.object.bucket;
         let (replaced, free) = tokio::try_join!(self.clear(), bucket.free_bytes(&self.parent))?;
         payload.limit(free.saturating_add(replaced), errors::over_quota)?;
-        let (staged, options) = (bucket.new_staging_path()?, CreateOptions::default().parents(true));
+        let (staged, options) = (
+            bucket.new_staging_path().map_err(from_cluster)?,
+            CreateOptions::default().parents(true),
+        );
         let paths = (&staged, &self.object.path);
         let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
@@ -238,16 +239,31 @@ impl<'a> Destination<'a> {
         }
         let digests = payload.digest().await?;
         changes.push(attributes::set(DIRECTORY_MARKER, ""));
-        let mut precondition = self.precondition;
-        if let Some(old) = bucket.lookup(path).await? {
-            changes = attributes::replacing(&old, changes);
-            // The key is absent although the directory is not.
-            if old.attribute(DIRECTORY_MARKER).is_none() && precondition == Some(Precondition::Absent) {
-                precondition = None;
+        for _ in 0..ATTEMPTS_MAX {
+            let old = bucket.inspect(path).await?;
+            // The conditions of the request are about the marker, which a directory can lack.
+            let exists = old
+                .as_ref()
+                .is_some_and(|old| old.attribute(DIRECTORY_MARKER).is_some());
+            if self
+                .precondition
+                .is_some_and(|condition| exists == (condition == Precondition::Absent))
+            {
+                return Err(precondition_failed());
+            }
+            let change = match &old {
+                Some(old) => {
+                    let same = Some(Precondition::Inode(old.entry.ino));
+                    store::change(same, attributes::replacing(old, changes.clone())).if_unchanged(old)
+                }
+                None => store::change(Some(Precondition::Absent), changes.clone()),
+            };
+            match bucket.create_directory(path, change).await {
+                Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => {}
+                created => return Ok((created?, digests)),
             }
         }
-        let created = bucket.create_directory(path, store::change(precondition, changes));
-        Ok((created.await?, digests))
+        Err(errors::contended())
     }
 }
 

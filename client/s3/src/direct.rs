@@ -67,9 +67,9 @@ impl Direct {
         let mut response = HttpResponse::default();
         match self.kind {
             Kind::Get => {
-                (*response.headers_mut(), *response.body_mut()) = read::get(store, name, None, request).await?
+                (*response.headers_mut(), *response.body_mut()) = read::get(store, &self.key, None, request).await?
             }
-            Kind::Head => *response.headers_mut() = read::head(store, name, None, request).await?,
+            Kind::Head => *response.headers_mut() = read::head(store, &self.key, None, request).await?,
             Kind::Put => *response.headers_mut() = Box::pin(write::put(store, name, request)).await?,
             Kind::Delete => {
                 Box::pin(delete::delete_object(store, name, request, operations.removal)).await?;

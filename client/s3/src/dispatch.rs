@@ -34,6 +34,7 @@ use crate::screen::{Screen, Signing};
 use crate::service::Operations;
 use crate::settings::SettingsCache;
 use crate::signature::ordinary::{self, SigningKeys};
+use crate::signature::regions;
 use crate::verified::Verified;
 use crate::{configuration, forms, normalize, screen, signature, signature_v2, xml_input};
 
@@ -127,7 +128,11 @@ impl Dispatcher {
                 if let Some(key) = self.ordinary_signer(&head).await? {
                     return Box::pin(self.run(head, Authenticated::new(Some(key), body), state)).await;
                 }
-                let (request, pending) = signature::request(&head, body);
+                let (mut request, pending) = signature::request(&head, body);
+                if let Some(claim) = regions::Claim::of(&request) {
+                    let key = self.gatekeeper.key(&claim.access_key).await?;
+                    claim.translate(&mut request, &key.secret);
+                }
                 let response = self.pass(request).await?;
                 let Some(signed) = pending.finish() else {
                     return Ok(response);
@@ -213,6 +218,7 @@ impl Dispatcher {
             trailers: sender.trailers,
             state,
             settings: Arc::clone(&self.settings),
+            keys: Arc::clone(&self.gatekeeper.keys),
             rights: Mutex::default(),
             reserved: Mutex::new(sender.reserved),
             admission: OnceLock::new(),
@@ -244,8 +250,8 @@ impl Dispatcher {
                 self.pass(routable(request, document.clone())?).await
             }
             Handler::Configuration(task) => {
-                let (keys, key) = (&self.gatekeeper.keys, admission.key.as_deref().unwrap_or_default());
-                Box::pin(configuration::run(&self.operations.store, keys, task, key, request)).await
+                let key = admission.key.as_deref().unwrap_or_default();
+                Box::pin(configuration::run(&self.operations.store, task, key, request)).await
             }
         }
     }

@@ -43,13 +43,23 @@ pub(crate) async fn remove(
             ancestors.push((path, first.entry.ino));
             continue;
         }
+        let filter = AttributeFilter::with_revision([DIRECTORY_MARKER]);
+        let found = store::optional(names.stat(path, filter).await)?;
+        // Another client may have removed or replaced the directory first.
+        let Some(found) = found.filter(|found| found.entry.ino == *ino) else {
+            ancestors.pop();
+            continue;
+        };
+        if found.attribute(DIRECTORY_MARKER).is_some() && *path != bucket.path {
+            return Ok(Some(format!("{:?} exists", path.as_str())));
+        }
         if with_quota == WithQuota::Keep
             && store::optional(bucket.client.quota(path).await)?
                 .is_some_and(|quota| quota.own.limits != QuotaLimits::default())
         {
             return Ok(Some(format!("the directory {:?} has a quota", path.as_str())));
         }
-        let change = store::change(Some(Precondition::Inode(*ino)), Vec::new());
+        let change = store::change(Some(Precondition::Inode(*ino)), Vec::new()).if_unchanged(&found);
         match store::optional(names.delete(path, change).await) {
             Err(error) if error.code() == ErrorCode::NotEmpty => {
                 return Ok(Some(format!(
@@ -57,9 +67,10 @@ pub(crate) async fn remove(
                     path.as_str()
                 )));
             }
-            Err(error) if error.code() != ErrorCode::PreconditionFailed => return Err(error),
-            // Another client may have removed or replaced it first.
-            _ => drop(ancestors.pop()),
+            // The directory may have received a marker or a quota, so it is examined again.
+            Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
+            Err(error) => return Err(error),
+            Ok(_) => drop(ancestors.pop()),
         }
     }
     Ok(None)

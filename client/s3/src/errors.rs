@@ -77,6 +77,14 @@ fn quota_exceeded(message: String) -> S3Error {
     custom("QuotaExceeded", StatusCode::FORBIDDEN, message)
 }
 
+/// Returns the error for a request that has lost too many races against other changes.
+pub(crate) fn contended() -> S3Error {
+    s3_error!(
+        SlowDown,
+        "Concurrent requests keep changing this object or bucket. Try again."
+    )
+}
+
 pub(crate) fn precondition_failed() -> S3Error {
     s3_error!(
         PreconditionFailed,

@@ -1,7 +1,7 @@
 //! Applies the lifecycle rules of all buckets.
 //!
 //! Every gateway does this without knowing of the others. That is safe, because an object is removed only under the
-//! condition that it still has the version that was found to be expired. A pass holds one page of keys at a time.
+//! condition that it has not changed since it was found to be expired. A pass holds one page of keys at a time.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::objects::{self, TAGS, UPLOAD_KEY};
-use gabion_client::{AttributeFilter, ErrorCode, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
+use gabion_client::{AttributeFilter, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
+use gabion_protocol::messages::master::POSIX_ATTRIBUTE;
 use gabion_protocol::process::wall_ms;
 use s3s::S3Result;
 
@@ -17,8 +18,8 @@ use crate::delete::Removal;
 use crate::errors::from_cluster;
 use crate::lifecycle::{Candidate, Lifecycle};
 use crate::settings::{Kind, Settings, SettingsCache, Stored};
-use crate::store::{self, Bucket, Store};
-use crate::{attributes, uploads};
+use crate::store::{self, Bucket, Object, Store};
+use crate::{acl, attributes, records, uploads};
 
 /// The user of these removals in the audit trail. No access key can have this name.
 const AUDITED_USER: &str = "(lifecycle)";
@@ -99,7 +100,7 @@ impl Expiry {
             let query = KeyQuery {
                 prefix: prefix.to_owned(),
                 after,
-                attributes: tags_only(),
+                attributes: AttributeFilter::Named(vec![TAGS.to_owned()]),
                 limit: PAGE_KEYS,
                 ..KeyQuery::default()
             };
@@ -147,25 +148,27 @@ impl Expiry {
         };
         // The path starts at the directory that has these rules, and so cannot lead into a new bucket of the same name.
         let names = bucket.client.at(directory).no_symlinks();
-        // The tags or the modification time may have changed since the page was read. A version covers neither.
-        let found = store::optional(names.stat(&relative, tags_only()).await).map_err(from_cluster)?;
+        // The tags or the modification time may have changed since the page was read.
+        let wanted = [TAGS, POSIX_ATTRIBUTE].map(str::to_owned).into_iter();
+        let filter = AttributeFilter::with_revision(wanted.chain(records::names(acl::ATTRIBUTE)));
+        let found = store::optional(names.stat(&relative, filter).await).map_err(from_cluster)?;
         let Some(found) = found.filter(|found| has_expired(&settings.lifecycle, &key, found)) else {
             return Ok(false);
         };
-        let change = store::change(Some(Precondition::Version(found.version())), Vec::new());
-        match store::optional(self.removal.apply(&names, &relative, change).await) {
-            Ok(Some(())) => {}
-            Err(error) if error.code() != ErrorCode::PreconditionFailed => return Err(from_cluster(error)),
-            Ok(None) | Err(_) => return Ok(false),
+        let change = store::change(Some(Precondition::Version(found.version())), Vec::new()).if_unchanged(&found);
+        let object = Object {
+            bucket: bucket.clone(),
+            key,
+            path,
+        };
+        let removed = self.removal.apply(&object, &found, change).await;
+        if store::unless_outdated(removed).map_err(from_cluster)?.is_none() {
+            return Ok(false);
         }
-        tracing::debug!(bucket = bucket.name, key, "removed an expired object");
-        let tidied = objects::remove_empty_parents(&bucket.client, &bucket.path, &path).await;
+        tracing::debug!(bucket = bucket.name, key = object.key, "removed an expired object");
+        let tidied = objects::remove_empty_parents(&bucket.client, &bucket.path, &object.path).await;
         tidied.map(|()| true).map_err(from_cluster)
     }
-}
-
-fn tags_only() -> AttributeFilter {
-    AttributeFilter::Named(vec![TAGS.to_owned()])
 }
 
 fn has_expired(rules: &Lifecycle, key: &str, object: &Metadata) -> bool {

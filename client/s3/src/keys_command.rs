@@ -1,5 +1,7 @@
 //! `gabion serve s3 keys`, and the settings that are printed for clients.
 
+use std::collections::BTreeMap;
+
 use gabion_client::Client;
 use gabion_client::terminal::text::printable;
 use gabion_client::terminal::{Column, Failure, Format, Output, Table};
@@ -55,17 +57,12 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
         }
         KeysVerb::Show { name, print } => show(&name, &keys.find(&name).await?, &print)?,
         KeysVerb::List if command.json => {
-            let all: Vec<_> = keys
-                .all()
-                .await?
-                .iter()
-                .map(|(name, key)| describe(name, key))
-                .collect();
+            let all = Vec::from_iter(list(&keys).await?.iter().map(|(name, key)| describe(name, key)));
             output.object(Format::Json, &json!({ "keys": all }))?;
         }
         KeysVerb::List => {
             let mut table = Table::new(&["NAME", "BUCKET", "ACCESS"].map(Column::Words));
-            for (name, key) in keys.all().await? {
+            for (name, key) in list(&keys).await? {
                 let access = if key.is_read_only { "read-only" } else { "read-write" };
                 let buckets = if key.is_policy_only { "(by policy)" } else { "(all)" };
                 let cells = [&name, key.bucket.as_deref().unwrap_or(buckets), access];
@@ -84,6 +81,18 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
         }
     }
     output.flush()
+}
+
+/// Returns all keys, and reports the files that look like keys but are void.
+async fn list(keys: &KeyStore) -> Result<BTreeMap<String, AccessKey>, Failure> {
+    let listing = keys.list().await?;
+    for name in &listing.void {
+        note(format_args!(
+            "the access key {} is not valid, because its file was restored, copied or renamed; add it again or remove it",
+            printable(name)
+        ));
+    }
+    Ok(listing.keys)
 }
 
 fn describe(name: &str, key: &AccessKey) -> Value {

@@ -14,9 +14,11 @@
 //! | [`request`], [`chunked`] | the body: its pace and its framing |
 //! | [`dispatch`], [`signature`], [`verified`] | the two passes through `s3s` |
 //! | [`signature::ordinary`], [`signature_v2`], [`forms`] | the requests that take no first pass |
+//! | [`signature::regions`] | signatures for regions that `s3s` refuses |
 //! | [`direct`] | the requests that take no second pass |
 //! | [`access`], [`keys`], [`rights`] | who may do what; a place among the running requests |
 //! | [`settings`], [`configuration`] | how the settings of a bucket are stored, and the operations on them |
+//! | [`records`], [`adoption`] | how keys, ACLs and settings withstand copies and restores |
 //! | [`policy`], [`acl`], [`cors`], [`lifecycle`] | what those settings mean, without input or output |
 //! | [`xml_tree`], [`json_input`] | strict readers for their documents |
 //! | [`xml_input`], [`xml_output`] | corrections of the XML that `s3s` reads and writes |
@@ -24,6 +26,7 @@
 //! | [`buckets`], [`listing`], [`read`], [`object_attributes`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
 //! | [`store`], [`rotation`], [`uploads`], [`payload`], [`hashing`] | where objects and parts are in the cluster, and how bytes get there |
 //! | [`destination`], [`empty_directories`], [`known_directories`] | how a new object gets its key |
+//! | [`object_changes`] | how an existing object gets other attributes |
 //! | [`attributes`], [`checksums`], [`conditions`], [`encoded_words`], [`errors`], [`part_sizes`] | S3's rules, without input or output |
 //!
 //! Beside the requests, [`expiry`] applies the lifecycle rules.
@@ -31,6 +34,7 @@
 //! Invariants:
 //! * An object appears whole, with its attributes, after all its checksums were compared, or not at all.
 //! * The masters check the condition of a write in the step that makes it.
+//! * No copy, restore, rename or link gives back access that was withdrawn through a gateway.
 //! * A request is refused if the settings of its bucket cannot be read.
 //! * Only CreateBucket creates a bucket.
 //! * A change that was admitted runs to its end, even if its client disconnects.
@@ -40,6 +44,7 @@
 mod access;
 mod acl;
 mod address;
+mod adoption;
 mod args;
 mod attributes;
 mod buckets;
@@ -71,10 +76,12 @@ mod memory;
 mod multipart;
 mod normalize;
 mod object_attributes;
+mod object_changes;
 mod part_sizes;
 mod payload;
 mod policy;
 mod read;
+mod records;
 mod replays;
 mod request;
 mod rights;

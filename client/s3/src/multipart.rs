@@ -9,13 +9,14 @@ use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
 use hyper::HeaderMap;
 use s3s::dto::{
-    ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart,
-    CopyPartResult, CreateMultipartUploadInput, CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput,
-    Part, Range, StorageClass, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
+    AbortMultipartUploadInput, ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadInput,
+    CompleteMultipartUploadOutput, CompletedPart, CopyPartResult, CreateMultipartUploadInput,
+    CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput, Part, Range, StorageClass, UploadPartCopyInput,
+    UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
 };
 use s3s::{S3Error, S3Response, S3Result, s3_error};
 
-use crate::acl::{self, Acl};
+use crate::acl::Acl;
 use crate::attributes::{self, ORIGIN};
 use crate::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
 use crate::copy::Source;
@@ -25,7 +26,7 @@ use crate::payload::Payload;
 use crate::store::{Object, Store};
 use crate::uploads::{self, Upload};
 use crate::verified::Verified;
-use crate::{destination, listing, part_sizes, write};
+use crate::{destination, listing, object_changes, part_sizes, write};
 
 pub(crate) async fn create(
     store: &Store,
@@ -44,7 +45,6 @@ pub(crate) async fn create(
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
-    object.bucket.require().await?;
     let id = Upload::create(&object, scheme, changes).await?;
     let (abort_date, abort_rule_id) = request
         .rights()
@@ -171,6 +171,17 @@ pub(crate) async fn list_parts(store: &Store, input: ListPartsInput, request: &V
     })
 }
 
+/// Deletes an upload. Fails with `NoSuchUpload` if a concurrent request has completed it.
+pub(crate) async fn abort(store: &Store, input: AbortMultipartUploadInput) -> S3Result {
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    Upload::open(&object, &input.upload_id).await?.remove().await?;
+    // The object is put together inside the upload's directory, so it cannot appear after this removal.
+    match write::made_by(&object, Some(&input.upload_id)).await? {
+        Some(_) => Err(uploads::no_such_upload(&object.bucket).await),
+        None => Ok(()),
+    }
+}
+
 /// Makes the object of an upload. A repeated request gets the same answer as long as that object exists.
 pub(crate) async fn complete(
     store: &Store,
@@ -187,7 +198,7 @@ pub(crate) async fn complete(
     let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
     let (joined, upload) = match Upload::open(&object, &input.upload_id).await {
         Ok(upload) => (
-            Box::pin(join(&object, &upload, listed, headers, part_bytes_min)).await,
+            Box::pin(join(&object, &upload, listed, request, part_bytes_min)).await,
             Some(upload),
         ),
         Err(error) => (Err(error), None),
@@ -226,9 +237,14 @@ async fn join(
     object: &Object,
     upload: &Upload<'_>,
     listed: Vec<CompletedPart>,
-    headers: &HeaderMap,
+    request: &Verified,
     part_bytes_min: u64,
 ) -> S3Result<(Metadata, Digests)> {
+    let (headers, acl) = (&request.headers, Acl::claimed_by(&upload.directory));
+    // The bucket may have been closed since the upload began.
+    if acl == Acl::PublicRead {
+        request.rights().check_acl(acl, Some(&object.key))?;
+    }
     let destination = Destination::prepare(object, headers, None).await?;
     let Parts {
         sources,
@@ -278,9 +294,8 @@ async fn join(
     if let (Some(checksum), Some(sent)) = (&digests.checksum, &sent) {
         checksum.verify(sent)?;
     }
-    let mut changes = attributes::copied(&upload.directory, |name| {
-        attributes::is_metadata(name) || [TAGS, acl::ATTRIBUTE].contains(&name)
-    });
+    let mut changes = attributes::copied(&upload.directory, |name| attributes::is_metadata(name) || name == TAGS);
+    changes.extend(object_changes::initial_acl(object, acl).await?);
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
     changes.extend(part_sizes::attribute(&sizes));

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gabion_client::{FileReader, Metadata};
+use gabion_client::{AttributeFilter, FileReader, Ino, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, LAST_MODIFIED};
@@ -11,24 +11,25 @@ use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{self, TimestampFormat};
 use s3s::{Body, S3Error, S3Result, s3_error};
 
+use crate::acl::{self, Acl, Place};
 use crate::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::conditions::{self, Decision};
 use crate::errors::{self, from_cluster};
 use crate::headers::{header, parameters, value};
-use crate::part_sizes;
 use crate::policy::{Action, Target};
-use crate::store::Store;
+use crate::rights::Rights;
+use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 use crate::verified::Verified;
+use crate::{part_sizes, records};
 
 /// Returns the headers and the body of an object, or of its `part`.
 pub(crate) async fn get(
     store: &Store,
-    (bucket, key): (&str, &str),
+    key: &str,
     part: Option<i32>,
     request: &Verified,
 ) -> S3Result<(HeaderMap, Body)> {
-    let open = async { store.readable(bucket, key).await?.open().await };
-    let (reader, found) = request.rights().read(key, open, |(_, found)| found).await?;
+    let (_, reader, found) = find_allowed(store, &request.rights(), key, Need::Bytes).await?;
     let (headers, range) = describe(key, &found, request, part)?;
     match reader {
         Some(reader) => Ok((headers, body(&reader, range).await?)),
@@ -37,15 +38,54 @@ pub(crate) async fn get(
 }
 
 /// Returns the headers of an object, or of its `part`.
-pub(crate) async fn head(
-    store: &Store,
-    (bucket, key): (&str, &str),
-    part: Option<i32>,
-    request: &Verified,
-) -> S3Result<HeaderMap> {
-    let find = async { store.readable(bucket, key).await?.require().await };
-    let found = request.rights().read(key, find, |found| found).await?;
+pub(crate) async fn head(store: &Store, key: &str, part: Option<i32>, request: &Verified) -> S3Result<HeaderMap> {
+    let (.., found) = find_allowed(store, &request.rights(), key, Need::Metadata).await?;
     Ok(describe(key, &found, request, part)?.0)
+}
+
+/// What a request reads of an object.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Need {
+    Metadata,
+    Bytes,
+}
+
+/// Returns the object `key` if `rights` allow reading it. If its ACL decides that, the caller gets the very version that was checked.
+pub(crate) async fn find_allowed(
+    store: &Store,
+    rights: &Rights,
+    key: &str,
+    need: Need,
+) -> S3Result<(Object, Option<FileReader>, Metadata)> {
+    let needs_acl = rights.check_reading(key)?;
+    let find = async {
+        let object = store.readable(&rights.bucket, key).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let (reader, found) = match need {
+                Need::Metadata => (None, object.require().await?),
+                Need::Bytes => object.open().await?,
+            };
+            if !needs_acl {
+                return Ok((object, reader, found));
+            }
+            if let Some(acl) = Box::pin(acl_of(&object, &found, rights.settings.directory)).await? {
+                return rights.check_public(acl).map(|()| (object, reader, found));
+            }
+        }
+        Err(errors::contended())
+    };
+    find.await.map_err(|error| rights.conceal_absence(key, error))
+}
+
+/// Returns the ACL of `found` in the directory `bucket`, or `None` if the object has been replaced since it was found.
+async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Result<Option<Acl>> {
+    let (Some(bucket), Acl::PublicRead) = (bucket, Acl::claimed_by(found)) else {
+        return Ok(Some(Acl::Private));
+    };
+    let filter = AttributeFilter::Named(records::names(acl::ATTRIBUTE).into());
+    let current = store::optional(object.bucket.names().stat(&object.path, filter).await).map_err(from_cluster)?;
+    let same = current.filter(|current| current.entry.ino == found.entry.ino);
+    Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same)))
 }
 
 /// Returns a `range` of a file as a body. Its first bytes are read here, while a failure can still be told by a status.

@@ -1,11 +1,9 @@
 //! What is refused by the head of a request alone, because `s3s` would accept it, or hold its body in memory.
 
 use hyper::http::request::Parts;
-use s3s::region::Region;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::acl::Acl;
-use crate::args::DEFAULT_REGION;
 use crate::headers::{header, is_aws_chunked, parameter, parameters};
 use crate::{forms, signature_v2};
 
@@ -36,7 +34,7 @@ pub(crate) enum Signing {
 #[derive(Debug)]
 pub(crate) struct Screen {
     /// The only region for which a signature of version 4 may be made; any if `None`.
-    pub(crate) region: Option<Region>,
+    pub(crate) region: Option<String>,
     pub(crate) allows_anonymous: bool,
     pub(crate) allows_version_2: bool,
 }
@@ -72,14 +70,8 @@ impl Screen {
 
     /// Fails unless the `credential` of a signature of version 4 is for S3 in a region that the gateway serves.
     pub(crate) fn check_credential(&self, credential: &str) -> S3Result {
-        let region = self.region.as_ref().map(Region::as_str);
         let signed_region = credential.split('/').nth(2).unwrap_or_default();
-        // s3cmd begins with the region "US", which s3s cannot take, and learns a better one from this error.
-        if region.map_or_else(
-            || signed_region.contains(char::is_uppercase),
-            |own| own != signed_region,
-        ) {
-            let own = region.unwrap_or(DEFAULT_REGION);
+        if let Some(own) = self.region.as_ref().filter(|own| *own != signed_region) {
             return Err(s3_error!(
                 AuthorizationHeaderMalformed,
                 "The region {signed_region:?} is wrong; expecting {own:?}."
@@ -218,7 +210,7 @@ mod tests {
         let (mut head, ()) = hyper::Request::put(target).body(()).unwrap().into_parts();
         head.headers = crate::headers::of(headers);
         let screen = Screen {
-            region: region.map(|region| region.parse().unwrap()),
+            region: region.map(str::to_owned),
             allows_anonymous: false,
             allows_version_2: true,
         };
@@ -241,7 +233,7 @@ mod tests {
             outcome(&url("mars-1", 1), &[], Some("mars-2")),
             "AuthorizationHeaderMalformed"
         );
-        assert_eq!(outcome(&url("US", 1), &[], None), "AuthorizationHeaderMalformed");
+        assert_eq!(outcome(&url("US", 1), &[], None), "ok");
     }
 
     #[test]

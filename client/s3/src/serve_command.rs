@@ -27,7 +27,7 @@ use crate::server::Server;
 use crate::service::Operations;
 use crate::settings::{Settings, SettingsCache, Stored};
 use crate::store::Store;
-use crate::{secrets, store, uploads};
+use crate::{adoption, secrets, store, uploads};
 
 /// Serves until SIGTERM or SIGINT. Fails if the address is taken, or the cluster is unreachable or too old.
 pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
@@ -57,6 +57,7 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     let store = Arc::new(Store::open(clients, &common.root).await?);
     let keys = KeyStore::new(store.client().clone(), &store.root)?;
     let first_key = first_key(&keys, &serve.access_key_id, chosen_secret).await?;
+    adoption::start(Arc::clone(&store), keys.clone()).await;
     announce(common, &serve, address, first_key, &store).await?;
 
     let gatekeeper = Gatekeeper::new(KeyCache::new(keys), budget.requests, config.wait);

@@ -18,7 +18,6 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use s3s::region::Region;
 use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -180,11 +179,7 @@ impl Server {
             &mut response,
             uri.path(),
             &id,
-            self.dispatcher
-                .screen
-                .region
-                .as_ref()
-                .map_or(DEFAULT_REGION, Region::as_str),
+            self.dispatcher.screen.region.as_deref().unwrap_or(DEFAULT_REGION),
         );
         xml_output::correct(&mut response);
         forbid_active_content(&mut response);

@@ -8,7 +8,6 @@ use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 use crate::args::DEFAULT_REGION;
 use crate::delete::Removal;
 use crate::store::Store;
-use crate::uploads::Upload;
 use crate::verified::Verified;
 use crate::{
     attributes, buckets, configuration, copy, delete, listing, multipart, object_attributes, read, uploads, write,
@@ -120,7 +119,7 @@ impl S3 for Operations {
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> Answer<GetObjectOutput> {
         let (input, request) = split(request);
-        let (headers, body) = read::get(&self.store, (&input.bucket, &input.key), input.part_number, &request).await?;
+        let (headers, body) = read::get(&self.store, &input.key, input.part_number, &request).await?;
         let output = GetObjectOutput {
             body: Some(body.into()),
             ..Default::default()
@@ -130,7 +129,7 @@ impl S3 for Operations {
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> Answer<HeadObjectOutput> {
         let (input, request) = split(request);
-        let headers = read::head(&self.store, (&input.bucket, &input.key), input.part_number, &request).await?;
+        let headers = read::head(&self.store, &input.key, input.part_number, &request).await?;
         Ok(S3Response::with_headers(Default::default(), headers))
     }
 
@@ -237,8 +236,7 @@ impl S3 for Operations {
         &self,
         request: S3Request<AbortMultipartUploadInput>,
     ) -> Answer<AbortMultipartUploadOutput> {
-        let object = uploads::object(&self.store, &request.input.bucket, &request.input.key).await?;
-        Upload::open(&object, &request.input.upload_id).await?.remove().await?;
+        multipart::abort(&self.store, request.input).await?;
         Ok(S3Response::new(Default::default()))
     }
 

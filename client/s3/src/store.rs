@@ -9,6 +9,7 @@ use gabion_client::{
     FileReader, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::POSIX_ATTRIBUTE;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
@@ -16,13 +17,18 @@ use s3s::{S3Error, S3Result, s3_error};
 use crate::errors::from_cluster;
 use crate::known_directories::KnownDirectories;
 use crate::rotation::Rotation;
+use crate::{acl, records};
 
 /// Begins the name of a file in the directory of uploads that is about to become an object. No bucket's name begins so.
 pub(crate) const STAGED_PREFIX: &str = ".staged-";
 
+/// How often a request reads and then tries a conditional change, while other clients keep changing what it has read.
+pub(crate) const ATTEMPTS_MAX: usize = 100;
+
 /// The directory that a gateway serves.
 pub(crate) struct Store {
     clients: Vec<Client>,
+    without_symlinks: Client,
     rotation: Mutex<Rotation>,
     known_directories: Arc<KnownDirectories>,
     /// Its path, without symlinks.
@@ -33,6 +39,8 @@ pub(crate) struct Store {
 #[derive(Debug, Clone)]
 pub(crate) struct Bucket {
     pub(crate) client: Client,
+    /// The client for commands that have no option to refuse symlinks.
+    without_symlinks: Client,
     pub(crate) name: String,
     pub(crate) path: FsPath,
     /// The directory of its multipart uploads.
@@ -56,6 +64,7 @@ impl Store {
         client.create_dir_all(root).await?;
         let (root, _) = client.resolve(root).await?;
         Ok(Self {
+            without_symlinks: client.without_symlinks(),
             clients,
             rotation: Mutex::default(),
             known_directories: Arc::new(KnownDirectories::new()),
@@ -77,6 +86,7 @@ impl Store {
     pub(crate) fn bucket(&self, name: &str) -> S3Result<Bucket> {
         Ok(Bucket {
             client: self.client().clone(),
+            without_symlinks: self.without_symlinks.clone(),
             name: name.to_owned(),
             path: child(&self.root, name)?,
             uploads: child(&self.uploads()?, name)?,
@@ -116,9 +126,29 @@ impl Bucket {
         optional(self.names().stat(path, AttributeFilter::All).await).map_err(from_cluster)
     }
 
-    /// Deletes `path` with all it holds for good, if it exists. Fails if the masters cannot be reached, or refuse it.
+    /// As [`Self::lookup`], and adds the revision, the link count and the record of the ACL. The revision is read first, so a change
+    /// that requires it fails if anything in the result is outdated.
+    pub(crate) async fn inspect(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
+        let filter = AttributeFilter::with_revision([POSIX_ATTRIBUTE.to_owned(), records::hidden(acl::ATTRIBUTE)]);
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(status) = optional(self.names().stat(path, filter.clone()).await).map_err(from_cluster)? else {
+                return Ok(None);
+            };
+            let Some(mut found) = self.lookup(path).await? else {
+                return Ok(None);
+            };
+            if found.entry.ino == status.entry.ino {
+                found.attributes.extended.extend(status.attributes.extended);
+                return Ok(Some(found));
+            }
+        }
+        Err(crate::errors::contended())
+    }
+
+    /// Deletes `path` with all it holds for good, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
+    /// come from a lookup or a listing, because the masters refuse symlinks in it only from feature level 4 on.
     pub(crate) async fn delete_tree(&self, path: &FsPath) -> S3Result {
-        optional(self.client.delete_all(path).await).map_err(from_cluster)?;
+        optional(self.without_symlinks.delete_all(path).await).map_err(from_cluster)?;
         Ok(())
     }
 
@@ -142,7 +172,7 @@ impl Bucket {
     }
 
     /// Returns the error for a `key` that was not found: `NoSuchKey`, or `NoSuchBucket` if that is the reason.
-    async fn lacks(&self, key: &str) -> S3Error {
+    pub(crate) async fn lacks(&self, key: &str) -> S3Error {
         let no_key = || s3_error!(NoSuchKey, "The key {key:?} does not exist in the bucket {}.", self.name);
         self.require().await.err().unwrap_or_else(no_key)
     }
@@ -175,9 +205,9 @@ impl Bucket {
     }
 
     /// Returns an unused path outside the bucket, for a file that is about to become an object.
-    pub(crate) fn new_staging_path(&self) -> S3Result<FsPath> {
+    pub(crate) fn new_staging_path(&self) -> Result<FsPath, Error> {
         let (all_uploads, _) = self.uploads.parent_and_name().expect("it is named after the bucket");
-        child(&all_uploads, &format!("{STAGED_PREFIX}{}", objects::new_upload_id()))
+        Ok(all_uploads.join(&format!("{STAGED_PREFIX}{}", objects::new_upload_id()))?)
     }
 }
 
@@ -189,7 +219,16 @@ impl Object {
 
     /// Returns the object with all its attributes, or `None` if nothing or something else is at its path.
     pub(crate) async fn find(&self) -> S3Result<Option<Metadata>> {
-        let Some(found) = self.bucket.lookup(&self.path).await? else {
+        self.only_object(self.bucket.lookup(&self.path).await?).await
+    }
+
+    /// As [`Self::find`], with the additions of [`Bucket::inspect`].
+    pub(crate) async fn inspect(&self) -> S3Result<Option<Metadata>> {
+        self.only_object(self.bucket.inspect(&self.path).await?).await
+    }
+
+    async fn only_object(&self, found: Option<Metadata>) -> S3Result<Option<Metadata>> {
+        let Some(found) = found else {
             return Ok(None);
         };
         let is_object = match self.is_directory() {
@@ -218,6 +257,14 @@ impl Object {
         }
     }
 
+    /// As [`Self::require`], with the additions of [`Bucket::inspect`].
+    pub(crate) async fn require_inspected(&self) -> S3Result<Metadata> {
+        match self.inspect().await? {
+            Some(found) => Ok(found),
+            None => Err(self.bucket.lacks(&self.key).await),
+        }
+    }
+
     /// As [`Self::require`], and returns a reader of the same version too, unless the object is a directory.
     pub(crate) async fn open(&self) -> S3Result<(Option<FileReader>, Metadata)> {
         if self.is_directory() {
@@ -229,6 +276,15 @@ impl Object {
             _ => Err(self.bucket.lacks(&self.key).await),
         }
     }
+}
+
+/// Returns whether the cluster can store [`records`]. It asks about `directory`, which must exist.
+pub(crate) async fn can_record(client: &Client, directory: &FsPath) -> Result<bool, Error> {
+    let found = client
+        .at(Ino::ROOT)
+        .stat(directory, AttributeFilter::with_revision([""; 0]))
+        .await?;
+    Ok(found.has_revision())
 }
 
 /// Returns the path of `name` in `directory`. Fails with `InvalidArgument` if that is too long.
@@ -307,11 +363,10 @@ pub(crate) fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     Ok(crate::checksums::hex(&bytes))
 }
 
-/// Takes a change for done if another client has replaced or removed its object since it was looked up. The outcome is
-/// the same as if the change had come just before.
-pub(crate) fn unless_superseded<T>(changed: Result<T, Error>) -> S3Result {
+/// Returns `None` in place of the errors that say that another client has changed, replaced or removed what a change relied on.
+pub(crate) fn unless_outdated<T>(changed: Result<T, Error>) -> Result<Option<T>, Error> {
     match optional(changed) {
-        Err(error) if error.code() != ErrorCode::PreconditionFailed => Err(from_cluster(error)),
-        _ => Ok(()),
+        Err(error) if matches!(error.code(), ErrorCode::PreconditionFailed | ErrorCode::Conflict) => Ok(None),
+        changed => changed,
     }
 }

@@ -13,8 +13,8 @@ use std::time::Duration;
 use futures_util::{Stream, TryStreamExt as _, future};
 use gabion_client::objects::{UPLOAD_KEY, new_upload_id, salvaged_part_path, upload_began_ms};
 use gabion_client::{
-    AttributeChange, AttributeFilter, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath, Metadata,
-    SourceRange,
+    AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
+    Ino, Metadata, SourceRange,
 };
 use gabion_protocol::process::wall_ms;
 use s3s::dto::{
@@ -35,6 +35,8 @@ use crate::store::{self, Bucket, Object, STAGED_PREFIX, Store};
 
 /// The number of replicas of all parts. Files are joined only if they agree in it, and the default may change.
 const REPLICAS: &str = "s3.upload.replicas";
+/// The inode of the bucket's directory, in decimal. A later bucket of the same name must not get at the upload.
+const BUCKET: &str = "s3.upload.bucket";
 const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
 const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
 
@@ -60,9 +62,11 @@ impl<'a> Upload<'a> {
         mut changes: Vec<AttributeChange>,
     ) -> S3Result<String> {
         let bucket = &object.bucket;
+        let directory = bucket.require().await?;
         let replicas = bucket.client.defaults().await.map_err(from_cluster)?.replicas;
         changes.extend([
             attributes::set(UPLOAD_KEY, object.key.as_str()),
+            attributes::set(BUCKET, directory.0.to_string()),
             attributes::set(REPLICAS, replicas.to_string()),
         ]);
         if let Some(scheme) = scheme {
@@ -80,9 +84,9 @@ impl<'a> Upload<'a> {
             .await
             .map_err(from_cluster)?;
         // DeleteBucket removes the uploads after the bucket. If it has missed this one, the bucket is gone by now.
-        if let Err(error) = bucket.require().await {
+        if bucket.directory(&bucket.path).await? != Some(directory) {
             bucket.delete_tree(&path).await?;
-            return Err(error);
+            return Err(bucket.missing());
         }
         Ok(id)
     }
@@ -91,7 +95,8 @@ impl<'a> Upload<'a> {
     pub(crate) async fn open(object: &'a Object, id: &str) -> S3Result<Self> {
         let bucket = &object.bucket;
         if let Some(path) = upload_began_ms(id).and_then(|_| bucket.uploads.join(id).ok())
-            && let Some(directory) = bucket.lookup(&path).await?
+            && let (Some(directory), owner) = tokio::try_join!(bucket.lookup(&path), bucket.require())?
+            && belongs_to(&directory, owner)
             && attributes::text(&directory, UPLOAD_KEY) == Some(&object.key)
         {
             return Ok(Self {
@@ -260,15 +265,38 @@ pub(crate) async fn object(store: &Store, bucket: &str, key: &str) -> S3Result<O
     }
 }
 
+/// Whether `upload` was begun in the bucket whose directory is `bucket`. Earlier releases and the `object_store` adapter do not store
+/// that, but an upload is always newer than its bucket.
+fn belongs_to(upload: &Metadata, bucket: Ino) -> bool {
+    attributes::text(upload, BUCKET).map_or(upload.entry.ino > bucket, |stored| stored == bucket.0.to_string())
+}
+
+/// Deletes the uploads of a bucket that has been deleted. A new bucket of the same name keeps its own.
+pub(crate) async fn remove_orphans(bucket: &Bucket) -> S3Result {
+    let mut all = pin!(directories(bucket));
+    while let Some(upload) = all.try_next().await.map_err(from_cluster)? {
+        let successor = bucket.directory(&bucket.path).await?;
+        if !successor.is_some_and(|successor| belongs_to(&upload, successor)) {
+            bucket
+                .delete_tree(&store::child(&bucket.uploads, &upload.entry.name)?)
+                .await?;
+        }
+    }
+    match store::optional(bucket.names().delete(&bucket.uploads, ChangeOptions::default()).await) {
+        Err(error) if error.code() != ErrorCode::NotEmpty => Err(from_cluster(error)),
+        _ => Ok(()),
+    }
+}
+
 fn scheme(directory: &Metadata) -> Option<Scheme> {
     let text = |name| attributes::text(directory, name);
     Scheme::parse(text(CHECKSUM_ALGORITHM)?, text(CHECKSUM_TYPE)).ok()
 }
 
-/// Returns the directories of the uploads in `bucket`, each with the key of its object and its kind of checksum.
+/// Returns the directories of the uploads in `bucket`, each with its bucket, the key of its object and its kind of checksum.
 pub(crate) fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
     let filter = AttributeFilter::Named(
-        [UPLOAD_KEY, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]
+        [UPLOAD_KEY, BUCKET, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]
             .map(str::to_owned)
             .into(),
     );
@@ -280,7 +308,7 @@ fn part_name(number: i32) -> String {
 }
 
 /// Returns the error for an upload that was not found: `NoSuchUpload`, or `NoSuchBucket` if that is the reason.
-async fn no_such_upload(bucket: &Bucket) -> S3Error {
+pub(crate) async fn no_such_upload(bucket: &Bucket) -> S3Error {
     bucket.require().await.err().unwrap_or_else(|| {
         s3_error!(
             NoSuchUpload,
@@ -297,7 +325,7 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
         input.max_uploads,
         input.encoding_type.as_ref(),
     )?;
-    bucket.require().await?;
+    let owner = bucket.require().await?;
     let key_marker = input.key_marker.unwrap_or_default();
     let id_marker = input.upload_id_marker.filter(|id| !id.is_empty());
     // A common prefix has no id.
@@ -305,7 +333,8 @@ pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S
     let mut is_truncated = false;
     let mut all = pin!(directories(bucket));
     while let Some(found) = all.try_next().await.map_err(from_cluster)? {
-        let Some(key) = attributes::text(&found, UPLOAD_KEY).filter(|key| key.starts_with(&selection.prefix)) else {
+        let key = attributes::text(&found, UPLOAD_KEY).filter(|_| belongs_to(&found, owner));
+        let Some(key) = key.filter(|key| key.starts_with(&selection.prefix)) else {
             continue;
         };
         let (key, id) = match selection.group_of(key) {

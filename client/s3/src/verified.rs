@@ -8,6 +8,8 @@ use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
 use s3s::{Body, S3Result, TrailingHeaders, s3_error};
 
+use crate::errors::from_cluster;
+use crate::keys::KeyCache;
 use crate::policy::Action;
 use crate::request::{Place, RequestState};
 use crate::rights::operations::{self, Call, Handler};
@@ -24,6 +26,7 @@ pub(crate) struct Verified {
     pub(crate) trailers: Option<TrailingHeaders>,
     pub(crate) state: Arc<RequestState>,
     pub(crate) settings: Arc<SettingsCache>,
+    pub(crate) keys: Arc<KeyCache>,
     /// The rights in its bucket with which it was last authorised. ListBuckets has none.
     pub(crate) rights: Mutex<Option<Arc<Rights>>>,
     /// The place that a form has taken before its admission.
@@ -62,6 +65,14 @@ impl Verified {
         rights.expect("only operations on a bucket ask, and they run only after their admission")
     }
 
+    /// Returns the main action of an admitted request for a bucket or an object.
+    pub(crate) fn action(&self) -> Action {
+        let subject = self.admission.get().and_then(|admission| admission.subject.as_ref());
+        subject
+            .expect("only operations on a bucket ask, and they run only after their admission")
+            .1
+    }
+
     /// Returns the current rights of the requester in `bucket`. Fails if its settings cannot be read.
     pub(crate) async fn rights_in(&self, bucket: &str) -> S3Result<Rights> {
         let settings = match self.requester.is_member(bucket) {
@@ -98,10 +109,23 @@ impl Verified {
         Ok(())
     }
 
+    /// As [`Self::authorize`], for a request that has waited. It also fails if its access key has been removed meanwhile.
+    pub(crate) async fn authorize_again(&self, admission: &Admission) -> S3Result {
+        if let Some(key) = &self.requester.key
+            && self.keys.find(&key.name).await.map_err(from_cluster)?.as_ref() != Some(key)
+        {
+            return Err(s3_error!(
+                InvalidAccessKeyId,
+                "The access key was removed during the request."
+            ));
+        }
+        self.authorize(admission).await
+    }
+
     /// Authorises an admitted request again. A body can take hours to arrive, and by then the policy may have changed, or
     /// the bucket may be another one of the same name.
     pub(crate) async fn confirm(self: Arc<Self>) -> S3Result {
         let admission = self.admission.get().expect("a body is read only after the admission");
-        self.authorize(admission).await
+        self.authorize_again(admission).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use gabion_client::{Metadata, Precondition};
+use gabion_client::Metadata;
 use hyper::HeaderMap;
 use hyper::header::ETAG;
 use s3s::dto::Tag;
@@ -14,8 +14,9 @@ use crate::checksums::Digests;
 use crate::destination::Destination;
 use crate::errors::precondition_failed;
 use crate::headers::{header, value};
+use crate::object_changes;
 use crate::payload::Payload;
-use crate::store::{self, Object, Store};
+use crate::store::{Object, Store};
 use crate::verified::Verified;
 
 /// Stores the body of `request` as an object, and returns the headers of the response.
@@ -24,7 +25,7 @@ pub(crate) async fn put(store: &Store, (bucket, key): (&str, &str), request: &Ar
     let object = store.object(bucket, key)?;
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
-    changes.extend(Acl::of_headers(headers)?.attribute());
+    changes.extend(object_changes::initial_acl(&object, Acl::of_headers(headers)?).await?);
     let origin = origin(headers);
     changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
 
@@ -85,7 +86,5 @@ pub(crate) async fn made_by(object: &Object, origin: Option<&str>) -> S3Result<O
 
 /// Replaces the tags of `object`. Fails if there is no such object, or the tags are invalid.
 pub(crate) async fn set_tags(object: &Object, tags: &[Tag]) -> S3Result {
-    let changes = vec![attributes::for_tags(tags)?];
-    let change = store::change(Some(Precondition::Inode(object.require().await?.entry.ino)), changes);
-    store::unless_superseded(object.bucket.names().update(&object.path, change).await)
+    Box::pin(object_changes::update(object, vec![attributes::for_tags(tags)?])).await
 }

@@ -45,6 +45,7 @@ pub struct Request {
     address: SocketAddr,
     pub(super) key: Key,
     is_anonymous: bool,
+    region: String,
     pub(super) time: Timestamp,
     method: String,
     target: String,
@@ -59,6 +60,7 @@ impl Request {
             address,
             key,
             is_anonymous: false,
+            region: "us-east-1".to_owned(),
             time: Timestamp::now(),
             method: method.to_owned(),
             target: target.to_owned(),
@@ -108,6 +110,12 @@ impl Request {
     /// Signs with another key.
     pub fn key(mut self, key: &Key) -> Self {
         self.key = key.clone();
+        self
+    }
+
+    /// Signs for another region.
+    pub fn region(mut self, region: &str) -> Self {
+        region.clone_into(&mut self.region);
         self
     }
 
@@ -167,7 +175,7 @@ impl Request {
     }
 
     pub(super) fn scope(&self) -> String {
-        format!("{}/us-east-1/s3/aws4_request", self.time.strftime("%Y%m%d"))
+        format!("{}/{}/s3/aws4_request", self.time.strftime("%Y%m%d"), self.region)
     }
 
     fn sign(&self, algorithm: &str, subject: &str) -> String {
@@ -259,9 +267,19 @@ impl Request {
     /// Returns the whole request with a body of `chunks`, each of which has a signature.
     #[must_use]
     pub fn with_signed_chunks(self, chunks: &[&str]) -> String {
-        let request = self
-            .header(PAYLOAD_HASH, format!("STREAMING-{ALGORITHM}-PAYLOAD"))
-            .header("x-amz-decoded-content-length", chunks.concat().len());
+        self.with_signed_trailer(chunks, None)
+    }
+
+    /// As [`Self::with_signed_chunks`], followed by a signed `trailer` that consists of a name and a value.
+    #[must_use]
+    pub fn with_signed_trailer(self, chunks: &[&str], trailer: Option<(&str, &str)>) -> String {
+        let request = self.header("x-amz-decoded-content-length", chunks.concat().len());
+        let request = match trailer {
+            Some((name, _)) => request
+                .header(PAYLOAD_HASH, format!("STREAMING-{ALGORITHM}-PAYLOAD-TRAILER"))
+                .header("x-amz-trailer", name),
+            None => request.header(PAYLOAD_HASH, format!("STREAMING-{ALGORITHM}-PAYLOAD")),
+        };
         let (mut body, mut signature) = (String::new(), request.signature(&request.signed_names()));
         for chunk in chunks.iter().chain(&[""]) {
             signature = request.sign(
@@ -269,6 +287,12 @@ impl Request {
                 &[signature, sha256(""), sha256(chunk)].join("\n"),
             );
             body += &format!("{:x};chunk-signature={signature}\r\n{chunk}\r\n", chunk.len());
+        }
+        if let Some((name, value)) = trailer {
+            let subject = [signature, sha256(format!("{name}:{value}\n"))].join("\n");
+            let signature = request.sign(&format!("{ALGORITHM}-TRAILER"), &subject);
+            body.truncate(body.len() - 2);
+            body += &format!("{name}:{value}\r\nx-amz-trailer-signature:{signature}\r\n\r\n");
         }
         request.header("content-length", body.len()).head() + &body
     }

@@ -159,3 +159,21 @@ fn neither_symlinks_nor_dots_lead_out_of_a_bucket() {
     assert_eq!(cluster.names("/s3/other"), ["k"]);
     assert_eq!(get(&s3, "/other/k").header("etag"), etag);
 }
+
+#[test]
+fn nothing_is_deleted_through_a_symlink_beside_the_buckets() {
+    let (cluster, s3) = start(&[]);
+    let gabion = |line: &str| cluster.gabion().args(line.split(' ')).run().ok();
+    gabion("mkdir -p /outside/data/kept");
+    gabion("touch /outside/ann");
+    gabion("ln -s /outside /s3/.uploads");
+    s3.request("POST", "/data/k?uploads").fails(400, "InvalidRequest");
+    s3.request("DELETE", "/data").ok();
+    gabion("mv /s3/.keys /keys");
+    gabion("ln -s /outside /s3/.keys");
+    for verb in ["remove", "add"] {
+        assert_ne!(s3.keys().args([verb, "ann"]).run().code(), 0);
+    }
+    assert_eq!(cluster.names("/outside"), ["ann", "data"]);
+    assert_eq!(cluster.names("/outside/data"), ["kept"]);
+}

@@ -18,11 +18,14 @@ mod multipart;
 mod objects;
 mod policies;
 mod public;
+mod races;
+mod restores;
 mod settings;
 mod shortcuts;
 mod signatures;
 
-use gabion_client::{At, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};
+use gabion_client::{At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};
+use gabion_protocol::messages::master::{Edit, EditAction};
 use gabion_tests::Cluster;
 use gabion_tests::cluster::Borrowed;
 use gabion_tests::cluster::fs_path;
@@ -125,8 +128,8 @@ fn put_policy(s3: &Gateway, statements: &[Value]) -> Request {
     s3.request("PUT", "/data?policy").body(policy.to_string())
 }
 
-/// Changes the attributes of files behind the back of the gateways.
-struct Attributes<'a>(&'a tokio::runtime::Runtime, At);
+/// Changes the attributes and the names of files behind the back of the gateways.
+struct Attributes<'a>(&'a tokio::runtime::Runtime, At, Client);
 
 impl<'a> Attributes<'a> {
     fn new(cluster: &'a Cluster) -> Self {
@@ -137,7 +140,20 @@ impl<'a> Attributes<'a> {
             wait: None,
         });
         let client = cluster.runtime().block_on(Client::connect(config.unwrap())).unwrap();
-        Self(cluster.runtime(), client.at(Ino::ROOT))
+        Self(cluster.runtime(), client.at(Ino::ROOT), client)
+    }
+
+    /// Creates a hard link.
+    fn link(&self, from: &str, to: &str) {
+        let found = self.0.block_on(self.1.stat(&fs_path(from), AttributeFilter::None));
+        let file = found.unwrap().entry.ino;
+        let edit = Edit {
+            base: Ino::ROOT,
+            path: fs_path(to),
+            action: EditAction::HardLink { file },
+            options: ChangeOptions::default(),
+        };
+        self.0.block_on(self.2.mutate(edit, None)).unwrap();
     }
 
     fn update(&self, path: &str, attributes: AttributeUpdate) {

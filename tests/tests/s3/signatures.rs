@@ -5,7 +5,7 @@ use std::fs;
 use gabion_tests::s3::{Gateway, Key};
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use super::{get, put, start};
+use super::{get, in_chunks, put, raw, start};
 
 #[test]
 fn version_2_allows_only_what_was_signed() {
@@ -117,4 +117,46 @@ fn the_name_and_the_secret_of_a_key_can_be_chosen() {
         secret: "second-secret".to_owned(),
     };
     s3.request("GET", "/data").key(&chosen).ok();
+}
+
+#[test]
+fn a_region_may_have_any_name() {
+    let (cluster, s3) = start(&[]);
+    let path = "/data/a%20%C3%A9";
+    // The CRC-32 of "onetwo".
+    let trailer = Some(("x-amz-checksum-crc32", "jBGBRQ=="));
+    for region in ["home", "GRA", "EU_West"] {
+        let request = |method, target: &str| s3.request(method, target).region(region);
+        let write = || request("PUT", path).header("x-amz-meta-a", "b c");
+        write().body(region).ok();
+        let url = request("GET", path).presigned_head(60);
+        assert_eq!(raw(&s3, &url).ok().text(), region);
+        assert_eq!(request("GET", "/data?prefix=a%20&list-type=2").ok().all("Key").len(), 1);
+        let unsigned = "6\r\nonetwo\r\n0\r\nx-amz-checksum-crc32:jBGBRQ==\r\n\r\n";
+        in_chunks(write().body(unsigned), 6).ok();
+        let [chunked, with_trailer] =
+            [None, trailer].map(|trailer| write().with_signed_trailer(&["one", "two"], trailer));
+        for signed in [&chunked, &with_trailer] {
+            raw(&s3, signed).ok();
+        }
+        for tampered in [
+            url.replace("/data/a", "/data/b"),
+            url.replace("Expires=60", "Expires=61"),
+            url.replace(region, "OTHER"),
+            write().head().replace("b c", "b d"),
+            chunked.replace("\r\ntwo", "\r\nsix"),
+            with_trailer.replace("jBGBRQ==", "AAAAAA=="),
+        ] {
+            raw(&s3, &tampered).fails(403, "SignatureDoesNotMatch");
+        }
+        raw(&s3, &request("GET", path).age(61).presigned_head(60)).fails(403, "AccessDenied");
+        request("GET", path).age(1200).fails(403, "RequestTimeTooSkewed");
+        assert_eq!(request("GET", path).ok().text(), "onetwo");
+    }
+    let fixed = Gateway::start(&cluster, &["--region", "GRA"]);
+    fixed.request("GET", path).region("GRA").ok();
+    fixed
+        .request("GET", path)
+        .region("gra")
+        .fails(400, "AuthorizationHeaderMalformed");
 }

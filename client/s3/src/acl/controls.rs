@@ -31,6 +31,16 @@ impl PublicAccessBlock {
         ignores_policy: true,
     };
 
+    /// Returns the block that has the switches of both.
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self {
+            refuses_acls: self.refuses_acls || other.refuses_acls,
+            ignores_acls: self.ignores_acls || other.ignores_acls,
+            refuses_policy: self.refuses_policy || other.refuses_policy,
+            ignores_policy: self.ignores_policy || other.ignores_policy,
+        }
+    }
+
     /// Reads a `PublicAccessBlockConfiguration`. Fails with `MalformedXML`, or as S3 does if it names no switch.
     pub(crate) fn parse(configuration: &Element) -> S3Result<Self> {
         configuration.allow_only(&SWITCHES)?;

@@ -1,12 +1,14 @@
 //! The two canned ACLs that the gateway has, and the settings of a bucket that restrict public access.
 
 mod controls;
+mod place;
 
 use gabion_client::{AttributeChange, Metadata};
 use hyper::HeaderMap;
 use s3s::{S3Error, S3Result, s3_error};
 
 pub(crate) use controls::{Ownership, PublicAccessBlock};
+pub(crate) use place::{Place, withdrawal};
 
 use crate::attributes;
 use crate::headers::header;
@@ -44,7 +46,8 @@ impl Acl {
         Self::parse(header(headers, "x-amz-acl").unwrap_or_default())
     }
 
-    pub(crate) fn of_object(object: &Metadata) -> Self {
+    /// Returns the ACL in the attributes of an object or an upload. [`Place::acl_of`] decides whether it is valid.
+    pub(crate) fn claimed_by(object: &Metadata) -> Self {
         match attributes::text(object, ATTRIBUTE) {
             Some(PUBLIC_READ) => Self::PublicRead,
             _ => Self::Private,
@@ -73,7 +76,7 @@ impl Acl {
         Ok(acl)
     }
 
-    /// Returns the attribute for a new object, if it needs one.
+    /// Returns the attribute for a new multipart upload, if it needs one.
     pub(crate) fn attribute(self) -> Option<AttributeChange> {
         (self == Self::PublicRead).then(|| attributes::set(ATTRIBUTE, PUBLIC_READ))
     }

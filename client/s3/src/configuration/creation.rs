@@ -1,6 +1,5 @@
 //! The settings that CreateBucket can give a new bucket.
 
-use gabion_client::AttributeChange;
 use hyper::{HeaderMap, StatusCode};
 use s3s::{S3Error, S3Result};
 
@@ -12,13 +11,9 @@ use crate::rights::Rights;
 use crate::settings::{Kind, Settings};
 use crate::xml_tree::{Element, element, escape};
 
-/// Returns the attributes for the ACL, the object ownership and the tags of a new bucket. The tags are in the `document` of
+/// Returns the documents for the ACL, the object ownership and the tags of a new bucket. The tags are in the `document` of
 /// the request. Fails if any of them is invalid, or `rights` do not allow it.
-pub(crate) fn initial_settings(
-    rights: &Rights,
-    headers: &HeaderMap,
-    document: &[u8],
-) -> S3Result<Vec<AttributeChange>> {
+pub(crate) fn initial_settings(rights: &Rights, headers: &HeaderMap, document: &[u8]) -> S3Result<Vec<(Kind, String)>> {
     let mut documents = Vec::new();
     if Acl::of_headers(headers)? == Acl::PublicRead {
         rights.check(Action::PutBucketAcl, Target::Bucket)?;
@@ -43,17 +38,16 @@ pub(crate) fn initial_settings(
         );
         documents.push((Kind::Tags, element("Tagging", &set)));
     }
-    let (mut settings, mut changes) = (Settings::default(), Vec::new());
-    for (kind, document) in documents {
+    let mut settings = Settings::default();
+    for (kind, document) in &documents {
         if document.len() as u64 > kind.bytes_max() {
             return Err(Kind::too_long(kind.bytes_max()));
         }
-        settings.set(kind, &document, &rights.bucket)?;
-        changes.push(kind.change(&rights.bucket, Some(&document)));
+        settings.set(*kind, document, &rights.bucket)?;
     }
     match settings.acl == Acl::PublicRead && !settings.honours_acls() {
         true => Err(acl_without_ownership()),
-        false => Ok(changes),
+        false => Ok(documents),
     }
 }
 

@@ -8,68 +8,115 @@ mod creation;
 
 use std::sync::Arc;
 
-use gabion_client::{AttributeChange, Precondition};
+use gabion_client::Ino;
 use hyper::StatusCode;
 use s3s::{HttpResponse, S3Result, s3_error};
 
 pub(crate) use creation::initial_settings;
 
-use crate::acl::{self, Acl, PUBLIC_READ, PublicAccessBlock};
+use crate::acl::{Acl, PUBLIC_READ, Place, PublicAccessBlock};
 use crate::headers::header;
-use crate::keys::{CACHE_TIME, KeyCache};
+use crate::keys::CACHE_TIME;
 use crate::lifecycle::Lifecycle;
 use crate::payload::Payload;
+use crate::policy::Target;
+use crate::rights::Rights;
 use crate::rights::operations::Task;
 use crate::settings::{Kind, Settings, Stored};
-use crate::store::{self, Store};
+use crate::store::{self, ATTEMPTS_MAX, Bucket, Store};
 use crate::verified::Verified;
 use crate::xml_tree::Element;
-use crate::{errors, json_input};
+use crate::{errors, json_input, object_changes};
 
 /// The longest `AccessControlPolicy` in a request.
 pub(crate) const ACL_BYTES_MAX: u64 = 4 << 10;
 
 /// Carries out `task` for a request that was admitted. `key` is that of the object, if the task is about one.
-pub(crate) async fn run(
-    store: &Store,
-    keys: &KeyCache,
-    task: Task,
-    key: &str,
-    request: &Arc<Verified>,
-) -> S3Result<HttpResponse> {
+pub(crate) async fn run(store: &Store, task: Task, key: &str, request: &Arc<Verified>) -> S3Result<HttpResponse> {
     let bucket = store.bucket(&request.rights().bucket)?;
     let stored = Stored::read(&bucket).await?;
-    let (kind, document) = match task {
+    let (kind, document, new) = match task {
         Task::Get(kind) => return answers::setting(&stored, kind),
         Task::GetPolicyStatus => return answers::policy_status(&stored, &request.requester),
         Task::Unused(root) => return Ok(answers::xml(root)),
         Task::Absent(code) => return Err(answers::absent(code)),
         Task::GetObjectAcl => {
-            let found = store.readable(&bucket.name, key).await?.require().await?;
-            return Ok(answers::acl(&stored, Acl::of_object(&found)));
+            let found = store.readable(&bucket.name, key).await?.require_inspected().await?;
+            return Ok(answers::acl(
+                &stored,
+                Place::new(stored.directory(), key).acl_of(&found),
+            ));
         }
         Task::PutObjectAcl => {
-            put_object_acl(store, key, request).await?;
+            let acl = requested_acl(request).await?;
+            request.rights().check_acl(acl, Some(key))?;
+            Box::pin(object_changes::set_acl(&store.readable(&bucket.name, key).await?, acl)).await?;
             return Ok(answers::empty(StatusCode::OK));
         }
-        Task::Delete(kind) => (kind, None),
+        Task::Delete(kind) => (kind, None, Settings::default()),
         Task::Put(Kind::Acl) => {
-            let is_public = requested_acl(request).await? == Acl::PublicRead;
-            (Kind::Acl, is_public.then(|| PUBLIC_READ.to_owned()))
+            let acl = requested_acl(request).await?;
+            let document = (acl == Acl::PublicRead).then(|| PUBLIC_READ.to_owned());
+            (
+                Kind::Acl,
+                document,
+                Settings {
+                    acl,
+                    ..Settings::default()
+                },
+            )
         }
         Task::Put(kind) => {
             let body = Payload::of_document(request, kind.bytes_max(), Kind::too_long)?;
             let (document, settings) = check(kind, &body.into_bytes().await?.0, &bucket.name)?;
-            check_effect(kind, &settings, keys, request).await?;
-            (kind, Some(document))
+            check_transitions(request)?;
+            (kind, Some(document), settings)
         }
     };
-    stored.write(&bucket, kind, document.as_deref()).await?;
+    Box::pin(write(
+        &bucket,
+        stored.directory(),
+        (kind, document.as_deref()),
+        &new,
+        request,
+    ))
+    .await?;
     // Tags decide nothing, and are always read from the cluster.
     if kind != Kind::Tags {
         wait_for_gateways().await;
     }
     Ok(answers::changed(task))
+}
+
+/// Stores one setting, which `new` holds in its parsed form. The request is checked against the very settings that it changes, and
+/// checked again if another request changes them first. Fails with `NoSuchBucket` if the bucket is no longer this `directory`.
+async fn write(
+    bucket: &Bucket,
+    directory: Ino,
+    (kind, document): (Kind, Option<&str>),
+    new: &Settings,
+    request: &Verified,
+) -> S3Result {
+    let newest_key = newest_key(new, request).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let stored = Stored::read(bucket).await?;
+        if stored.directory() != directory {
+            return Err(bucket.missing());
+        }
+        let rights = Rights {
+            requester: Arc::clone(&request.requester),
+            bucket: bucket.name.clone(),
+            settings: Arc::new(Settings::new(&stored)),
+        };
+        rights.check(request.action(), Target::Bucket)?;
+        check_effect(kind, new, &rights)?;
+        let change = stored.change(kind, document, newest_key);
+        let written = bucket.names().update(&bucket.path, change).await;
+        if store::unless_outdated(written).map_err(errors::from_cluster)?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(errors::contended())
 }
 
 /// Returns when every gateway uses the settings that were stored before the call. Nothing knows which gateways exist,
@@ -104,23 +151,34 @@ fn complete(kind: Kind, mut document: Element) -> S3Result<String> {
 }
 
 /// Fails if a `new` setting is valid, but would not do what its author expects.
-async fn check_effect(kind: Kind, new: &Settings, keys: &KeyCache, request: &Verified) -> S3Result {
-    let rights = request.rights();
-    if new.has_public_policy() {
-        rights.check_publishing(rights.settings.block.refuses_policy)?;
+fn check_effect(kind: Kind, new: &Settings, rights: &Rights) -> S3Result {
+    match kind {
+        Kind::Acl => rights.check_acl(new.acl, None),
+        Kind::Policy if new.has_public_policy() => rights.check_publishing(rights.settings.block.refuses_policy),
+        Kind::Ownership if !new.honours_acls() && rights.settings.acl == Acl::PublicRead => {
+            Err(creation::acl_without_ownership())
+        }
+        _ => Ok(()),
     }
-    // A denial for a misspelt key would protect nothing.
-    for name in new.policy.as_ref().map(|policy| policy.signers()).unwrap_or_default() {
-        if keys.find(name).await.map_err(errors::from_cluster)?.is_none() {
+}
+
+/// Returns the highest number among the access keys that the policy in `new` names. Fails if one of them does not exist, because a
+/// denial for a misspelt key would protect nothing.
+async fn newest_key(new: &Settings, request: &Verified) -> S3Result<u64> {
+    let mut newest = 0;
+    for name in new.signers() {
+        let Some(key) = request.keys.find(name).await.map_err(errors::from_cluster)? else {
             return Err(s3_error!(
                 MalformedPolicy,
                 "The policy is refused: a Principal names the access key {name:?}, which does not exist."
             ));
-        }
+        };
+        newest = newest.max(key.number);
     }
-    if kind == Kind::Ownership && !new.honours_acls() && rights.settings.acl == Acl::PublicRead {
-        return Err(creation::acl_without_ownership());
-    }
+    Ok(newest)
+}
+
+fn check_transitions(request: &Verified) -> S3Result {
     match header(&request.headers, answers::TRANSITION_HEADER) {
         None | Some("" | answers::TRANSITION_DEFAULT) => Ok(()),
         Some(_) => Err(s3_error!(
@@ -131,29 +189,16 @@ async fn check_effect(kind: Kind, new: &Settings, keys: &KeyCache, request: &Ver
     }
 }
 
-/// Returns the ACL in the header or in the body of `request`. Fails if the bucket does not take it.
+/// Returns the ACL in the header or in the body of `request`.
 async fn requested_acl(request: &Arc<Verified>) -> S3Result<Acl> {
     let body = Payload::of_document(request, ACL_BYTES_MAX, Kind::too_long)?;
     let (body, ..) = body.into_bytes().await?;
-    let acl = match (request.headers.contains_key("x-amz-acl"), body.is_empty()) {
-        (true, true) => Acl::of_headers(&request.headers)?,
-        (false, false) => Acl::of_document(&body)?,
-        _ => {
-            return Err(s3_error!(
-                InvalidRequest,
-                "The request must have either the header x-amz-acl or an ACL in its body."
-            ));
-        }
-    };
-    request.rights().check_acl(acl).map(|()| acl)
-}
-
-async fn put_object_acl(store: &Store, key: &str, request: &Arc<Verified>) -> S3Result {
-    let removal = || AttributeChange::Remove {
-        name: acl::ATTRIBUTE.to_owned(),
-    };
-    let changes = vec![requested_acl(request).await?.attribute().unwrap_or_else(removal)];
-    let object = store.readable(&request.rights().bucket, key).await?;
-    let change = store::change(Some(Precondition::Inode(object.require().await?.entry.ino)), changes);
-    store::unless_superseded(object.bucket.names().update(&object.path, change).await)
+    match (request.headers.contains_key("x-amz-acl"), body.is_empty()) {
+        (true, true) => Acl::of_headers(&request.headers),
+        (false, false) => Acl::of_document(&body),
+        _ => Err(s3_error!(
+            InvalidRequest,
+            "The request must have either the header x-amz-acl or an ACL in its body."
+        )),
+    }
 }

@@ -13,7 +13,7 @@ pub(crate) struct Policy {
     statements: Vec<Statement>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 struct Statement {
     is_denial: bool,
     is_for_everyone: bool,
@@ -26,7 +26,7 @@ struct Statement {
     conditions: Vec<Condition>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 struct Condition {
     variable: Variable,
     has_wildcards: bool,
@@ -84,6 +84,14 @@ impl Policy {
         let grants = self.statements.iter();
         let grants = grants.filter(|statement| !statement.is_denial && statement.actions.contains(&action));
         grants.map(|grant| grant.answer(signer)).max().unwrap_or(Answer::Silent)
+    }
+
+    /// Returns the policy that has the denials of both, and only the grants that they share.
+    pub(crate) fn stricter(first: Option<Self>, second: Option<Self>) -> Self {
+        let [mut statements, others] = [first, second].map(|policy| policy.map(|it| it.statements).unwrap_or_default());
+        statements.retain(|statement| statement.is_denial || others.contains(statement));
+        statements.extend(others.into_iter().filter(|statement| statement.is_denial));
+        Self { statements }
     }
 
     /// Whether any statement allows something to everyone.

@@ -4,22 +4,21 @@
 //! 2. A key without limits can always read, replace and delete the policy, so that nobody is locked out for ever.
 //! 3. A statement that denies the action wins. So does a policy that cannot be read.
 //! 4. A key may do what it was created for. Only a key without limits administers buckets.
-//! 5. A statement that names the key allows the action.
+//! 5. A statement that names the key allows the action, unless the key is newer than the policy.
 //! 6. If the gateway allows anonymous access, so does a statement for everyone or a public ACL, except for administration.
 
 pub(crate) mod operations;
 
 use std::sync::Arc;
 
-use gabion_client::Metadata;
 use hyper::StatusCode;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::acl::{Acl, Ownership};
 use crate::errors;
 use crate::keys::AccessKey;
-use crate::policy::{Action, Answer, Class, Question, Target};
-use crate::settings::{Kind, Settings};
+use crate::policy::{Action, Answer, Class, Policy, Question, Target};
+use crate::settings::{CONTESTED, Kind, Settings};
 
 /// Who has sent a request, and how.
 pub(crate) struct Requester {
@@ -67,33 +66,26 @@ impl Rights {
 
     /// Fails with `AccessDenied` if `action` cannot be allowed on any object, so that the list of keys need not be read.
     pub(crate) fn check_possible(&self, action: Action) -> S3Result {
-        let policy = self.settings.policy.as_ref();
-        let answer = policy.map(|policy| policy.best_answer(self.requester.signer(), action));
-        self.enforce(self.combine(action, answer.unwrap_or(Answer::Silent)), action)
+        let answer = self.ask(|policy, signer| policy.best_answer(signer, action));
+        self.enforce(self.combine(action, answer), action)
     }
 
-    /// Fails with `AccessDenied` unless the object `key` may be read. Its ACL may decide that, so it is looked up with
-    /// `find`, and the caller gets the very version that was checked. `metadata` returns the object in that result.
-    pub(crate) async fn read<T>(
-        &self,
-        key: &str,
-        find: impl Future<Output = S3Result<T>>,
-        metadata: fn(&T) -> &Metadata,
-    ) -> S3Result<T> {
-        let action = Action::GetObject;
-        let needs_acl = self.check_reading(key)?;
-        match find.await {
-            Ok(found) if needs_acl && Acl::of_object(metadata(&found)) == Acl::Private => {
-                Err(self.denial(Verdict::NotGranted, action))
+    /// Fails with `AccessDenied` unless `acl` is public. It belongs to an object whose reading depends on it.
+    pub(crate) fn check_public(&self, acl: Acl) -> S3Result {
+        match acl {
+            Acl::PublicRead => Ok(()),
+            Acl::Private => Err(self.denial(Verdict::NotGranted, Action::GetObject)),
+        }
+    }
+
+    /// Returns the error to report if reading `key` has failed with `error`. As in S3, only those who may list the bucket learn
+    /// which keys it lacks.
+    pub(crate) fn conceal_absence(&self, key: &str, error: S3Error) -> S3Error {
+        match error.code() {
+            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchBucket if !self.may_know_absence(key) => {
+                self.denial(Verdict::NotGranted, Action::GetObject)
             }
-            // As in S3, only those who may list the bucket learn which keys it lacks.
-            Err(error)
-                if matches!(error.code(), S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchBucket)
-                    && !self.may_know_absence(key) =>
-            {
-                Err(self.denial(Verdict::NotGranted, action))
-            }
-            found => found,
+            _ => error,
         }
     }
 
@@ -113,8 +105,8 @@ impl Rights {
         self.requester.is_member(&self.bucket) || self.verdict(Action::ListBucket, listing) == Verdict::Allowed
     }
 
-    /// Fails unless the bucket takes ACLs, and `acl` is private or may be public.
-    pub(crate) fn check_acl(&self, acl: Acl) -> S3Result {
+    /// Fails unless the bucket takes ACLs, and `acl` is private or may be public. It is for the object `key`, or else for the bucket.
+    pub(crate) fn check_acl(&self, acl: Acl, key: Option<&str>) -> S3Result {
         if self.settings.ownership == Ownership::WithoutAcls {
             let message = "The bucket does not allow ACLs, because its object ownership is BucketOwnerEnforced.";
             return Err(errors::custom(
@@ -123,9 +115,26 @@ impl Rights {
                 message,
             ));
         }
-        match acl {
-            Acl::Private => Ok(()),
-            Acl::PublicRead => self.check_publishing(self.settings.block.refuses_acls),
+        if acl == Acl::Private {
+            return Ok(());
+        }
+        self.check_publishing(self.settings.block.refuses_acls)?;
+        // A denial for a key does not bind anonymous requests, so the key must not publish what it is denied.
+        let listing = Target::Listing {
+            prefix: "",
+            delimiter: None,
+        };
+        let (action, target) = key.map_or((Action::ListBucket, listing), |key| {
+            (Action::GetObject, Target::Object(key))
+        });
+        match self.verdict(action, target) {
+            Verdict::DeniedByPolicy => Err(s3_error!(
+                AccessDenied,
+                "The policy of the bucket {} denies you {}, so you cannot grant it to everyone.",
+                self.bucket,
+                action.name()
+            )),
+            _ => Ok(()),
         }
     }
 
@@ -146,14 +155,35 @@ impl Rights {
     }
 
     fn verdict(&self, action: Action, target: Target<'_>) -> Verdict {
-        let question = Question {
-            signer: self.requester.signer(),
-            action,
-            target,
-            is_secure: self.requester.is_secure,
+        let answer = self.ask(|policy, signer| {
+            policy.answer(&Question {
+                signer,
+                action,
+                target,
+                is_secure: self.requester.is_secure,
+            })
+        });
+        self.combine(action, answer)
+    }
+
+    /// Returns the policy's answer to `question`. A key that reuses a name is bound by the denials for that name, but does not inherit
+    /// its grants.
+    fn ask(&self, question: impl Fn(&Policy, Option<&str>) -> Answer) -> Answer {
+        let Some(policy) = &self.settings.policy else {
+            return Answer::Silent;
         };
-        let answer = self.settings.policy.as_ref().map(|policy| policy.answer(&question));
-        self.combine(action, answer.unwrap_or(Answer::Silent))
+        match question(policy, self.requester.signer()) {
+            Answer::AllowsSigner if self.reuses_name() => question(policy, None),
+            answer => answer,
+        }
+    }
+
+    /// Whether the policy names the requester's key, but was put for an earlier key of that name.
+    fn reuses_name(&self) -> bool {
+        self.requester.key.as_ref().is_some_and(|key| {
+            self.settings.newest_key.is_some_and(|newest| key.number > newest)
+                && self.settings.signers().contains(&key.name.as_str())
+        })
     }
 
     /// Applies the rules at the top of this module to the `answer` of the policy.
@@ -193,7 +223,7 @@ impl Rights {
 
     fn denial(&self, verdict: Verdict, action: Action) -> S3Error {
         let (name, bucket) = (action.name(), &self.bucket);
-        let message = match verdict {
+        let mut message = match verdict {
             // The answer is the same whether or not the bucket exists or has a policy.
             _ if self.requester.key.is_none() => format!("The request is not signed, and {name} is not public here."),
             Verdict::ReadOnlyKey => "This access key is read-only.".to_owned(),
@@ -202,11 +232,18 @@ impl Rights {
                 "The policy of the bucket {bucket} cannot be evaluated. It may have been written for another bucket, or \
                  by a later release. Replace or delete it with an access key that has no limits."
             ),
+            _ if self.reuses_name() => format!(
+                "This access key is not valid for {name} in the bucket {bucket}. The bucket's policy was put for an earlier \
+                 key of the same name. Put the policy again to apply it to this key."
+            ),
             _ if self.requester.is_member(bucket) => {
                 format!("{name} needs an access key that is not limited to one bucket.")
             }
             _ => format!("This access key is not valid for {name} in the bucket {bucket}."),
         };
+        if self.settings.is_contested && self.requester.is_member(bucket) {
+            message = format!("{message} {CONTESTED}");
+        }
         S3Error::with_message(S3ErrorCode::AccessDenied, message)
     }
 }

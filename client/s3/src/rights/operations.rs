@@ -171,7 +171,7 @@ pub(crate) fn authorize(rights: &Rights, call: Call<'_>) -> S3Result {
             }
             if Acl::of_headers(headers)? == Acl::PublicRead {
                 check(Action::PutObjectAcl)?;
-                rights.check_acl(Acl::PublicRead)?;
+                rights.check_acl(Acl::PublicRead, Some(key))?;
             }
         }
         _ => {}

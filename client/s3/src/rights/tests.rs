@@ -10,6 +10,7 @@ fn keys() -> Vec<Option<AccessKey>> {
         keys.extend([false, true].map(|is_read_only| {
             Some(AccessKey {
                 name: "ann".to_owned(),
+                number: 1,
                 secret: String::new(),
                 bucket: bucket.map(str::to_owned),
                 is_read_only,

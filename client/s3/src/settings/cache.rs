@@ -2,7 +2,7 @@
 //!
 //! A gateway relies on a reading for [`CACHE_TIME`], counted from before it asked the masters, and never for longer: if
 //! the next reading fails, so does the request. Whoever changes a setting therefore only has to wait that long to know
-//! that every gateway uses it.
+//! that every gateway uses it. A missing bucket is not remembered, because a rename can make one appear with its settings and objects.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use gabion_client::Error;
 use parking_lot::Mutex;
 use s3s::S3Result;
 
-use super::{Settings, Stored};
+use super::{CONTESTED, Settings, Stored};
 use crate::errors::from_cluster;
 use crate::keys::CACHE_TIME;
 use crate::store::Store;
@@ -71,6 +71,13 @@ impl SettingsCache {
             self.slots.lock().bytes += GROWTH * stored.as_ref().map_or(0, Stored::bytes);
             Arc::new(stored.as_ref().map(Settings::new).unwrap_or_default())
         });
+        if settings.as_ref().is_ok_and(|settings| settings.is_contested) {
+            tracing::warn!(
+                bucket = name,
+                help = CONTESTED,
+                "a bucket has conflicting access settings"
+            );
+        }
         *slot.last.lock() = Some(Reading {
             began,
             ended: Instant::now(),
@@ -109,6 +116,7 @@ impl Slot {
         let last = self.last.lock();
         let last = last.as_ref()?;
         match &last.settings {
+            Ok(settings) if settings.directory.is_none() => (asked <= last.began).then(|| Ok(Arc::clone(settings))),
             Ok(settings) => (asked < last.began + CACHE_TIME).then(|| Ok(Arc::clone(settings))),
             // All that waited share a failure, instead of waiting for the masters one after the other.
             Err(error) => (asked <= last.ended).then(|| Err(from_cluster(error.clone()))),

@@ -5,7 +5,12 @@
 //! `s3.`, because a gateway that serves a directory further up would remove such attributes when it writes a marker.
 //!
 //! A value is the name of the bucket, a line feed, and the document that S3's API uses. The name keeps a copy of the
-//! directory, such as a backup, from being published or expired by the settings of the original.
+//! directory, such as a backup, from being published or expired by the settings of the original. A public access block and the object
+//! ownership only restrict access, so they apply under any name.
+//!
+//! The settings that decide access are also [recorded](crate::records). If an attribute differs from its record, either a restore has
+//! brought back an older value, or a gateway of an earlier release has stored a newer one. The gateway cannot tell which, so it allows
+//! only what both values allow.
 
 mod cache;
 mod stored;
@@ -14,6 +19,7 @@ use gabion_client::Ino;
 use s3s::S3Result;
 
 pub(crate) use cache::SettingsCache;
+use stored::Source;
 pub(crate) use stored::{Kind, Stored};
 
 use crate::acl::{Acl, Ownership, PublicAccessBlock};
@@ -25,6 +31,10 @@ use crate::{attributes, xml_input};
 
 /// The most tags of a bucket, as in S3.
 const TAGS_MAX: usize = 50;
+
+/// Explains [`Settings::is_contested`].
+pub(crate) const CONTESTED: &str = "The bucket's policy, ACL, public access block or object ownership was restored, copied or changed \
+    by an older gateway, so only the stricter of two versions applies. Put or delete that setting again.";
 
 /// The settings of a bucket, ready for use. A bucket that does not exist has the default ones.
 #[derive(Debug, Default)]
@@ -39,20 +49,48 @@ pub(crate) struct Settings {
     pub(crate) ownership: Ownership,
     /// The settings that are stored, but cannot be used. A later release may have written them.
     pub(crate) unreadable: Vec<Kind>,
+    /// The highest number among the access keys that the policy named when it was put, if that was recorded.
+    pub(crate) newest_key: Option<u64>,
+    /// Whether a setting differs from its record.
+    pub(crate) is_contested: bool,
 }
 
 impl Settings {
-    /// Returns the settings in `stored`. One that cannot be read is replaced by the choice that allows least.
+    /// Returns the settings that are in effect for `stored`.
     pub(crate) fn new(stored: &Stored) -> Self {
+        let mut settings = Self::from_source(stored, Source::Attribute);
+        if stored.is_contested() {
+            settings.restrict(Self::from_source(stored, Source::Record));
+        }
+        settings
+    }
+
+    /// Withdraws all access that the `other` settings do not allow too.
+    fn restrict(&mut self, other: Self) {
+        self.is_contested = true;
+        self.policy = Some(Policy::stricter(self.policy.take(), other.policy));
+        self.block = self.block.union(other.block);
+        if other.acl == Acl::Private {
+            self.acl = Acl::Private;
+        }
+        if other.ownership == Ownership::WithoutAcls {
+            self.ownership = Ownership::WithoutAcls;
+        }
+        self.unreadable.extend(other.unreadable);
+    }
+
+    /// Returns the settings in one `source`. One that cannot be read is replaced by the choice that allows least.
+    fn from_source(stored: &Stored, source: Source) -> Self {
         let mut settings = Self {
             directory: Some(stored.directory()),
+            newest_key: stored.newest_key(),
             ..Self::default()
         };
         for kind in Kind::ALL {
-            let is_readable = match stored.document(kind) {
+            let is_readable = match stored.document_in(kind, source) {
                 Some(document) => settings.set(kind, document, stored.bucket()).is_ok(),
                 // The policy of a directory that was renamed or copied may hold denials that its owner relies on.
-                None => kind != Kind::Policy || !stored.has_attribute(kind),
+                None => !(kind == Kind::Policy || kind.only_restricts()) || stored.value(kind, source).is_none(),
             };
             if !is_readable {
                 settings.unreadable.push(kind);
@@ -77,6 +115,11 @@ impl Settings {
             Kind::Tags => attributes::check_tags(&tags(&root()?)?, TAGS_MAX).map(drop)?,
         }
         Ok(())
+    }
+
+    /// Returns the names of the access keys that the policy mentions.
+    pub(crate) fn signers(&self) -> Vec<&str> {
+        self.policy.as_ref().map(Policy::signers).unwrap_or_default()
     }
 
     /// Whether a public ACL of the bucket or of an object has an effect.

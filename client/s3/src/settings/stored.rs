@@ -1,11 +1,22 @@
 //! The attributes that hold the settings of a bucket.
 
-use gabion_client::{AttributeChange, AttributeFilter, ErrorCode, Ino, Metadata, Precondition};
+use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Ino, Metadata, Precondition};
 use s3s::{S3Error, S3Result, s3_error};
 
-use crate::attributes;
 use crate::errors::from_cluster;
 use crate::store::{self, Bucket};
+use crate::{attributes, records};
+
+/// The hidden attribute for [`super::Settings::newest_key`], in decimal.
+const NEWEST_KEY: &str = "s3-bucket.newest-key";
+
+/// Where a setting is read from.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Source {
+    Attribute,
+    /// The record, or the attribute if the setting was never recorded.
+    Record,
+}
 
 /// One setting of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,14 +76,26 @@ impl Kind {
         )
     }
 
-    /// Returns the change that gives `bucket` this setting, or removes it if there is no `document`.
-    pub(crate) fn change(self, bucket: &str, document: Option<&str>) -> AttributeChange {
-        match document {
-            Some(document) => attributes::set(self.attribute(), format!("{bucket}\n{document}")),
-            None => AttributeChange::Remove {
-                name: self.attribute().to_owned(),
-            },
+    /// Whether the setting can only ever withdraw access.
+    pub(super) fn only_restricts(self) -> bool {
+        matches!(self, Self::Ownership | Self::PublicAccessBlock)
+    }
+
+    fn decides_access(self) -> bool {
+        self.only_restricts() || matches!(self, Self::Acl | Self::Policy)
+    }
+
+    /// Returns the changes that give `bucket` this setting, or remove it if there is no `document`.
+    pub(crate) fn changes(self, bucket: &str, document: Option<&str>, can_record: bool) -> Vec<AttributeChange> {
+        let value = document.map(|document| format!("{bucket}\n{document}"));
+        let mut changes = match &value {
+            Some(value) => vec![attributes::set(self.attribute(), value.as_str())],
+            None => attributes::unset(self.attribute()).into(),
+        };
+        if can_record && self.decides_access() {
+            changes.extend(records::write(self.attribute(), value.unwrap_or_default()));
         }
+        changes
     }
 }
 
@@ -85,7 +108,8 @@ pub(crate) struct Stored {
 impl Stored {
     /// Returns the filter with which a directory must be read for [`Self::of`].
     pub(crate) fn filter() -> AttributeFilter {
-        AttributeFilter::Named(Kind::ALL.map(|kind| kind.attribute().to_owned()).into())
+        let names = Kind::ALL.into_iter().flat_map(|kind| records::names(kind.attribute()));
+        AttributeFilter::with_revision(names.chain([records::hidden(NEWEST_KEY)]))
     }
 
     /// Returns `None` if `entry` is not a bucket.
@@ -106,17 +130,37 @@ impl Stored {
         found.ok_or_else(|| bucket.missing())
     }
 
-    /// Replaces or removes one setting. Fails with `NoSuchBucket` if the bucket that was read has been deleted.
-    pub(crate) async fn write(&self, bucket: &Bucket, kind: Kind, document: Option<&str>) -> S3Result {
-        let same_bucket = Some(Precondition::Inode(self.directory()));
-        let change = store::change(same_bucket, vec![kind.change(&bucket.name, document)]);
-        match store::optional(bucket.names().update(&bucket.path, change).await) {
-            Ok(Some(_)) => Ok(()),
-            Err(error) if error.code() != ErrorCode::PreconditionFailed => Err(from_cluster(error)),
-            // The masters also report an attribute that is missing already as not found.
-            Ok(None) if document.is_none() && bucket.require().await? == self.directory() => Ok(()),
-            Ok(None) | Err(_) => Err(bucket.missing()),
+    /// Returns the change that replaces or removes one setting, unless the bucket has changed since it was read. `newest_key` is the
+    /// highest number among the access keys that the new setting names.
+    pub(crate) fn change(&self, kind: Kind, document: Option<&str>, newest_key: u64) -> ChangeOptions {
+        let can_record = self.directory.has_revision();
+        let mut changes = kind.changes(self.bucket(), document, can_record);
+        changes.extend((can_record && kind == Kind::Policy).then(|| record_newest_key(newest_key)));
+        self.if_unchanged(changes)
+    }
+
+    /// Returns the change that records the settings that were never recorded, if there are any.
+    pub(crate) fn missing_records(&self, newest_key: u64) -> Option<ChangeOptions> {
+        let mut changes = Vec::new();
+        for kind in Kind::ALL.into_iter().filter(|kind| kind.decides_access()) {
+            if records::find(&self.directory, kind.attribute()).is_some() {
+                continue;
+            }
+            match self.value(kind, Source::Attribute) {
+                Some(value) => {
+                    changes.extend(records::write(kind.attribute(), value));
+                    changes.extend((kind == Kind::Policy).then(|| record_newest_key(newest_key)));
+                }
+                // A snapshot may hold a grant that an earlier release has removed since.
+                None if !kind.only_restricts() => changes.push(attributes::set(records::hidden(kind.attribute()), "")),
+                None => {}
+            }
         }
+        (!changes.is_empty()).then(|| self.if_unchanged(changes))
+    }
+
+    fn if_unchanged(&self, changes: Vec<AttributeChange>) -> ChangeOptions {
+        store::change(Some(Precondition::Inode(self.directory())), changes).if_unchanged(&self.directory)
     }
 
     pub(crate) fn bucket(&self) -> &str {
@@ -127,21 +171,46 @@ impl Stored {
         self.directory.entry.ino
     }
 
-    /// Returns the document of a setting, if there is one and it was written for a bucket of this name.
+    /// Returns the document of a setting, if there is one that applies to a bucket of this name. The recorded one takes precedence.
     pub(crate) fn document(&self, kind: Kind) -> Option<&str> {
-        let (bucket, document) = attributes::text(&self.directory, kind.attribute())?.split_once('\n')?;
-        (bucket == self.bucket()).then_some(document)
+        let recorded = self.document_in(kind, Source::Record);
+        recorded.or_else(|| self.document_in(kind, Source::Attribute))
     }
 
-    pub(crate) fn has_attribute(&self, kind: Kind) -> bool {
-        self.directory.attribute(kind.attribute()).is_some()
+    pub(super) fn document_in(&self, kind: Kind, source: Source) -> Option<&str> {
+        let (bucket, document) = str::from_utf8(self.value(kind, source)?).ok()?.split_once('\n')?;
+        (bucket == self.bucket() || kind.only_restricts()).then_some(document)
+    }
+
+    pub(super) fn value(&self, kind: Kind, source: Source) -> Option<&[u8]> {
+        match (source, records::find(&self.directory, kind.attribute())) {
+            (Source::Record, Some(record)) => Some(record).filter(|record| !record.is_empty()),
+            _ => self.directory.attribute(kind.attribute()),
+        }
+    }
+
+    /// Returns whether any setting differs from its record.
+    pub(super) fn is_contested(&self) -> bool {
+        let differs = |kind| self.value(kind, Source::Attribute) != self.value(kind, Source::Record);
+        Kind::ALL.into_iter().any(differs)
+    }
+
+    pub(super) fn newest_key(&self) -> Option<u64> {
+        attributes::text(&self.directory, &records::hidden(NEWEST_KEY))?
+            .parse()
+            .ok()
     }
 
     /// Returns the length of all settings together.
     pub(crate) fn bytes(&self) -> usize {
-        let values = self.directory.attributes.extended.iter();
-        values.map(|(_, value)| value.len()).sum()
+        let values = Kind::ALL.map(|kind| [Source::Attribute, Source::Record].map(|source| self.value(kind, source)));
+        let longest = values.map(|both| both.into_iter().flatten().map(<[u8]>::len).max());
+        longest.into_iter().flatten().sum()
     }
+}
+
+fn record_newest_key(number: u64) -> AttributeChange {
+    attributes::set(records::hidden(NEWEST_KEY), number.to_string())
 }
 
 #[cfg(test)]
@@ -153,13 +222,20 @@ mod tests {
         let names = ["acl", "cors", "lifecycle", "block", "ownership", "policy", "tags"];
         for (kind, name) in Kind::ALL.into_iter().zip(names) {
             let golden = attributes::set(format!("s3-bucket.{name}"), &b"photos\ndocument"[..]);
-            assert_eq!(kind.change("photos", Some("document")), golden);
+            assert_eq!(kind.changes("photos", Some("document"), false), [golden]);
         }
+        let recorded = Kind::Policy.changes("photos", Some("document"), true);
+        assert_eq!(recorded[1..], records::write("s3-bucket.policy", "photos\ndocument"));
+        assert_eq!(
+            record_newest_key(7),
+            attributes::set("\0hidden:s3-bucket.newest-key", "7")
+        );
     }
 
     #[test]
     fn all_settings_fit_into_one_directory() {
-        let bytes = Kind::ALL.map(|kind| kind.bytes_max() as usize + kind.attribute().len() + 64);
+        let bytes =
+            Kind::ALL.map(|kind| kind.bytes_max() as usize + records::names(kind.attribute()).concat().len() + 64);
         assert!(bytes.iter().sum::<usize>() + 64 < gabion_protocol::limits::ATTRIBUTES_BYTES_MAX);
     }
 }

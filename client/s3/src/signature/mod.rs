@@ -1,6 +1,8 @@
 //! Signatures of version 4. `s3s` verifies them in a pass that does nothing else, unless the request is [`ordinary`].
 
+mod chunks;
 pub(crate) mod ordinary;
+pub(crate) mod regions;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +13,7 @@ use hyper::http::Extensions;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, Uri};
 use parking_lot::Mutex;
+use ring::hmac;
 use s3s::auth::Credentials;
 use s3s::dto::TimestampFormat;
 use s3s::route::S3Route;
@@ -68,6 +71,13 @@ pub(crate) fn request(head: &Parts, body: Body) -> (HttpRequest, Pending) {
     *request.headers_mut() = verifiable(&head.headers);
     request.extensions_mut().insert(Arc::clone(&pending.slot));
     (request, pending)
+}
+
+/// Derives the key that signs requests for `scope`, which has the form `DATE/REGION/s3/aws4_request`.
+fn signing_key(secret: &str, scope: &str) -> hmac::Key {
+    let first = hmac::Key::new(hmac::HMAC_SHA256, format!("AWS4{secret}").as_bytes());
+    let derive = |key, part: &str| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
+    scope.split('/').fold(first, derive)
 }
 
 /// Returns headers that have the same signature as `sent`, in a form that `s3s` can verify.

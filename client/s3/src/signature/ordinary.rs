@@ -95,10 +95,7 @@ impl SigningKeys {
         if let Some(signer) = self.find(key, claim.scope) {
             return claim.is_signed_by(&signer);
         }
-        let first = hmac::Key::new(hmac::HMAC_SHA256, format!("AWS4{}", key.secret).as_bytes());
-        let derive =
-            |signer, part: &str| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&signer, part.as_bytes()).as_ref());
-        let signer = claim.scope.split('/').fold(first, derive);
+        let signer = super::signing_key(&key.secret, claim.scope);
         // Only the holder of a key can change its entry.
         if !claim.is_signed_by(&signer) {
             return false;

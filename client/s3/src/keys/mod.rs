@@ -1,0 +1,81 @@
+//! Access keys. They are kept in the cluster, as Ceph and MinIO keep theirs, so that a key that is taken back ends at
+//! all gateways and no file has to be distributed. A client that can read them there can read all objects anyway.
+
+mod cache;
+mod store;
+
+use std::time::Duration;
+
+use gabion_client::Error;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use cache::KeyCache;
+pub(crate) use store::KeyStore;
+
+/// The name of the key that the first start of a gateway makes, unless another is chosen.
+pub(crate) const FIRST_KEY: &str = "gabion";
+/// How long a gateway relies on the keys and the settings of buckets that it has read.
+pub(crate) const CACHE_TIME: Duration = Duration::from_secs(1);
+
+/// A secret, and what its holder may do.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+// A limit that a later release adds must not be ignored by this one.
+#[serde(deny_unknown_fields)]
+pub(crate) struct AccessKey {
+    /// The access key id, which is the name of the key's file.
+    #[serde(skip)]
+    pub(crate) name: String,
+    /// The inode number of the key's file. A key that is created later has a higher one, even if it reuses a name.
+    #[serde(skip)]
+    pub(crate) number: u64,
+    pub(crate) secret: String,
+    /// The only bucket that the key reaches; all if `None`.
+    pub(crate) bucket: Option<String>,
+    #[serde(rename = "read_only")]
+    pub(crate) is_read_only: bool,
+    /// Whether the key may do only what policies allow it. A gateway that does not know this field ignores such a key.
+    #[serde(rename = "policy_only", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_policy_only: bool,
+}
+
+impl AccessKey {
+    /// Returns the key `name` for everything. Without a `secret` it gets a new one, which fails if the system has no random
+    /// numbers.
+    pub(crate) fn new(name: &str, secret: Option<String>) -> Result<Self, Error> {
+        Ok(Self {
+            name: name.to_owned(),
+            number: 0,
+            secret: secret.map_or_else(crate::store::random_hex::<20>, Ok)?,
+            bucket: None,
+            is_read_only: false,
+            is_policy_only: false,
+        })
+    }
+
+    /// Whether the key is valid for `bucket` without a policy.
+    pub(crate) fn reaches(&self, bucket: &str) -> bool {
+        !self.is_policy_only && self.bucket.as_deref().is_none_or(|own| own == bucket)
+    }
+
+    /// Whether the key was created without any limit.
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.bucket.is_none() && !self.is_read_only && !self.is_policy_only
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_key_for_policies_has_a_field_that_older_gateways_refuse() {
+        let mut key = AccessKey::new("ann", Some("s".to_owned())).unwrap();
+        let stored = |key: &AccessKey| serde_json::to_string(key).unwrap();
+        assert_eq!(stored(&key), r#"{"secret":"s","bucket":null,"read_only":false}"#);
+        key.is_policy_only = true;
+        assert_eq!(
+            stored(&key),
+            r#"{"secret":"s","bucket":null,"read_only":false,"policy_only":true}"#
+        );
+    }
+}

@@ -1,0 +1,412 @@
+//! Once access has been closed, no restore, rename, copy, link or reuse of a name opens it again.
+
+use gabion_client::{AttributeChange, AttributeUpdate, ChangeOptions, CreateOptions};
+use gabion_tests::cluster::fs_path;
+use gabion_tests::s3::{Gateway, Key, Request};
+use gabion_tests::{Cluster, DEADLINE, until};
+use serde_json::json;
+
+use super::{Attributes, admitted, begin_upload, complete, copy, get, put, put_part, put_policy, start, statement};
+
+const OPEN: [&str; 1] = ["--allow-anonymous"];
+const BLOCK: &str = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls>\
+                     <IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>";
+const WITHOUT_ACLS: &str =
+    "<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>";
+
+fn gabion(cluster: &Cluster, line: &str) {
+    cluster.gabion().args(line.split(' ')).run().ok();
+}
+
+/// Restores a snapshot, and returns a new gateway, which has nothing in its caches.
+fn restore(cluster: &Cluster, arguments: &str) -> Gateway {
+    gabion(cluster, &format!("snapshot restore {arguments}"));
+    Gateway::start(cluster, &OPEN)
+}
+
+fn with_acl(s3: &Gateway, target: &str, acl: &str) -> Request {
+    s3.request("PUT", target).header("x-amz-acl", acl)
+}
+
+#[track_caller]
+fn is_public(s3: &Gateway, target: &str) -> bool {
+    let status = s3.request("GET", target).anonymous().send().status;
+    assert!([200, 403].contains(&status), "{target}: {status}");
+    status == 200
+}
+
+fn is_valid(s3: &Gateway, key: &Key) -> bool {
+    s3.request("GET", "/").key(key).send().status == 200
+}
+
+fn setting(name: &str, value: impl Into<Vec<u8>>) -> AttributeUpdate {
+    let (name, value) = (name.to_owned(), value.into());
+    AttributeUpdate {
+        changes: vec![AttributeChange::Set { name, value }],
+        ..AttributeUpdate::default()
+    }
+}
+
+/// Stores an access key as release 0.2.0 does.
+fn add_released_key(files: &Attributes<'_>, name: &str) -> Key {
+    let (id, secret) = (name.to_owned(), format!("secret-of-{name}"));
+    let text = json!({ "secret": secret, "bucket": null, "read_only": false }).to_string();
+    let options = ChangeOptions {
+        attributes: setting("s3.access-key", text),
+        ..ChangeOptions::default()
+    };
+    let (path, file) = (
+        fs_path(&format!("/s3/.keys/{name}")),
+        CreateOptions::default().parents(true),
+    );
+    files.0.block_on(files.1.create_empty(&path, file, options)).unwrap();
+    Key { id, secret }
+}
+
+#[test]
+fn a_removed_key_stays_removed() {
+    let (cluster, s3) = start(&[]);
+    let files = Attributes::new(&cluster);
+    let [removed, rotated, linked, kept] = ["removed", "rotated", "linked", "kept"].map(|name| s3.add_key(&[name]));
+    let [released, released_and_kept] = ["released", "released-kept"].map(|name| add_released_key(&files, name));
+    gabion(&cluster, "snapshot create /s3@before");
+    gabion(&cluster, "cp -r /s3/.keys /backup");
+    files.link("/s3/.keys/linked", "/linked");
+    assert!(is_valid(&s3, &released));
+    std::thread::scope(|scope| {
+        for name in ["removed", "rotated", "linked", "released"] {
+            let remove = s3.keys().args(["remove", name]);
+            scope.spawn(|| remove.run().ok());
+        }
+    });
+    let successor = s3.add_key(&["rotated"]);
+    let assert_closed = |s3: &Gateway| {
+        for key in [&removed, &rotated, &linked, &released] {
+            assert!(!is_valid(s3, key), "{}", key.id);
+        }
+        for key in [&successor, &kept, &released_and_kept] {
+            assert!(is_valid(s3, key), "{}", key.id);
+        }
+    };
+    files.link("/linked", "/s3/.keys/linked");
+    for name in ["removed", "released"] {
+        gabion(&cluster, &format!("mv /backup/{name} /s3/.keys/{name}"));
+    }
+    assert_closed(&s3);
+    gabion(&cluster, "rm /s3/.keys/removed /s3/.keys/released /s3/.keys/linked");
+    let s3 = restore(&cluster, "--delete /s3@before");
+    assert_closed(&s3);
+
+    // A key cannot escape a denial by getting another name.
+    gabion(&cluster, "mv /s3/.keys/kept /s3/.keys/alias");
+    let id = "alias".to_owned();
+    assert!(!is_valid(&s3, &Key { id, ..kept }));
+    let listed = s3.keys().arg("list").run().ok().text();
+    assert!(listed.contains("rotated") && !listed.contains("removed"), "{listed}");
+    assert!(is_valid(&s3, &s3.add_key(&["removed"])));
+}
+
+#[test]
+fn a_restore_brings_back_objects_but_no_grants() {
+    let (cluster, s3) = start(&OPEN);
+    let [ann, bob] = ["ann", "bob"].map(|name| s3.add_key(&[name, "--policy-only"]));
+    let member = s3.add_key(&["member", "--bucket", "data"]);
+    for key in ["public/k", "secret/k", "lost"] {
+        put(&s3, &format!("/data/{key}"), "bytes");
+    }
+    let for_key = |name| statement("Allow", name, &["GetObject"], "/*");
+    let for_all = statement("Allow", "*", &["GetObject"], "/public/*");
+    put_policy(&s3, &[for_key("ann"), for_key("bob"), for_all]).ok();
+    with_acl(&s3, "/data?acl", "public-read").ok();
+    gabion(&cluster, "snapshot create /s3@open");
+    let closed = put_policy(&s3, &[for_key("ann"), statement("Deny", "member", &["*"], "/secret/*")]);
+    closed.ok();
+    with_acl(&s3, "/data?acl", "private").ok();
+    s3.request("DELETE", "/data/lost").ok();
+
+    let s3 = restore(&cluster, "--delete /s3@open");
+    let read = |path, key| s3.request("GET", path).key(key);
+    assert!(!is_public(&s3, "/data/public/k") && !is_public(&s3, "/data"));
+    read("/data/lost", &bob).fails(403, "AccessDenied");
+    let denial = read("/data/secret/k", &member).fails(403, "AccessDenied");
+    assert!(denial.one("Message").contains("restored"));
+    for key in [&ann, &member] {
+        read("/data/lost", key).ok();
+    }
+    assert!(get(&s3, "/data?policy").text().contains("Deny"));
+
+    // A bucket that is restored from nothing has only outdated grants.
+    gabion(&cluster, "rm -r --now /s3/data");
+    let s3 = restore(&cluster, "/s3@open");
+    assert!(!is_public(&s3, "/data/public/k") && !is_public(&s3, "/data"));
+    s3.request("PUT", "/data?policy")
+        .body(get(&s3, "/data?policy").text())
+        .ok();
+    assert!(is_public(&s3, "/data/public/k"));
+}
+
+#[test]
+fn a_block_survives_a_restore_a_copy_and_a_rename() {
+    let (cluster, s3) = start(&OPEN);
+    let files = Attributes::new(&cluster);
+    for (bucket, name, document) in [
+        ("blocked", "publicAccessBlock", BLOCK),
+        ("enforced", "ownershipControls", WITHOUT_ACLS),
+    ] {
+        s3.create_bucket(bucket);
+        with_acl(&s3, &format!("/{bucket}/new"), "public-read").ok();
+        put(&s3, &format!("/{bucket}/released"), "");
+        files.update(&format!("/s3/{bucket}/released"), setting("s3.acl", "public-read"));
+        let are_public =
+            |s3: &Gateway, suffix| ["new", "released"].map(|key| is_public(s3, &format!("/{bucket}{suffix}/{key}")));
+        assert_eq!(are_public(&s3, ""), [true; 2]);
+        gabion(&cluster, &format!("snapshot create /s3@{bucket}"));
+        s3.request("PUT", &format!("/{bucket}?{name}")).body(document).ok();
+        // The gateway has just found that these buckets do not exist.
+        for (command, suffix) in [("cp -r", "-copy"), ("mv", "-renamed")] {
+            are_public(&s3, suffix);
+            gabion(&cluster, &format!("{command} /s3/{bucket} /s3/{bucket}{suffix}"));
+            assert_eq!(are_public(&s3, suffix), [false; 2], "{bucket}{suffix}");
+            get(&s3, &format!("/{bucket}{suffix}?{name}"));
+        }
+        gabion(&cluster, &format!("mv /s3/{bucket}-renamed /s3/{bucket}"));
+        let s3 = restore(&cluster, &format!("/s3@{bucket}"));
+        assert_eq!(are_public(&s3, ""), [false; 2], "{bucket}");
+        s3.request("DELETE", &format!("/{bucket}?{name}")).ok();
+        assert_eq!(are_public(&s3, ""), [true; 2]);
+    }
+}
+
+#[test]
+fn the_settings_of_an_earlier_release_work_and_are_protected() {
+    let (cluster, s3) = start(&OPEN);
+    put(&s3, "/data/k", "bytes");
+    let ann = s3.add_key(&["ann", "--policy-only"]);
+    let store_policy = |who| {
+        let policy = json!({ "Statement": statement("Allow", who, &["GetObject"], "/*") });
+        Attributes::new(&cluster).update("/s3/data", setting("s3-bucket.policy", format!("data\n{policy}")));
+    };
+    store_policy("*");
+    until("the policy applies", DEADLINE, || {
+        is_public(&s3, "/data/k").then_some(())
+    });
+    gabion(&cluster, "snapshot create /s3@open");
+    store_policy("ann");
+    Gateway::start(&cluster, &[]).request("GET", "/data/k").key(&ann).ok();
+    assert!(!is_public(&restore(&cluster, "/s3@open"), "/data/k"));
+
+    // The earlier release has removed this ACL after the snapshot.
+    gabion(&cluster, "mkdir /s3/listed");
+    Attributes::new(&cluster).update("/s3/listed", setting("s3-bucket.acl", "listed\npublic-read"));
+    gabion(&cluster, "snapshot create /s3@listed");
+    let name = "s3-bucket.acl".to_owned();
+    let removal = AttributeUpdate {
+        changes: vec![AttributeChange::Remove { name }],
+        ..AttributeUpdate::default()
+    };
+    Attributes::new(&cluster).update("/s3/listed", removal);
+    let _upgraded = Gateway::start(&cluster, &[]);
+    assert!(!is_public(&restore(&cluster, "/s3@listed"), "/listed"));
+}
+
+#[test]
+fn a_public_acl_is_valid_only_where_and_while_it_was_given() {
+    let (cluster, s3) = start(&OPEN);
+    s3.create_bucket("other");
+    for key in [
+        "kept",
+        "withdrawn",
+        "replaced",
+        "deleted",
+        "moved",
+        "renamed",
+        "marker/",
+    ] {
+        with_acl(&s3, &format!("/data/{key}"), "public-read").ok();
+    }
+    gabion(&cluster, "snapshot create /s3@open");
+    with_acl(&s3, "/data/withdrawn?acl", "private").ok();
+    put(&s3, "/data/replaced", "private");
+    put(&s3, "/data/marker/", "");
+    s3.request("DELETE", "/data/deleted").ok();
+    gabion(&cluster, "trash restore /s3/data/deleted");
+    gabion(&cluster, "mv /s3/data/moved /s3/other/moved");
+    gabion(&cluster, "mv /s3/data/renamed /s3/data/elsewhere");
+    Attributes::new(&cluster).link("/s3/data/kept", "/s3/other/kept");
+    assert!(!is_public(&s3, "/data/deleted"));
+
+    let s3 = restore(&cluster, "/s3@open");
+    assert!(is_public(&s3, "/data/kept"));
+    let in_data = ["withdrawn", "replaced", "deleted", "elsewhere", "marker/"].map(|key| format!("/data/{key}"));
+    for path in in_data
+        .iter()
+        .map(String::as_str)
+        .chain(["/other/moved", "/other/kept"])
+    {
+        assert!(!is_public(&s3, path), "{path}");
+        assert_eq!(get(&s3, &format!("{path}?acl")).all("Permission"), ["FULL_CONTROL"]);
+    }
+}
+
+#[test]
+fn a_change_of_one_hard_link_leaves_the_others_alone() {
+    let (cluster, s3) = start(&OPEN);
+    s3.create_bucket("other");
+    let files = Attributes::new(&cluster);
+    let tagging = "<Tagging><TagSet><Tag><Key>new</Key><Value/></Tag></TagSet></Tagging>";
+    let describe = |path: &str| {
+        let (found, tags) = (get(&s3, path), get(&s3, &format!("{path}?tagging")).all("Key"));
+        let fixed = (found.text(), found.header("etag").to_owned());
+        (
+            fixed,
+            (is_public(&s3, path), tags, found.header("x-amz-meta-a").to_owned()),
+        )
+    };
+    let changes = [
+        (with_acl(&s3, "/other/k?acl", "public-read"), (true, vec!["old"], "1")),
+        (
+            s3.request("PUT", "/other/k?tagging").body(tagging),
+            (false, vec!["new"], "1"),
+        ),
+        (s3.request("DELETE", "/other/k?tagging"), (false, vec![], "1")),
+        (
+            copy(&s3, "other/k", "/other/k").header("x-amz-metadata-directive", "REPLACE"),
+            (false, vec!["old"], ""),
+        ),
+    ];
+    for (change, expected) in changes {
+        let write = s3.request("PUT", "/data/k").header("x-amz-tagging", "old=");
+        write.header("x-amz-meta-a", "1").body("bytes").ok();
+        files.link("/s3/data/k", "/s3/other/k");
+        let before = describe("/data/k");
+        change.ok();
+        assert_eq!(describe("/data/k"), before);
+        let (fixed, (is_public, tags, metadata)) = describe("/other/k");
+        assert_eq!(fixed, before.0);
+        assert_eq!(
+            (is_public, Vec::from_iter(tags.iter().map(String::as_str)), &*metadata),
+            expected
+        );
+        s3.request("DELETE", "/other/k").ok();
+    }
+
+    // The link keeps its own ACL when it is separated, and the old file does not.
+    with_acl(&s3, "/data/k?acl", "public-read").ok();
+    files.link("/s3/data/k", "/s3/other/k");
+    s3.request("DELETE", "/data/k?tagging").ok();
+    assert!(is_public(&s3, "/data/k"));
+    gabion(&cluster, "rm /s3/data/k");
+    files.link("/s3/other/k", "/s3/data/k");
+    assert!(!is_public(&s3, "/data/k"));
+
+    // Neither does a file whose public link was deleted.
+    with_acl(&s3, "/data/deleted", "public-read").ok();
+    files.link("/s3/data/deleted", "/backup");
+    s3.request("DELETE", "/data/deleted").ok();
+    files.link("/backup", "/s3/data/deleted");
+    assert!(!is_public(&s3, "/data/deleted"));
+}
+
+#[test]
+fn a_key_cannot_publish_what_it_is_denied() {
+    let (_cluster, s3) = start(&OPEN);
+    let ann = &s3.add_key(&["ann", "--bucket", "data"]);
+    for key in ["secret/k", "open"] {
+        put(&s3, &format!("/data/{key}"), "bytes");
+    }
+    let begun = s3
+        .request("POST", "/data/secret/parts?uploads")
+        .header("x-amz-acl", "public-read");
+    let upload = &format!("/data/secret/parts?uploadId={}", begun.key(ann).ok().one("UploadId"));
+    let part = &put_part(&s3, upload, 1, "bytes");
+    let policy = [
+        statement("Deny", "ann", &["GetObject"], "/secret/*"),
+        statement("Deny", "ann", &["ListBucket"], ""),
+        statement("Allow", "ann", &["PutBucketAcl"], ""),
+    ];
+    put_policy(&s3, &policy).ok();
+    for request in [
+        with_acl(&s3, "/data/secret/k?acl", "public-read"),
+        with_acl(&s3, "/data/secret/new", "public-read"),
+        with_acl(&s3, "/data?acl", "public-read"),
+        complete(&s3, upload, &[part]),
+    ] {
+        request.key(ann).fails(403, "AccessDenied");
+    }
+    assert!(!is_public(&s3, "/data/secret/k") && !is_public(&s3, "/data"));
+    with_acl(&s3, "/data/secret/k?acl", "private").key(ann).ok();
+    with_acl(&s3, "/data/open?acl", "public-read").key(ann).ok();
+
+    // An upload that began before a block cannot bypass it.
+    let block = BLOCK.replace("<IgnorePublicAcls>true", "<IgnorePublicAcls>false");
+    s3.request("PUT", "/data?publicAccessBlock").body(block).ok();
+    complete(&s3, upload, &[part]).fails(403, "AccessDenied");
+}
+
+#[test]
+fn a_new_key_inherits_the_denials_of_its_name_but_not_the_grants() {
+    let (_cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "bytes");
+    let first = s3.add_key(&["ann", "--policy-only"]);
+    let policy = put_policy(
+        &s3,
+        &[
+            statement("Allow", "ann", &["GetObject", "PutObject"], "/*"),
+            statement("Deny", "ann", &["DeleteObject"], "/*"),
+        ],
+    );
+    policy.ok();
+    let mut running = admitted(s3.request("PUT", "/data/k").key(&first).announce(4));
+    s3.keys().args(["remove", "ann"]).run().ok();
+    let second = &s3.add_key(&["ann", "--bucket", "other"]);
+    running.write("late");
+    running.response().fails(403, "InvalidAccessKeyId");
+
+    let read = s3.request("GET", "/data/k").key(second);
+    assert!(read.fails(403, "AccessDenied").one("Message").contains("earlier key"));
+    let denial = s3.request("DELETE", "/data/k").key(second).fails(403, "AccessDenied");
+    assert!(denial.one("Message").contains("denies"));
+    policy.ok();
+    assert_eq!(read.ok().text(), "bytes");
+}
+
+#[test]
+fn a_new_bucket_does_not_inherit_the_uploads_of_its_name() {
+    let (cluster, s3) = start(&[]);
+    s3.create_bucket("older");
+    let [current, released] = [(); 2].map(|()| begin_upload(&s3, "/data/k"));
+    let directory = format!("/s3/.uploads/data/{}", released.split_once('=').unwrap().1);
+    let name = "s3.upload.bucket".to_owned();
+    let as_released = AttributeUpdate {
+        changes: vec![AttributeChange::Remove { name }],
+        ..AttributeUpdate::default()
+    };
+    Attributes::new(&cluster).update(&directory, as_released);
+    let parts = [&current, &released].map(|upload| put_part(&s3, upload, 1, "secret"));
+    gabion(&cluster, "mv /s3/data /s3/renamed");
+    s3.create_bucket("data");
+    assert_eq!(get(&s3, "/data?uploads").all("Key"), [""; 0]);
+    for (upload, part) in [&current, &released].into_iter().zip(&parts) {
+        complete(&s3, upload, &[part]).fails(404, "NoSuchUpload");
+    }
+    gabion(&cluster, "rm -r /s3/data");
+    gabion(&cluster, "mv /s3/older /s3/data");
+    complete(&s3, &current, &[&parts[0]]).fails(404, "NoSuchUpload");
+}
+
+#[test]
+fn an_expired_object_is_private_when_it_is_restored() {
+    let (cluster, s3) = start(&OPEN);
+    with_acl(&s3, "/data/k", "public-read").ok();
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
+                 <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
+    s3.request("PUT", "/data?lifecycle").body(rules).ok();
+    let _expiring = Gateway::start(&cluster, &[]);
+    until("the object expires", DEADLINE, || {
+        cluster.names("/s3/data").is_empty().then_some(())
+    });
+    s3.request("DELETE", "/data?lifecycle").ok();
+    gabion(&cluster, "trash restore /s3/data/k");
+    get(&s3, "/data/k");
+    assert!(!is_public(&s3, "/data/k"));
+}
