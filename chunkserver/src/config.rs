@@ -191,6 +191,18 @@ impl Config {
         if self.dirs.is_empty() {
             return wrong("dirs", "is empty; list one directory for each disk");
         }
+        for dir in &self.dirs {
+            // A directory that exists may hold replicas, however odd its name is.
+            if let Some(why) =
+                gabion_protocol::setup::why_not_one_directory(&dir.to_string_lossy()).filter(|_| !dir.exists())
+            {
+                let example = r#"["/disk1/gabion", "/disk2/gabion"]"#;
+                return wrong(
+                    "dirs",
+                    format!("lists {dir:?}, which {why}; name each directory, as in {example}"),
+                );
+            }
+        }
         if (1..self.dirs.len()).any(|i| self.dirs[..i].contains(&self.dirs[i])) {
             return wrong("dirs", "lists the same directory twice");
         }
@@ -392,6 +404,8 @@ mod tests {
         };
         assert_eq!(wrong(|c| c.name = "a/b".into()), "name");
         assert_eq!(wrong(|c| c.dirs.clear()), "dirs");
+        assert_eq!(wrong(|c| c.dirs.push("/a,/b".into())), "dirs");
+        assert_eq!(wrong(|c| c.dirs.push("/disk{1...4}".into())), "dirs");
         assert_eq!(wrong(|c| c.dirs.push("/d".into())), "dirs");
         assert_eq!(wrong(|c| c.dirs.push("/d/".into())), "dirs");
         assert_eq!(wrong(|c| c.dirs.push("/d/data".into())), "dirs");

@@ -322,8 +322,11 @@ fn split_list(text: &str) -> Vec<String> {
 }
 
 fn is_address(text: &str) -> bool {
-    text.rsplit_once(':')
-        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+    // Such characters come from a list with another separator than the comma, or from a pattern.
+    let is_foreign = |char: char| char.is_whitespace() || ";{}*".contains(char);
+    text.rsplit_once(':').is_some_and(|(host, port)| {
+        !host.is_empty() && !host.trim().contains(is_foreign) && port.parse::<u16>().is_ok()
+    })
 }
 
 fn read_first(files: &[PathBuf]) -> Result<File, Error> {

@@ -58,6 +58,8 @@ pub use error::{Action, ErrorCode, WireError};
 #[cfg(feature = "https")]
 #[doc(hidden)]
 pub use host::https;
-pub use host::{config, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail};
+pub use host::{
+    config, durable, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,
+};
 pub use ids::*;
 pub use path::FsPath;

@@ -1,20 +1,21 @@
-//! The directory with a cluster's keys and settings. Files are only ever added to it.
+//! The directory with a cluster's keys and settings. No file in it is ever overwritten or deleted.
 //!
 //! | path | content |
 //! |---|---|
 //! | `root.key` | the root key, from which further keys are issued |
 //! | `machines/HOST/` | the files for `/etc/gabion` on that machine |
+//! | `chunkservers/NAME/` | marks a chunkserver's name as used, and keeps its files once it has been replaced |
 //! | `operator/` | the files for an operator's `~/.config/gabion` |
 //! | `deploy.sh`, `install.sh` | the scripts that copy and install a machine's files |
 
-use std::fs::{DirBuilder, File, Permissions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::fs::Permissions;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey};
+use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey, is_key_name};
 use gabion_protocol::setup::{ChunkserverFile, MasterAddresses, MasterFile};
-use gabion_protocol::{ErrorCode, WireError, config};
+use gabion_protocol::{ErrorCode, WireError, config, durable};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -28,6 +29,7 @@ pub(super) const MASTER_DIR: &str = "/var/lib/gabion-master";
 /// The directory in which the systemd units look for settings.
 const CONFIG_DIR: &str = "/etc/gabion";
 const MACHINES: &str = "machines";
+const NAMES: &str = "chunkservers";
 const CLIENT_SETTINGS: &str = "config.toml";
 const CHUNKSERVER_SETTINGS: &str = "chunkserver.toml";
 const CHUNKSERVER_KEY: &str = "chunkserver.key";
@@ -152,7 +154,10 @@ impl Directory {
         let [settings, key] = [CHUNKSERVER_SETTINGS, CHUNKSERVER_KEY].map(|name| self.machine(host).join(name));
         let (message, help) = if settings.exists() {
             let message = format!("{host} already has a chunkserver: {} exists", settings.display());
-            (message, format!("to reinstall that chunkserver, run `{DEPLOY} {host}`"))
+            let help = format!(
+                "to reinstall that chunkserver, run `{DEPLOY} {host}`; if it was removed or its key was revoked, add --replace"
+            );
+            (message, help)
         } else if key.exists() {
             let message = format!(
                 "{} exists, but that chunkserver's configuration file is missing",
@@ -166,6 +171,53 @@ impl Directory {
             return Ok(());
         };
         Err(WireError::new(ErrorCode::Exists, message).help(help))
+    }
+
+    /// Moves the files of the chunkserver on `host` aside, if there is one, and returns its name.
+    pub(super) fn set_aside(&self, host: &Host) -> Result<Option<String>, WireError> {
+        let machine = self.machine(host);
+        let settings = machine.join(CHUNKSERVER_SETTINGS);
+        if !settings.exists() {
+            return Ok(None);
+        }
+        let KnownChunkserver { name, .. } = read(&settings)?;
+        if !is_key_name(&name) || name.starts_with('.') {
+            let message = format!("{} does not contain a valid name", settings.display());
+            return Err(
+                WireError::new(ErrorCode::InvalidArgument, message).help("correct the `name` setting in that file")
+            );
+        }
+        let aside = self.path.join(NAMES).join(&name);
+        create_dir(&aside)?;
+        // The settings go last, so that an interrupted run can be repeated.
+        for file in [CHUNKSERVER_KEY, CHUNKSERVER_SETTINGS] {
+            let from = machine.join(file);
+            if from.exists() {
+                std::fs::rename(&from, aside.join(file)).map_err(cannot("move", &from))?;
+            }
+        }
+        durable::sync_dir(&aside).map_err(cannot("sync", &aside))?;
+        Ok(Some(name))
+    }
+
+    /// Returns the next unused name for a chunkserver, and marks it as used. A name determines a key, so it is never used twice:
+    /// the key may have been revoked, or may still be on the former machine.
+    fn next_name(&self) -> Result<String, WireError> {
+        let names = self.path.join(NAMES);
+        create_dir(&names)?;
+        let mut used: Vec<_> = self.chunkservers.iter().map(|known| known.name.clone()).collect();
+        for entry in names.read_dir().map_err(cannot("read", &names))? {
+            let entry = entry.map_err(cannot("read", &names))?;
+            used.push(entry.file_name().to_string_lossy().into_owned());
+        }
+        let numbers = used
+            .iter()
+            .filter_map(|name| name.strip_prefix('c')?.parse::<u32>().ok());
+        let name = format!("c{}", u64::from(numbers.max().unwrap_or(0)) + 1);
+        // A file, because some tools do not copy empty directories.
+        create_dir(&names.join(&name))?;
+        write(&names.join(&name).join("used"), "", 0o644)?;
+        Ok(name)
     }
 
     /// Writes the files of the master `id`, which is one of `members`.
@@ -192,11 +244,9 @@ impl Directory {
         write(&machine.join("master.toml"), &file.to_string(), 0o644)
     }
 
-    /// Writes the files of `server`, and returns its name, which follows the highest one so far.
+    /// Writes the files of `server`, and returns its name.
     pub(super) fn add_chunkserver(&mut self, server: &Chunkserver) -> Result<String, WireError> {
-        let known = self.chunkservers.iter();
-        let numbers = known.filter_map(|known| known.name.strip_prefix('c')?.parse::<u32>().ok());
-        let name = format!("c{}", u64::from(numbers.max().unwrap_or(0)) + 1);
+        let name = self.next_name()?;
         let machine = self.machine(&server.host);
         create_dir(&machine)?;
         self.issue(Role::Chunkserver, &name, &machine.join(CHUNKSERVER_KEY))?;
@@ -229,18 +279,12 @@ impl Directory {
 }
 
 fn create_dir(path: &Path) -> Result<(), WireError> {
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-    created.map_err(cannot("create", path))
+    durable::create_dir(path, 0o700).map_err(cannot("create", path))
 }
 
 /// Writes a new file. Fails if it exists.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), WireError> {
-    let write = || {
-        let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    };
-    write().map_err(cannot("write", path))
+    durable::create_file(path, text.as_bytes(), mode).map_err(cannot("write", path))
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, WireError> {

@@ -47,6 +47,7 @@ for file in "${files[@]}"; do
     *) install -m 644 "$from/$file" "$config/$file" ;;
   esac
 done
+sync "${files[@]/#/$config/}" "$config" "$(dirname "$config")"
 for disk in "${disks[@]}"; do install -d -o "$owner" -g "$group" -m 700 "$disk"; done
 for server in "${servers[@]}"; do
   "gabion-$server" --config "$config/$server.toml" --check-config

@@ -11,7 +11,9 @@ use std::path::{Component, Path, PathBuf};
 
 use clap::{Args, Subcommand, value_parser};
 use gabion_protocol::limits::{REPLICAS_DEFAULT, REPLICAS_MAX};
-use gabion_protocol::setup::{CHUNKSERVER_PORTS, CLIENT_PORTS, MasterAddresses, RAFT_PORTS, shell_word};
+use gabion_protocol::setup::{
+    CHUNKSERVER_PORTS, CLIENT_PORTS, MasterAddresses, RAFT_PORTS, shell_word, why_not_one_directory,
+};
 use gabion_protocol::text::count;
 use gabion_protocol::{ErrorCode, WireError};
 
@@ -44,7 +46,7 @@ pub(crate) struct New {
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// The host names or IP addresses of the machines that will run a master. Most clusters have three.
-    #[arg(long, value_name = "HOST,…", required = true)]
+    #[arg(long, value_name = "HOST,…", required = true, num_args = 1..)]
     masters: Vec<String>,
     #[command(flatten)]
     chunkservers: Chunkservers,
@@ -66,15 +68,19 @@ pub(crate) struct Add {
     dir: PathBuf,
     #[command(flatten)]
     chunkservers: Chunkservers,
+    /// Give machines that already have a chunkserver a new name and key. Use this after a chunkserver was removed from
+    /// the cluster, or its key was revoked.
+    #[arg(long)]
+    replace: bool,
 }
 
 #[derive(Debug, Clone, Args)]
 struct Chunkservers {
     /// The machines that will run a chunkserver. Use HOST=RACK to spread replicas across racks.
-    #[arg(long = "chunkservers", value_name = "HOST[=RACK],…", required = true)]
+    #[arg(long = "chunkservers", value_name = "HOST[=RACK],…", required = true, num_args = 1..)]
     machines: Vec<String>,
     /// The data directories on each of these chunkservers, one per disk.
-    #[arg(long, value_name = "DIR,…", default_value = "/var/lib/gabion-chunkserver")]
+    #[arg(long, value_name = "DIR,…", num_args = 1.., default_value = "/var/lib/gabion-chunkserver")]
     disks: Vec<String>,
     /// Listen on IPv6 as well as IPv4. Use this if the machines' names resolve to IPv6 addresses.
     #[arg(long)]
@@ -163,8 +169,17 @@ fn add(arguments: &Add) -> Result<String, WireError> {
     check_reachable(chunkservers.iter().map(|server| &server.host).chain([&master]))?;
     let racks = chunkservers.iter().map(|server| server.rack.is_some());
     check_racks(racks.chain(directory.has_racks().then_some(true)))?;
-    for server in &chunkservers {
-        directory.check_no_chunkserver(&server.host)?;
+    let mut advice = String::new();
+    for Chunkserver { host, .. } in &chunkservers {
+        if arguments.replace
+            && let Some(former) = directory.set_aside(host)?
+        {
+            advice += &format!(
+                "before you deploy to {host}, stop {former} there, empty its data directories, and delete chunkserver.key and \
+                 chunkserver.toml from /etc/gabion\n"
+            );
+        }
+        directory.check_no_chunkserver(host)?;
     }
     let (mut machines, mut deploy) = (Vec::new(), word(&arguments.dir, directory::DEPLOY));
     for server in &chunkservers {
@@ -172,7 +187,7 @@ fn add(arguments: &Add) -> Result<String, WireError> {
         deploy += &format!(" {}", server.host);
     }
     Ok(format!(
-        "{}\nnext, install Gabion on these machines. Then run this script, which copies the files and starts the \
+        "{}{advice}\nnext, install Gabion on these machines. Then run this script, which copies the files and starts the \
          servers over ssh:\n    {deploy}",
         describe(&arguments.dir, &machines)
     ))
@@ -185,6 +200,12 @@ impl Chunkservers {
         let parse = |item: &str| {
             let (host, rack) = item.split_once('=').unwrap_or((item, ""));
             let host = Host::parse(host)?;
+            if rack.contains(['=', ';', '\t', '#', '{', '}']) {
+                return Err(invalid(
+                    format!("--chunkservers lists {item:?}, which is not a single machine with its rack"),
+                    "put commas between the machines, for example a.example.net=rack1,b.example.net=rack2",
+                ));
+            }
             Ok(Chunkserver {
                 listen: host.to_bind(self.ipv6).address(port),
                 advertise: host.address(port),
@@ -201,7 +222,7 @@ impl Chunkservers {
 
 /// Returns the items of lists that are separated by commas or line ends, as `"$(cat hosts)"` yields them.
 fn items(lists: &[String]) -> impl Iterator<Item = &str> {
-    let items = lists.iter().flat_map(|list| list.split([',', '\n']));
+    let items = lists.iter().flat_map(|list| list.split([',', '\n', '\r']));
     let items = items.map(|item| item.trim_start_matches('\u{feff}').trim());
     items.filter(|item| !item.is_empty())
 }
@@ -215,6 +236,8 @@ fn parse_disks(lists: &[String]) -> Result<Vec<PathBuf>, WireError> {
         } else if text.contains(|char: char| char.is_control() || "\"\\".contains(char)) {
             // install.sh reads the directories from the settings, and does not know TOML's escapes.
             "contains a double quote, a backslash or a control character".to_owned()
+        } else if let Some(why) = why_not_one_directory(text) {
+            why.to_owned()
         } else if let Some(dir) = UNUSABLE_DIRS.iter().find(|dir| disk.starts_with(dir)) {
             format!("is under {dir}, where the systemd unit does not allow the chunkserver to store data")
         } else {
@@ -229,7 +252,7 @@ fn parse_disks(lists: &[String]) -> Result<Vec<PathBuf>, WireError> {
         };
         return Err(invalid(
             format!("--disks lists {text:?}, which {problem}"),
-            "list one directory per disk, for example /disk1/gabion,/disk2/gabion",
+            "list one directory per disk, with commas between them, for example /disk1/gabion,/disk2/gabion",
         ));
     }
     if disks.is_empty() {

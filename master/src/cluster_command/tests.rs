@@ -152,3 +152,68 @@ fn an_added_chunkserver_inherits_ipv6_and_an_interrupted_addition_is_explained()
     std::fs::remove_file(dir.path().join("machines/c/chunkserver.key")).unwrap();
     cluster(dir.path(), "add --chunkservers c").unwrap();
 }
+
+#[test]
+fn a_list_or_a_pattern_never_becomes_one_disk_or_one_rack() {
+    let dir = tempfile::tempdir().unwrap();
+    let new = |name: &str, words: &[&str]| {
+        let out = dir.path().join(name);
+        let start = ["cluster", "new", "--masters", "a", "--out", out.to_str().unwrap()];
+        run(&Line::parse_from(start.iter().chain(words)).command).map(|_| chunkserver(&out, "a"))
+    };
+    for disks in [
+        "/a /b",
+        "/a\u{a0}/b",
+        "/a;/b",
+        "/a; /b",
+        "/a:/b",
+        "/a|/b",
+        "/disk{1...4}",
+        "/disk{1..4}/g",
+        "/disk{1,2}",
+        "/disk[1-4]",
+        "/disk*",
+        "/disk$n",
+        "/a # ssd",
+    ] {
+        let error = new("refused", &["--chunkservers", "a", "--disks", disks]).unwrap_err();
+        assert!(error.message.starts_with("--disks lists"), "{disks}: {error}");
+    }
+    for machines in ["a=r1 b=r2", "a=r1;b=r2", "a b", "node{1...4}", "a=r1 # old"] {
+        new("refused", &["--chunkservers", machines]).unwrap_err();
+    }
+    // A shell has expanded these, and a space can be part of a name.
+    let settings = new(
+        "words",
+        &["--chunkservers", "a=row 1", "b=row 2", "--disks", "/d1", "/my disk/g"],
+    )
+    .unwrap();
+    assert_eq!(settings["dirs"], toml::Value::from(vec!["/d1", "/my disk/g"]));
+    assert_eq!(settings["rack"].as_str(), Some("row 1"));
+}
+
+#[test]
+fn the_name_of_a_chunkserver_is_never_used_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let name = |host| chunkserver(dir.path(), host)["name"].as_str().unwrap().to_owned();
+    cluster(dir.path(), "new --masters a --chunkservers a,b").unwrap();
+    let before = files(dir.path());
+    let refused = cluster(dir.path(), "add --chunkservers a").unwrap_err();
+    assert!(refused.help.unwrap().contains("--replace"));
+    let said = cluster(dir.path(), "add --chunkservers a --replace").unwrap();
+    assert!(said.contains("stop c1 there"), "{said}");
+    assert_eq!(name("a"), "c3");
+    let after = files(dir.path());
+    assert!(before.values().all(|text| after.values().any(|kept| kept == text)));
+    assert!(after.contains_key(&dir.path().join("machines/a/master.toml")));
+
+    cluster(dir.path(), "add --chunkservers d").unwrap();
+    std::fs::remove_dir_all(dir.path().join("machines/d")).unwrap();
+    cluster(dir.path(), "add --chunkservers d").unwrap();
+    assert_eq!(name("d"), "c5");
+
+    // The directories of earlier releases have no record of the names.
+    std::fs::remove_dir_all(dir.path().join("chunkservers")).unwrap();
+    cluster(dir.path(), "add --chunkservers d --replace").unwrap();
+    assert_eq!(name("d"), "c6");
+}

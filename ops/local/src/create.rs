@@ -1,19 +1,18 @@
 //! Writes the keys and settings of a new cluster.
 
-use std::fs::{DirBuilder, File};
-use std::io::{ErrorKind, Write as _};
+use std::fs::File;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
-use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey};
 use gabion_protocol::setup::{
     CHUNKSERVER_PORTS, CLIENT_PORTS, ChunkserverFile, MasterAddresses, MasterFile, RAFT_PORTS,
 };
 use gabion_protocol::tls::TlsMode;
+use gabion_protocol::{durable, http_port};
 
 use crate::args::Shape;
 use crate::cluster::{Cluster, GATEWAY, Node, cannot};
@@ -25,7 +24,7 @@ const GATEWAY_PORT: u16 = 500;
 
 /// Makes the cluster unless it exists, and adds a gateway if `shape` has one and the cluster has none.
 pub(crate) fn ensure(cluster: &Cluster, shape: &Shape) -> Result<(), Failure> {
-    std::fs::create_dir_all(&cluster.dir).map_err(cannot("create", &cluster.dir))?;
+    durable::create_dir(&cluster.dir, 0o777).map_err(cannot("create", &cluster.dir))?;
     // Of two commands that come at once, one makes the cluster and the other finds it.
     let lock = File::open(&cluster.dir).map_err(cannot("open", &cluster.dir))?;
     lock.lock().map_err(cannot("lock", &cluster.dir))?;
@@ -40,11 +39,7 @@ pub(crate) fn ensure(cluster: &Cluster, shape: &Shape) -> Result<(), Failure> {
 
 fn create(cluster: &Cluster, layout: &Layout<'_>) -> Result<(), Failure> {
     let keys = cluster.keys();
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&keys)
-        .map_err(cannot("create", &keys))?;
+    durable::create_dir(&keys, 0o700).map_err(cannot("create", &keys))?;
     if !cluster.key("root").exists() {
         RootKey::random().create(&cluster.key("root")).map_err(key_failure)?;
     }
@@ -119,12 +114,10 @@ fn write_node_list(cluster: &Cluster, nodes: &[Node<'_>]) -> Result<(), Failure>
 /// Writes the file `path` whole or not at all, and makes its directory.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let write = || {
-        path.parent().map(std::fs::create_dir_all).transpose()?;
-        let part = path.with_extension("part");
-        let mut file = File::create(&part)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(part, path)
+        path.parent()
+            .map(|parent| durable::create_dir(parent, 0o777))
+            .transpose()?;
+        durable::replace_file(path, text.as_bytes(), 0o666)
     };
     write().map_err(cannot("write", path))
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`config`], [`text_file`] | settings from a file, the environment and flags; files as editors save them |
 //! | `setup` | the settings files of a new cluster |
+//! | `durable` | writes key, configuration and backup files so that they survive a power failure |
 //! | [`http_port`] | the default HTTP port of a server |
 //! | `https` | certificates and TLS handshakes for the status port and the S3 gateway |
 //! | [`process`] | the start of every server: logging, limits, panics, signals |
@@ -16,6 +17,9 @@
 //! | [`wal_tail`] | repairs RocksDB's write-ahead log after a power failure |
 
 pub mod config;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod durable;
 pub mod http_port;
 // For Gabion's own programs: no part of the stable API.
 #[cfg(feature = "https")]

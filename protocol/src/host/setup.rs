@@ -11,6 +11,25 @@ pub const RAFT_PORTS: u16 = 100;
 /// The chunkservers' ports follow the base port at this distance.
 pub const CHUNKSERVER_PORTS: u16 = 200;
 
+/// Returns why `text` was probably meant as something other than the path of one directory. Nothing expands or splits the
+/// paths of data directories, so several disks would silently become one oddly named directory on the root file system.
+#[must_use]
+pub fn why_not_one_directory(text: &str) -> Option<&'static str> {
+    let follows = |is_separator: fn(char) -> bool, next: char| {
+        let mut pairs = text.chars().zip(text.chars().skip(1));
+        pairs.any(|(first, second)| is_separator(first) && second == next)
+    };
+    if text.contains(['{', '}', '[', ']', '*', '?', '$']) {
+        Some("contains a pattern or a variable, and these are not expanded")
+    } else if text.contains([';', '|']) || follows(|char| char.is_whitespace() || ",:".contains(char), '/') {
+        Some("looks like a list of several directories")
+    } else if follows(char::is_whitespace, '#') {
+        Some("ends in a comment")
+    } else {
+        None
+    }
+}
+
 /// The two addresses of a master, each as `host:port`.
 #[derive(Debug, Clone)]
 pub struct MasterAddresses {

@@ -1,13 +1,13 @@
 //! Key files, and the root keys that issue them **[format]**.
 
 use std::fmt;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use super::{FIRST_ROOT, Identity, Key, Purpose, Role, hex, unhex};
-use crate::host::text_file;
+use crate::host::{durable, text_file};
 use crate::ids::ClusterId;
 
 fn describe_io(path: &str, error: &std::io::Error) -> String {
@@ -338,17 +338,7 @@ impl KeyFile {
             key: hex(&self.key.bytes),
         })
         .expect("strings and a number are valid TOML");
-        let write = || {
-            use std::io::Write as _;
-            let mut file = std::fs::OpenOptions::new()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(path)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        };
-        write().map_err(|source| KeyFileError::Io {
+        durable::create_file(path, text.as_bytes(), 0o600).map_err(|source| KeyFileError::Io {
             path: path.display().to_string(),
             source,
         })
@@ -357,6 +347,8 @@ impl KeyFile {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::OpenOptionsExt as _;
+
     use super::super::tests::identity;
     use super::*;
 

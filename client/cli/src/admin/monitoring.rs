@@ -26,12 +26,13 @@ pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
         ("dashboard.json", format!("{:#}\n", dashboard::dashboard(job))),
         ("prometheus.yml", configuration(&args)?),
     ];
-    std::fs::create_dir_all(out).map_err(|error| Failure::local("create", out.display(), &error))?;
+    gabion_protocol::durable::create_dir(out, 0o777)
+        .map_err(|error| Failure::local("create", out.display(), &error))?;
     let path = |name: &str| out.join(format!("{job}-{name}"));
     for (name, content) in files {
         // A running Prometheus reads the targets whenever they change, and must not find half of them.
-        let (new, path) = (path(&format!("{name}.new")), path(name));
-        let written = std::fs::write(&new, content).and_then(|()| std::fs::rename(&new, &path));
+        let path = path(name);
+        let written = gabion_protocol::durable::replace_file(&path, content.as_bytes(), 0o666);
         written.map_err(|error| Failure::local("write", path.display(), &error))?;
     }
     context.say(&format!(

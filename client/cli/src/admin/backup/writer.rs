@@ -4,17 +4,17 @@
 //! is removed before they are.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use gabion_client::terminal::Failure;
 use gabion_protocol::backup::{BackupDirectory, Manifest, hash_file};
 use gabion_protocol::keys::unhex;
 use gabion_protocol::messages::master::{BackupFile, BackupSource};
-use gabion_protocol::{ClusterId, ErrorCode, MasterId, WireError};
+use gabion_protocol::{ClusterId, ErrorCode, MasterId, WireError, durable};
 
 /// The name of a file while it is being written. A later backup overwrites what an interrupted one has left.
 const PARTIAL: &str = "partial";
@@ -211,23 +211,11 @@ fn private_file() -> fs::OpenOptions {
 
 /// Creates a directory and its missing parents, durably.
 fn create_directory(path: &Path) -> Result<(), Failure> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let parent = parent.unwrap_or_else(|| Path::new("."));
-    create_directory(parent)?;
-    DirBuilder::new()
-        .mode(0o700)
-        .create(path)
-        .map_err(failed("create", path))?;
-    sync_directory(parent)
+    durable::create_dir(path, 0o700).map_err(failed("create", path))
 }
 
 fn sync_directory(path: &Path) -> Result<(), Failure> {
-    File::open(path)
-        .and_then(|directory| directory.sync_all())
-        .map_err(failed("sync", path))
+    durable::sync_dir(path).map_err(failed("sync", path))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
