@@ -237,9 +237,8 @@ fn replay(content: &mut Content, writes: &[(Origin, &Piece)]) {
         content.note_overwrite(&recorded(piece));
         content.put_whole(piece, piece.offset);
     }
-    if !changes.is_empty() {
-        content.length = content.length.max(announced_length(writes).unwrap_or(0));
-    }
+    // A hole at the end of the file has no chunk.
+    content.length = content.length.max(announced_length(writes).unwrap_or(0));
     // The records that a compaction has replaced are gone, so the remaining ones cannot be counted from the start.
     let end_of_compaction = |(origin, piece): &(Origin, &Piece)| match &origin.position {
         Position::Compaction => Some(recorded(piece).end),
@@ -298,7 +297,9 @@ fn note_completeness(content: &mut Content, file: &FoundFile, announced: Option<
         content.notes.insert(Note::Gaps);
     }
     let is_missing = |offset: &u64| !content.overlaps(&(*offset..offset.saturating_add(1)));
-    if announced.is_some_and(|length| content.length < length) || file.unsealed.iter().any(is_missing) {
+    // The chunks do not show whether the rest was a hole or was never written.
+    let data_end = content.extents.values().next_back().map_or(0, end_of);
+    if announced.is_some_and(|length| data_end < length) || file.unsealed.iter().any(is_missing) {
         content.notes.insert(Note::Incomplete);
     } else if announced != Some(content.length) {
         content.notes.insert(Note::EndUnknown);

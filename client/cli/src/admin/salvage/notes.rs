@@ -38,7 +38,7 @@ impl Note {
             ),
             Self::Incomplete => (
                 "incomplete",
-                "the write did not finish, or the file's last chunks are missing",
+                "the file's end was not found: it was a hole, the write did not finish, or the last chunks are missing",
             ),
             Self::Damaged => ("damaged", "a chunk was left out because all its replicas are damaged"),
             Self::Gaps => (

@@ -105,7 +105,21 @@ fn only_an_upload_with_all_announced_bytes_has_no_notes() {
     assert_eq!(salvaged(&parts(None), None), ["abcde", "end-unknown", ""]);
     assert_eq!(salvaged(&parts(Some(4)), None), ["abcde", "end-unknown", ""]);
     assert_eq!(salvaged(&[first.clone(), third], None), ["ab..e", "gaps", ""]);
-    assert_eq!(salvaged(&[first, second], None), ["abcd", "incomplete", ""]);
+    assert_eq!(salvaged(&[first, second], None), ["abcd.", "incomplete,gaps", ""]);
+}
+
+#[test]
+fn an_upload_gets_its_announced_length_wherever_its_holes_are() {
+    for present in 1..16u64 {
+        let has = |offset: &u64| present & (1 << offset) != 0;
+        let chunks: Vec<_> = (0..4)
+            .filter(has)
+            .map(|offset| (offset, "x", upload(Some(4))))
+            .collect();
+        let expected: String = (0..4).map(|offset| if has(&offset) { 'x' } else { '.' }).collect();
+        let [bytes, notes, _] = salvaged(&chunks, None);
+        assert_eq!((bytes, notes.is_empty()), (expected, present == 15));
+    }
 }
 
 #[test]
