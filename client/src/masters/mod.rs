@@ -14,6 +14,7 @@ mod envelope;
 mod failures;
 mod in_doubt;
 mod on_behalf;
+mod one_cluster;
 mod request;
 mod session;
 mod spares;
@@ -77,6 +78,10 @@ struct MasterList {
     leader: Option<usize>,
     /// The positions of the addresses that the masters have last advertised.
     members: Vec<usize>,
+    /// How many of the endpoints are from the configuration. They come first.
+    configured: usize,
+    /// Whether the configured masters have been asked which cluster they belong to.
+    is_checked: bool,
 }
 
 impl MasterList {
@@ -137,6 +142,7 @@ impl Masters {
         for address in addresses {
             fleet.position(address);
         }
+        fleet.configured = fleet.endpoints.len();
         Self::with(fleet, dialer, wait, None, false)
     }
 

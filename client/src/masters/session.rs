@@ -197,6 +197,7 @@ impl Masters {
             _ => return Err(unexpected_from_master()),
         };
         self.learn(&masters);
+        Box::pin(self.check_one_cluster()).await?;
         let session = Arc::new(Session {
             id: SessionId {
                 opened: now,
