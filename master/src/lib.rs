@@ -5,6 +5,7 @@ mod blocking;
 mod check_directory;
 mod cluster_command;
 pub mod config;
+mod first_commands;
 pub mod fleet;
 mod grant_rows;
 pub mod keys_command;

@@ -44,6 +44,15 @@ impl Timeline {
             timeline => Self(timeline),
         }
     }
+
+    /// Returns the number from which the timeline of `number` counts; 0 in a cluster that was never restored.
+    #[must_use]
+    pub fn base_of(number: u64) -> u64 {
+        match Self::of_number(number) {
+            Self::FIRST => 0,
+            timeline => timeline.first_number(),
+        }
+    }
 }
 
 impl Epoch {

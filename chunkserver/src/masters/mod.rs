@@ -23,6 +23,7 @@ mod program;
 mod recheck;
 mod reports;
 mod restored;
+mod revocations;
 mod scrub;
 mod stripes;
 mod tls;

@@ -21,6 +21,7 @@ pub(super) struct Pace {
     /// An operator's request to start a scrub comes with the answer to this report, and waits only a few seconds for it.
     pub(super) scrub: Duration,
     pub(super) addresses: Duration,
+    pub(super) revocations: Duration,
 }
 
 impl Pace {
@@ -29,12 +30,14 @@ impl Pace {
         digests: INVENTORY_DIGESTS,
         scrub: Duration::from_secs(1),
         addresses: Duration::from_secs(2),
+        revocations: Duration::from_secs(1),
     };
     const SLOW: Self = Self {
         inventory: Duration::from_secs(4),
         digests: 8 * INVENTORY_DIGESTS,
         scrub: Duration::from_secs(3),
         addresses: Duration::from_secs(8),
+        revocations: Duration::from_secs(30),
     };
 
     pub(super) fn of(server: ServerId) -> Self {

@@ -1,5 +1,5 @@
 //! Sends all reports other than heartbeats. Every master gets that of the program. The leader also gets those of the
-//! inventory, the disks, the scrub, the traffic and the addresses.
+//! inventory, the disks, the scrub, the traffic, the addresses and the revoked keys.
 //!
 //! They go beside the heartbeats on the same connection: a leader that is slow to take one, or a failing disk that is
 //! slow to list its replicas, must not make this server look dead.
@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::disks::DiskReports;
 use super::handle::Masters;
 use super::inventory::Round;
+use super::revocations::Comparison;
 
 impl Masters {
     /// Sends all reports on this connection. It never returns.
@@ -24,7 +25,7 @@ impl Masters {
     /// Sends the reports that are due each time that `led` signals a heartbeat answered by the leader on this
     /// connection. It never returns.
     async fn report_to_leader(&self, server: ServerId, connection: &Connection, led: &Notify) {
-        let (mut traffic, mut addresses) = (None, None);
+        let (mut traffic, mut addresses, mut revocations) = (None, None, Comparison::default());
         let (mut round, mut disks, mut last_scrub) = (Round::default(), DiskReports::default(), None);
         loop {
             led.notified().await;
@@ -34,8 +35,9 @@ impl Masters {
                 self.report_traffic(connection, server, &mut traffic),
                 self.report_scrub(connection, server, &mut last_scrub),
                 self.report_addresses(connection, server, &mut addresses),
+                self.compare_revocations(connection, server, &mut revocations),
             );
-            for error in [sent.0, sent.1, sent.2, sent.3, sent.4]
+            for error in [sent.0, sent.1, sent.2, sent.3, sent.4, sent.5]
                 .into_iter()
                 .filter_map(Result::err)
             {

@@ -257,9 +257,10 @@ impl FakeMaster {
                 let list = list.filter(|ask| !script.pages.iter().any(|page| page.ask == *ask));
                 master::Response::InventoryAnswer { epoch, list }
             }
-            master::Request::Disks(_) | master::Request::Traffic(_) | master::Request::Program(_) => {
-                master::Response::Done
-            }
+            master::Request::Disks(_)
+            | master::Request::Traffic(_)
+            | master::Request::Program(_)
+            | master::Request::Revocations(_) => master::Response::Done,
             master::Request::Addresses(_) => master::Response::Reachability { failure: None },
             master::Request::Append(records) => {
                 let place = |order: &master::SignedAppend| {

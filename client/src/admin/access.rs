@@ -1,7 +1,7 @@
 //! Calls for operators about keys and the audit trail.
 
 use gabion_protocol::messages::master::{
-    Admin, AuditPage, AuditQuery, KeyChange, KeyList, KeyPlan, KeyRequest, LEVEL_ACCESS, Response,
+    Admin, AuditPage, AuditQuery, KeyChange, KeyList, KeyPlan, KeyRequest, LEVEL_ACCESS, LEVEL_SUSPENSION, Response,
 };
 use gabion_protocol::{ErrorCode, WireError};
 
@@ -49,6 +49,16 @@ impl Operator {
         unpack!(answer, Response::KeyPlan(plan) => plan).context(|| what)
     }
 
+    /// Lets client keys work again after a restore of the masters has suspended them. Unless `apply` is true, that is only
+    /// described. The plan has no changes if the keys are not suspended.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Timeout`] if no chunkserver has told the masters which keys are revoked, and otherwise as [`Self::keys`].
+    pub async fn resume_keys(&self, apply: bool) -> Result<KeyPlan, Error> {
+        let answer = self.ask_about_access(Admin::Keys(KeyRequest::Resume { apply })).await;
+        unpack!(answer, Response::KeyPlan(plan) => plan).context(|| "cannot resume the client keys")
+    }
+
     /// Returns a page of the audit trail. To read the next page, or to wait for new records, set [`AuditQuery::after`] to
     /// [`AuditPage::last`].
     ///
@@ -62,9 +72,13 @@ impl Operator {
     /// Sends a request that needs [`LEVEL_ACCESS`]. A master of an older release causes the same error code as a cluster whose
     /// upgrade is not finished.
     pub(super) async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
+        let level = match &request {
+            Admin::Keys(KeyRequest::Resume { .. }) => LEVEL_SUSPENSION,
+            _ => LEVEL_ACCESS,
+        };
         match self.inner.masters.admin(request).await {
             Err(error) if error.code == ErrorCode::Protocol => {
-                let message = format!("this operation requires feature level {LEVEL_ACCESS}");
+                let message = format!("this operation requires feature level {level}");
                 let help =
                     "upgrade all servers, then raise the feature level with `gabion admin upgrade finish --apply`";
                 Err(WireError::new(ErrorCode::WrongVersion, message)

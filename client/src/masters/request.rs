@@ -71,6 +71,7 @@ pub(super) fn needs_leader(request: &Request) -> bool {
         | Request::Traffic(_)
         | Request::Program(_)
         | Request::Addresses(_)
+        | Request::Revocations(_)
         | Request::Append(_)
         | Request::Locks(_)
         | Request::Watch { .. }
@@ -132,6 +133,7 @@ pub(super) fn may_be_repeated(request: &Request) -> bool {
         | Request::Traffic(_)
         | Request::Program(_)
         | Request::Addresses(_)
+        | Request::Revocations(_)
         | Request::Append(_)
         | Request::ReportFailure(_)
         // The answer to one of two requests would be thrown away, with its notices.

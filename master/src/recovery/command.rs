@@ -7,25 +7,26 @@ use std::time::Duration;
 
 use gabion_protocol::config::Override;
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::ids::{ClusterId, Timeline};
-use gabion_protocol::keys::{FIRST_ROOT, RootKey, hex};
+use gabion_protocol::keys::{FIRST_ROOT, Identity, Role, RootKey, hex};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::LEVEL_SUSPENSION;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
 use gabion_protocol::{mounts, output};
 
+use super::access::{AccessPlan, describe_restored};
 use super::error::Failed;
 use super::source::{Kind, Source};
 use crate::config::{self, Config};
+use crate::first_commands;
 use crate::plan::events::note;
 use crate::raft::MasterNode;
 use crate::raft::restart::{Locked, Staged, Survivor};
 use crate::roots::{RootsError, store_oldest, stored_oldest};
 use crate::state::events::HealthChange;
-use crate::state::locks::LockCommand;
 use crate::state::recovery::RecoveryStep;
-use crate::state::{Bootstrap, Command, read};
+use crate::state::{Command, LEVEL_KNOWN, read};
 use crate::store::memory::{Memory, MemoryLimits};
 
 /// How long another master may take to accept a connection before it counts as stopped.
@@ -67,6 +68,10 @@ pub(crate) struct RestoreArguments {
     /// Restore even if a process is listening on another master's address.
     #[arg(long)]
     force: bool,
+    /// Do not suspend the client keys, and do not require TLS. Use this only if you know that no access was closed
+    /// after the source's last change.
+    #[arg(long)]
+    keep_access: bool,
     /// Perform the restore. Without this option, the command only shows the plan.
     #[arg(long)]
     apply: bool,
@@ -146,6 +151,11 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let aside = format!("before-restore-{timeline}");
     output::note(plan(config, &source, &aside));
     output::note(plan_for_roots(key, oldest_root, recorded_root));
+    let access = AccessPlan {
+        is_empty: matches!(source.kind, Kind::Empty),
+        keeps_access: arguments.keep_access,
+    };
+    output::note(access.describe());
     let Some(target) = target.filter(|_| arguments.apply) else {
         output::note("Nothing has been changed. Run the same command with --apply to restore.");
         return Ok(());
@@ -153,6 +163,13 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
 
     let mut staged = source.stage(target, &memory)?;
     begin_timeline(&mut staged, config, (cluster, timeline), source.state_of_ms)?;
+    let restored_access = describe_restored(staged.rows())?;
+    let master = Identity {
+        role: Role::Master,
+        id: config.id.to_string(),
+    };
+    let closing = access.commands(staged.rows(), &master, wall_ms())?;
+    apply_all(&mut staged, closing)?;
     cancel_drop_orders(&mut staged)?;
     retire_roots(&mut staged, oldest_root)?;
     let total = read::totals(staged.rows())?;
@@ -169,12 +186,18 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     while after.next_at(wall_ms()) == timeline && after.next_at(wall_ms() + 1000) != timeline {
         std::thread::sleep(Duration::from_millis(50));
     }
+    if !access.is_empty {
+        output::note(restored_access);
+    }
     output::note(format_args!(
         "Restored {} ({}).\nNext, start this master and all chunkservers, and run: gabion admin restore status \
          --until-compared",
         count(total.files, "file"),
         size(total.bytes),
     ));
+    if !access.keeps_access {
+        output::note("Clients cannot work until you have reviewed their access with: gabion admin key resume");
+    }
     Ok(())
 }
 
@@ -295,7 +318,7 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
         config.client_address()
     ));
     lines.push(format!(
-        "The cluster will have feature level {LEVEL_RECOVERY} or higher, so all chunkservers must run this release."
+        "The cluster will have feature level {LEVEL_SUSPENSION} or higher, so all chunkservers must run this release."
     ));
     if Survivor::is_at(&config.dir) {
         lines.push(format!(
@@ -336,24 +359,23 @@ fn begin_timeline(
     (cluster, timeline): (ClusterId, Timeline),
     state_of_ms: Option<i64>,
 ) -> Result<(), Failed> {
-    let (restored_ms, level) = (wall_ms(), read::level(staged.rows())?.max(LEVEL_RECOVERY));
+    let restored_ms = wall_ms();
+    let level = match read::cluster(staged.rows())? {
+        Some(_) => read::level(staged.rows())?,
+        None => config.cluster.level.unwrap_or(LEVEL_KNOWN),
+    };
+    // Masters of a lower level would ignore the suspension of the client keys.
+    let level = level.max(LEVEL_SUSPENSION);
+    let bootstrap = first_commands::bootstrap(config, cluster, restored_ms);
+    apply_all(staged, [bootstrap, Command::SetLevel { level }])?;
+    let settings = first_commands::initial_settings(config, staged.rows(), restored_ms)?;
+    apply_all(staged, settings)?;
     let event = note(
         "RESTORED",
         &format!("the cluster's metadata was restored on m{}", config.id),
         restored_ms,
     );
     let commands = [
-        // These two change nothing unless the rows are empty.
-        Command::Bootstrap(Bootstrap {
-            cluster,
-            timeline: Timeline::FIRST,
-            settings: config.cluster_settings(),
-            wall_ms: restored_ms,
-        }),
-        Command::BeginTrash {
-            keep_ms: config.cluster.trash.millis(),
-        },
-        Command::SetLevel { level },
         Command::Recovery(RecoveryStep::Restore {
             timeline,
             restored_ms,
@@ -364,9 +386,11 @@ fn begin_timeline(
             change: HealthChange::Nothing,
         },
     ];
-    let is_empty = read::cluster(staged.rows())?.is_none();
-    let locks = is_empty.then_some(Command::Locks(LockCommand::Begin(config.cluster.locks)));
-    for command in commands.into_iter().chain(locks) {
+    apply_all(staged, commands)
+}
+
+fn apply_all(staged: &mut Staged, commands: impl IntoIterator<Item = Command>) -> Result<(), Failed> {
+    for command in commands {
         staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
     }
     Ok(())
@@ -376,9 +400,7 @@ fn begin_timeline(
 fn retire_roots(staged: &mut Staged, oldest: u32) -> Result<(), Failed> {
     let text = format!("the restore retired the root keys before number {oldest}");
     let event = note("OPERATOR_CHANGE", &text, wall_ms());
-    let command = Command::RetireRoots { oldest, event };
-    staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
-    Ok(())
+    apply_all(staged, [Command::RetireRoots { oldest, event }])
 }
 
 /// Deletes the rows of replicas that were ordered to be dropped. Masters that ran on an outdated state may have given those orders
@@ -390,8 +412,7 @@ fn cancel_drop_orders(staged: &mut Staged) -> Result<(), Failed> {
             let done = read::drop_orders_in_turn(staged.rows(), server, after, BATCH_ROWS_MAX)?;
             let Some(last) = done.last() else { break };
             after = Some(*last);
-            let command = Command::ReplicasDropped { server, done };
-            staged.apply(&command.encode())?.into_wire(|| command.cannot())?;
+            apply_all(staged, [Command::ReplicasDropped { server, done }])?;
         }
     }
     Ok(())

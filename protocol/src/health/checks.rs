@@ -81,6 +81,11 @@ checks! {
         "There are two separate namespaces. Each client sees the files of whichever master it reaches first.",
         "Download any files that you need from the unwanted cluster, and stop its masters. Then start them with \
          empty directories, unused ids and `join = true`, and add them to this cluster with `gabion admin raft add`.";
+    CLIENTS_SUSPENDED: Error, exit 5, grace 0,
+        "The masters were restored, and `gabion admin key resume` has not been run yet.",
+        "Only operator keys can use the cluster, because the restore may have undone changes that closed access.",
+        "Repeat any changes to grants, revocations and S3 access that the restore has undone. Then run `gabion \
+         admin key resume`.";
     MASTERS_FULL: Error, exit 9, grace 0,
         "Too few masters have enough free disk space to form a majority.",
         "Files and directories cannot be created. You can still read and remove files.",
@@ -220,6 +225,10 @@ checks! {
         "Anyone who has such a key, or who can intercept a connection without TLS, can bypass the grants.",
         "Grant every key its directories. Then run `gabion admin key default none` or `gabion admin tls require`, \
          whichever is still missing.";
+    GRANTS_ORPHANED: Warning, exit EXIT_WARNING, grace 0,
+        "A key has a grant on a directory that was renamed or removed.",
+        "The key will have access to any directory that is later created at that path, or moved or restored to it.",
+        "Find the grant with `gabion admin key list`, and remove it with `gabion admin key withdraw`.";
     SCRUB_LATE: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver has not completed a scrub pass within `health.scrub_age`.",
         "Damaged replicas on its disks may go unnoticed.",

@@ -10,6 +10,7 @@
 //! | `racks` | whether the replicas of each chunk are in several racks |
 //! | `failures` | reads and writes that keep failing, whatever the cause |
 //! | `masters` | whether masters are missing from the cluster |
+//! | `keys` | whether client keys are suspended, and whether granted directories exist |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
@@ -18,6 +19,7 @@ mod access;
 pub mod checks;
 mod erasure;
 mod failures;
+mod keys;
 mod locks;
 mod masters;
 mod observations;
@@ -30,6 +32,7 @@ pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
 pub use erasure::ErasureFacts;
 pub use failures::FailureLog;
+pub use keys::KeyFacts;
 pub use locks::lock_scope_finding;
 pub use masters::few_masters_finding;
 pub use observations::{Observations, Subjects};

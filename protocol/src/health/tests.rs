@@ -199,6 +199,12 @@ fn each_fault_has_its_finding_and_no_other() {
     covered.insert(&lock_scope_finding(3, None).unwrap().check().unwrap().code);
     assert_eq!(lock_scope_finding(2, None), None, "the setting cannot be changed yet");
     assert_eq!(lock_scope_finding(3, Some(crate::locks::LockScope::Local)), None);
+    let keys = KeyFacts {
+        are_clients_suspended: true,
+        orphaned: vec!["a".to_owned()],
+    };
+    covered.extend(keys.findings().iter().map(|finding| &finding.check().unwrap().code));
+    assert_eq!(KeyFacts::default().findings(), []);
     let erasure = ErasureFacts {
         crowded: 1,
         problems: vec!["a".to_owned()],

@@ -127,6 +127,8 @@ pub enum Purpose {
     Record,
     /// Identifying a root key to operators.
     Fingerprint,
+    /// Signing the list of revoked keys that chunkservers store for the masters.
+    Revocations,
 }
 
 impl Purpose {
@@ -140,6 +142,7 @@ impl Purpose {
             Self::Wrap => b"gabion wrap v1",
             Self::Record => b"gabion record v1",
             Self::Fingerprint => b"gabion fingerprint v1",
+            Self::Revocations => b"gabion revocations v1",
         }
     }
 }

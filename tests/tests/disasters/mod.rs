@@ -1,11 +1,12 @@
 //! Most or all masters are lost, and the procedures of the manual bring the cluster back.
 //!
 //! What must never happen: a file of the restored state is wrong or silently incomplete, a chunk is deleted before the operator
-//! finishes the restore, a damaged backup is accepted, an interrupted command leaves no way forward, or former masters accept
-//! work beside the restored ones.
+//! finishes the restore, a damaged backup is accepted, an interrupted command leaves no way forward, former masters accept
+//! work beside the restored ones, or access that was closed is open again.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+mod access;
 mod backups;
 mod former_masters;
 mod procedure;
@@ -52,9 +53,9 @@ fn back_up(cluster: &Cluster) -> Tool {
         .arg(backups(cluster))
 }
 
-/// Returns the command that restores `master` from `source`.
+/// Returns the command that restores `master` from `source`, and lets clients work immediately.
 fn restore(cluster: &Cluster, master: &str, source: &Path) -> Tool {
-    let restore = Tool::new(&cluster.program("gabion-master")).args(["restore", "--config"]);
+    let restore = Tool::new(&cluster.program("gabion-master")).args(["restore", "--keep-access", "--config"]);
     restore.arg(&cluster.node(master).config).arg("--from").arg(source)
 }
 

@@ -55,6 +55,7 @@ fn a_survivor_has_every_acknowledged_write_and_running_clients_go_on() {
     let shown = procedure.step(&mut cluster, 2).unwrap().ok();
     assert!(shown.stderr.contains("other masters acknowledged after"), "{shown}");
     procedure.run(&mut cluster);
+    Procedure::read(PAGE, "Review access", "m1").run(&mut cluster);
     load.await_progress(40, DEADLINE);
     let report = load.stop();
     report.assert_kept(&cluster);
@@ -132,6 +133,7 @@ fn a_backup_finds_moved_replicas_lists_deleted_files_and_deletes_nothing() {
 
     Procedure::read(PAGE, "Restore from a backup", "m2").run(&mut cluster);
     cluster.wait_ready();
+    Procedure::read(PAGE, "Review access", "m2").run(&mut cluster);
     let mut completion = Procedure::read(PAGE, "Complete the recovery", "m2");
     let listed = completion.step(&mut cluster, 2).unwrap().fails(7, &["1 file"]);
     assert_eq!(listed.text(), "/deleted  (1.0 MiB missing)\n");

@@ -44,7 +44,8 @@ fn listed(salvage: Tool) -> Listed {
 /// Loses the masters, and restores m1 from the backup, or without one.
 fn restore(cluster: &mut Cluster, has_backup: bool) {
     kill_masters(cluster);
-    let restore = Tool::new(&cluster.program("gabion-master")).args(["restore", "--apply", "--config"]);
+    let restore =
+        Tool::new(&cluster.program("gabion-master")).args(["restore", "--keep-access", "--apply", "--config"]);
     let restore = restore.arg(&cluster.node("m1").config);
     match has_backup {
         true => restore.arg("--from").arg(backups(cluster)).run().ok(),
@@ -317,6 +318,21 @@ fn a_file_of_many_extents_appears_only_when_it_is_whole() {
     assert!(cluster.names("/salvaged/.unfinished").is_empty());
     assert!(listed(salvage(&cluster).arg("--apply")).is_empty());
     cluster.assert_clean();
+}
+
+#[test]
+fn a_file_that_ends_in_a_hole_keeps_its_length() {
+    let mut cluster = Cluster::plan().masters(1).start();
+    let (image, mut bytes) = (cluster.scratch("image"), content::bytes(1, 2 * MIB));
+    std::fs::write(&image, &bytes).unwrap();
+    let file = std::fs::File::options().write(true).open(&image).unwrap();
+    file.set_len(20 * MIB).unwrap();
+    bytes.resize(20 * MIB as usize, 0);
+    cluster.gabion().arg("upload").arg(&image).arg("/image").run().ok();
+    restore(&mut cluster, false);
+    listed(salvage(&cluster).arg("--apply"));
+    assert!(read(&cluster, "/salvaged/by-path/image") == bytes);
+    assert!(listed(salvage(&cluster)).is_empty());
 }
 
 #[test]

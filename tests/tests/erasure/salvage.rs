@@ -19,7 +19,8 @@ fn back_up(cluster: &Cluster) {
 /// Loses the master, restores it from the backup, and waits until it has compared its state with the chunkservers' replicas.
 fn restore(cluster: &mut Cluster) {
     cluster.kill("m1");
-    let restore = Tool::new(&cluster.program("gabion-master")).args(["restore", "--apply", "--config"]);
+    let restore =
+        Tool::new(&cluster.program("gabion-master")).args(["restore", "--keep-access", "--apply", "--config"]);
     restore
         .arg(&cluster.node("m1").config)
         .arg("--from")

@@ -236,3 +236,27 @@ fn below_level_3_the_commands_advise_finishing_the_upgrade() {
             .unwrap();
     });
 }
+
+#[test]
+fn a_grant_that_has_lost_its_directory_is_reported() {
+    let cluster = start(Cluster::plan().masters(1));
+    operate(&cluster, "mkdir -p /teams/a");
+    operate(&cluster, "admin key grant ann /teams/a --write --apply");
+    for (away, back) in [
+        ("mv /teams /former", "mv /former /teams"),
+        ("rm -r /teams/a", "trash restore /teams/a"),
+    ] {
+        operate(&cluster, away);
+        let found = cluster.await_finding("GRANTS_ORPHANED", 8);
+        assert!(
+            found.to_string().contains("ann") && !found.to_string().contains("/teams"),
+            "{found}"
+        );
+        let listed = operate(&cluster, "admin key list");
+        assert!(listed.stderr.contains("/teams/a is granted to ann"), "{listed}");
+        operate(&cluster, back);
+        cluster.await_no_finding("GRANTS_ORPHANED");
+    }
+    let planned = operate(&cluster, "admin key grant bob /teams/a --write");
+    assert!(planned.stderr.contains("on /teams/a or below it: ann"), "{planned}");
+}

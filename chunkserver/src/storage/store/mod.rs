@@ -4,7 +4,7 @@
 //! started on a disk thread has ended, also when the caller went away; a disk that is out of service makes its chunks
 //! *unavailable*, never *absent*; a caller waits for a disk that hangs for [`StoreOptions::patience`] at most.
 
-mod tls;
+mod access;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};

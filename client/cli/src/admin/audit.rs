@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use gabion_client::terminal::{Failure, Format, Output, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
+use gabion_protocol::ids::Timeline;
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::{AuditAction, AuditGap, AuditQuery, AuditRecord};
 use gabion_protocol::output::note;
@@ -18,6 +19,8 @@ use crate::context::Context;
 
 /// Time between two requests for new records.
 const POLL: Duration = Duration::from_millis(500);
+const RESTORED: &str =
+    "warning: the masters were restored; the changes that the restore has undone are no longer in the trail";
 
 #[derive(Default, Serialize)]
 struct Listing {
@@ -90,6 +93,8 @@ pub(super) async fn run(context: &Context, arguments: Audit) -> Result<(), Failu
 async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
     let (mut output, format) = (Output::stdout(), arguments.printing.output);
     let (began, mut after) = (Instant::now(), 0);
+    // Whether the last page reached the end of the trail.
+    let mut is_current = false;
     let (mut listing, mut incomplete) = (Listing::default(), BTreeSet::new());
     // With --follow, the command must outlast an outage, and the key may be used later.
     if let Some(name) = arguments.key.as_ref().filter(|_| !arguments.follow) {
@@ -112,6 +117,10 @@ async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
         };
         match context.operator.audit(query).await {
             Ok(page) => {
+                if is_current && Timeline::of_number(page.last) > Timeline::of_number(after) {
+                    note(RESTORED);
+                }
+                is_current = !page.more;
                 for gap in page.gaps.into_iter().filter(|gap| incomplete.insert(gap.key.clone())) {
                     // Even with --quiet: a missing record must not be taken as proof that nothing happened.
                     note(warning(&gap));

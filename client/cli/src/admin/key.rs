@@ -1,12 +1,12 @@
 //! `gabion admin key`: lists, confines and revokes keys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, text};
 use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyUse};
+use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, KeyUse};
 use serde::Serialize;
 
 use crate::args::access::{Applying, Key};
@@ -137,8 +137,13 @@ pub(super) async fn run(context: &Context, command: Key) -> Result<(), Failure> 
             let (role, id) = (revoke.role.into(), revoke.name);
             (KeyChange::Revoke(Identity { role, id }), revoke.applying)
         }
+        Key::Resume(applying) => {
+            let plan = context.operator.resume_keys(applying.apply).await?;
+            return show_plan(context, plan, &applying);
+        }
     };
-    change_keys(context, change, applying).await
+    let plan = context.operator.change_keys(change, applying.apply).await?;
+    show_plan(context, plan, &applying)
 }
 
 async fn list(context: &Context, format: Format) -> Result<(), Failure> {
@@ -151,6 +156,32 @@ async fn list(context: &Context, format: Format) -> Result<(), Failure> {
             DefaultAccess::Full => "client keys that have never been granted a directory have full access",
             DefaultAccess::None => "client keys that have never been granted a directory have no access",
         });
+        warn_of_orphaned_grants(context, &keys).await?;
+    }
+    Ok(())
+}
+
+/// Warns of each granted path at which there is no directory, because its grants apply to whichever directory appears there next.
+async fn warn_of_orphaned_grants(context: &Context, keys: &[KeyRecord]) -> Result<(), Failure> {
+    let mut holders = BTreeMap::<_, Vec<&str>>::new();
+    for key in keys.iter().filter(|key| key.access == Access::Granted) {
+        for grant in key.grants.iter().flatten() {
+            holders.entry(&grant.path).or_default().push(&key.name);
+        }
+    }
+    for (path, names) in holders {
+        let is_directory = match context.client.resolve(path).await {
+            Ok((found, entry)) => found == *path && entry.is_directory(),
+            Err(error) if error.is_retryable() => return Err(error.into()),
+            Err(_) => false,
+        };
+        if !is_directory {
+            let warning = format!(
+                "warning: {path} is granted to {}, but there is no such directory",
+                names.join(", ")
+            );
+            context.say(&text::printable(&warning));
+        }
     }
     Ok(())
 }
@@ -170,8 +201,7 @@ fn table(keys: &[KeyRecord]) -> Table {
         .table()
 }
 
-async fn change_keys(context: &Context, change: KeyChange, applying: Applying) -> Result<(), Failure> {
-    let plan = context.operator.change_keys(change, applying.apply).await?;
+fn show_plan(context: &Context, plan: KeyPlan, applying: &Applying) -> Result<(), Failure> {
     let record = PlanRecord {
         changed: applying.apply && !plan.changes.is_empty(),
         changes: plan.changes,

@@ -43,6 +43,14 @@ async fn last_restore(context: &Context) -> Result<RestoreStatus, Failure> {
     context.operator.restore_status().await?.ok_or_else(never)
 }
 
+/// Tells the operator if the client keys are still suspended. Masters that cannot answer that have suspended none.
+async fn remind_of_suspension(context: &Context) {
+    let plan = context.operator.resume_keys(false).await;
+    if plan.is_ok_and(|plan| !plan.changes.is_empty()) {
+        context.say("All client keys are suspended. To review their access, run: gabion admin key resume");
+    }
+}
+
 fn names(servers: &[String]) -> String {
     text::printable(&servers.join(", ")).into_owned()
 }
@@ -107,6 +115,7 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
     }
     output.flush()?;
     context.say(&summary(&status, count).join("\n"));
+    remind_of_suspension(context).await;
     let code = match (count, doubts(&status).is_empty()) {
         (0, true) => return Ok(()),
         (0, false) => ErrorCode::Busy,
@@ -220,5 +229,6 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
     }
     context.operator.finish_restore().await?;
     context.say("finished the restore");
+    remind_of_suspension(context).await;
     Ok(())
 }

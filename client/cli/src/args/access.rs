@@ -32,6 +32,17 @@ Examples:
     Default(KeyDefault),
     /// Revoke a key permanently (dry run without --apply)
     Revoke(KeyRevoke),
+    /// Let client keys work again after a restore (dry run without --apply)
+    #[command(after_help = "\
+A restore of the masters undoes all changes made after its source, including those that closed
+access. It therefore suspends all client keys. Repeat those changes before you run this command.
+
+Examples:
+  # Show which access the client keys would get back
+  gabion admin key resume
+  # Resume the client keys
+  gabion admin key resume --apply")]
+    Resume(Applying),
 }
 
 /// Whether a change is made, and how its plan is printed.

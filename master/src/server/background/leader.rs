@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::error::WireError;
-use gabion_protocol::ids::Timeline;
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use super::{addresses, balance, compaction, levels, reclaim, repair};
+use crate::first_commands;
 use crate::server::chunkservers::peer_heartbeats;
 use crate::server::shared::Master;
 use crate::server::{erasure, keys, locks};
 use crate::state::reply::Outcome;
-use crate::state::{Bootstrap, Command, LEVEL_FIRST, read};
+use crate::state::{Command, LEVEL_FIRST, read};
 use crate::timer::every;
 
 /// A tick advances state time by at most this many periods: a longer gap is a pause of this process.
@@ -90,19 +90,17 @@ async fn lead(master: &Master, term: u64) {
     }
 }
 
-/// Logs the first commands of a cluster: its state and the terms of its trash, unless they are there. Then logs the
-/// event that this master leads.
+/// Logs the first commands of a cluster, unless they have been logged. Then logs the event that this master leads.
 async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     let view = master.view().await?;
     let run = async |command: Command| master.propose_in_term(term, &command).await;
     if read::cluster(&view)?.is_none() {
         let level = master.level_to_begin_with().await?;
-        run(Command::Bootstrap(Bootstrap {
-            cluster: master.keys.cluster,
-            timeline: Timeline::FIRST,
-            settings: master.config.cluster_settings(),
-            wall_ms: wall_ms(),
-        }))
+        run(first_commands::bootstrap(
+            &master.config,
+            master.keys.cluster,
+            wall_ms(),
+        ))
         .await?;
         tracing::info!(cluster = %master.keys.cluster, "initialised the cluster metadata");
         if level > LEVEL_FIRST {
@@ -111,11 +109,10 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     }
     if read::trash_terms(&view)?.is_none() {
         master.rise_before_first_use().await?;
-        master.set_first_tls_mode().await?;
-        master.set_first_lock_scope().await?;
-        // This comes last: sessions open after it.
-        let keep_ms = master.config.cluster.trash.millis();
-        run(Command::BeginTrash { keep_ms }).await?;
+        let settings = first_commands::initial_settings(&master.config, &master.view().await?, wall_ms())?;
+        for command in settings {
+            run(command).await?;
+        }
         master.refresh_settings(master.view().await?).await?;
     }
     let elected = format!("m{} was elected leader in term {term}", master.id);

@@ -34,6 +34,7 @@ impl Master {
         match request {
             KeyRequest::List { after } => self.list_keys(after).await,
             KeyRequest::Change { change, apply } => self.change_keys(operator, change, apply).await,
+            KeyRequest::Resume { apply } => self.resume_keys(operator, apply).await,
         }
     }
 

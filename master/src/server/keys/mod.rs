@@ -4,12 +4,18 @@
 //! |---|---|
 //! | `rights` | confines a query to its key's rights, and names the sender of a command |
 //! | `revocation` | refuses revoked keys, and ends their connections |
+//! | `reminders` | has the chunkservers store the revoked keys, and learns them again after a restore |
+//! | `suspension` | refuses all client keys after a restore |
+//! | `health` | the findings about keys |
 //! | `uses` | logs which keys are in use |
 //! | `admin` | answers operators' requests about keys and the audit trail |
 //! | `plan` | describes a change to keys before it is made |
 
 mod admin;
+mod health;
 mod plan;
+mod reminders;
 pub(super) mod revocation;
 mod rights;
+mod suspension;
 pub(super) mod uses;

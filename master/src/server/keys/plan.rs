@@ -81,12 +81,15 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
         }
     }
     match change {
-        KeyChange::Grant { path, .. } if !plan.changes.is_empty() => plan.warnings.extend(exposed(rows, path)?),
+        KeyChange::Grant { path, names, .. } if !plan.changes.is_empty() => {
+            plan.warnings.extend(exposed(rows, path)?);
+            plan.warnings.extend(other_holders(path, names, &known));
+        }
         KeyChange::Default(wanted) if *wanted != default => describe_default(&mut plan, *wanted, &known),
         KeyChange::Revoke(key) if key.role == Role::Chunkserver && !plan.changes.is_empty() => {
             plan.warnings.push(format!(
                 "chunkserver {} will be marked as lost, and its chunks will be re-replicated from the other chunkservers; if \
-                 it is still trusted, drain it first",
+                 it is still trusted, drain it first; to use its machine again, run `gabion-master cluster add --replace`",
                 key.id
             ));
         }
@@ -147,6 +150,62 @@ fn describe_default(plan: &mut KeyPlan, wanted: DefaultAccess, known: &[KeyInfo]
             listed(&affected)
         ));
     }
+}
+
+/// Describes the access that client keys get back when their suspension ends.
+pub(super) fn describe_resumption(rows: &dyn Rows) -> Result<KeyPlan, RowsError> {
+    let mut plan = KeyPlan::default();
+    if !keys::are_clients_suspended(rows)? {
+        return Ok(plan);
+    }
+    let (known, default) = (keys::all(rows)?, keys::policy(rows)?.unwrap_or_default().default);
+    plan.changes
+        .push("client keys work again, with the access that `gabion admin key list` shows".to_owned());
+    let names = |is_wanted: fn(&KeyInfo) -> bool| {
+        let wanted = known
+            .iter()
+            .filter(|key| key.identity.role == Role::Client && is_wanted(key));
+        let names: Vec<_> = wanted.map(|key| key.identity.id.clone()).collect();
+        if names.is_empty() {
+            "none".to_owned()
+        } else {
+            listed(&names)
+        }
+    };
+    let has_grants = |key: &KeyInfo| !key.is_revoked && key.grants.as_ref().is_some_and(|grants| !grants.is_empty());
+    let others = match default {
+        DefaultAccess::Full => "get full access to everything, even if they are not in that list",
+        DefaultAccess::None => "have no access; grant them directories, or change `gabion admin key default`",
+    };
+    plan.warnings.extend([
+        format!("revoked client keys: {}", names(|key| key.is_revoked)),
+        format!("client keys with grants: {}", names(has_grants)),
+        format!("keys that have never been granted a directory {others}"),
+        "the restore has undone any later changes to grants, S3 access keys, bucket policies and file permissions; repeat them \
+         before you resume"
+            .to_owned(),
+    ]);
+    Ok(plan)
+}
+
+/// Returns a warning if other keys than `names` have a grant on `directory` or below it. Those grants may date from an earlier
+/// directory with the same path.
+fn other_holders(directory: &FsPath, names: &[String], known: &[KeyInfo]) -> Option<String> {
+    let is_holder = |key: &&KeyInfo| {
+        let mut grants = key.grants.iter().flatten();
+        !key.is_revoked && !names.contains(&key.identity.id) && grants.any(|grant| directory.holds(&grant.path))
+    };
+    let others: Vec<_> = known
+        .iter()
+        .filter(is_holder)
+        .map(|key| key.identity.id.clone())
+        .collect();
+    (!others.is_empty()).then(|| {
+        format!(
+            "these keys already have a grant on {directory} or below it: {}",
+            listed(&others)
+        )
+    })
 }
 
 /// Returns warnings about the old contents of `directory` that a grant exposes: its snapshots, and its entries in the trash.

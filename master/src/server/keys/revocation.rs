@@ -56,10 +56,11 @@ impl Master {
             .filter(|key| key.is_revoked)
             .map(|key| key.identity)
             .collect();
+        let list = self.sign_revocations(&holders);
         known.send_if_modified(|known| {
             let is_newer = version > known.version;
             if is_newer {
-                *known = RevokedKeys { version, holders };
+                *known = RevokedKeys { version, holders, list };
             }
             is_newer
         });

@@ -3,26 +3,12 @@
 use gabion_protocol::error::WireError;
 use gabion_protocol::health::{self, Finding};
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::LEVEL_LOCKS;
 
 use crate::server::shared::Master;
 use crate::settings::ClusterState;
-use crate::state::locks::LockCommand;
-use crate::state::{Command, read};
+use crate::state::read;
 
 impl Master {
-    /// Gives a new cluster the configured scope, if its feature level allows that.
-    ///
-    /// # Errors
-    /// A redirect to the leader.
-    pub(in crate::server) async fn set_first_lock_scope(&self) -> Result<(), WireError> {
-        if self.cluster_level().await? >= LEVEL_LOCKS {
-            let command = Command::Locks(LockCommand::Begin(self.config.cluster.locks));
-            self.propose(&command).await?;
-        }
-        Ok(())
-    }
-
     /// Returns the scope for a new mount.
     pub(super) async fn lock_scope(&self) -> Result<LockScope, WireError> {
         Ok(self.refresh_settings(self.view().await?).await?.locks())

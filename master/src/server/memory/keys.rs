@@ -1,10 +1,11 @@
 //! What a master remembers about keys: which are revoked, what each may do, and which are in use.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::{ConnectionKind, KeyUse};
+use gabion_protocol::messages::master::{ConnectionKind, KeyUse, RevocationList};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -22,6 +23,24 @@ pub(crate) struct KeyMemory {
     /// key's grants.
     pub(crate) standings: Mutex<HashMap<Identity, (u64, Standing)>>,
     pub(crate) uses: Mutex<KeysInUse>,
+    /// Whether this master has seen rows in which the client keys are not suspended.
+    pub(crate) admits_clients: AtomicBool,
+    /// Whether a chunkserver's list of revoked keys has had nothing to add to this master's.
+    pub(crate) is_list_compared: AtomicBool,
+    /// Whether a chunkserver has sent a list whose signature this master cannot verify.
+    pub(crate) has_unverified_list: AtomicBool,
+    pub(crate) orphaned: Mutex<Option<OrphanedGrants>>,
+}
+
+/// The result of the last search for grants whose directory is gone.
+#[derive(Debug, Clone)]
+pub(crate) struct OrphanedGrants {
+    /// The version of the access policy that was searched.
+    pub(crate) version: u64,
+    /// The monotonic time of the search.
+    pub(crate) searched: Duration,
+    /// The names of the keys that have such a grant.
+    pub(crate) keys: Vec<String>,
 }
 
 /// The holders of the revoked keys.
@@ -30,6 +49,8 @@ pub(crate) struct RevokedKeys {
     /// The version of the access policy that they were read at.
     pub(crate) version: u64,
     pub(crate) holders: BTreeSet<Identity>,
+    /// The same keys, as the chunkservers store them.
+    pub(crate) list: RevocationList,
 }
 
 /// The keys that have connected to this master. There are no more of them than have been issued.

@@ -152,7 +152,11 @@ impl Master {
             &stored,
             self.recovery_facts().await?,
             self.access_facts().await?,
-            self.lock_scope_finding().await?,
+            self.key_findings()
+                .await?
+                .into_iter()
+                .chain(self.lock_scope_finding().await?)
+                .collect(),
             self.erasure_facts().await?,
         );
         Ok((overview, stored.log))
@@ -241,7 +245,7 @@ impl Master {
         stored: &Stored,
         recovery: RecoveryFacts,
         access: health::AccessFacts,
-        locks: Option<health::Finding>,
+        others: Vec<health::Finding>,
         erasure: health::ErasureFacts,
     ) {
         // A server that is about to get its number back must not be proposed for removal.
@@ -271,7 +275,7 @@ impl Master {
             .findings()
             .into_iter()
             .chain(access.finding())
-            .chain(locks)
+            .chain(others)
             .chain(erasure.findings())
             .chain(health::one_rack_finding(in_one_rack).filter(|_| overview.is_from_leader()))
             .chain(health::few_masters_finding(overview, self.configured_masters(overview)))

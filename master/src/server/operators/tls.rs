@@ -1,4 +1,4 @@
-//! The cluster's TLS mode: its first value, operators' requests about it, and the copy in this master's directory.
+//! The cluster's TLS mode: operators' requests about it, and the copy in this master's directory.
 //!
 //! The mode is the setting `cluster.tls`. The copy lets a master that restarts use it before its rows are up to date.
 
@@ -19,11 +19,10 @@ use gabion_protocol::tls::{TlsMode, TlsSetting};
 
 use super::events::note_event;
 use crate::blocking::blocking;
-use crate::server::shared::{Master, read_many, read_view};
+use crate::first_commands::set_tls;
+use crate::server::shared::{Master, read_many};
 use crate::settings::TLS_KEY;
 use crate::state::access::keys;
-use crate::state::settings::SettingUpdate;
-use crate::state::{Command, read, settings};
 use crate::store::durable;
 
 /// How long a use without TLS counts as recent: a day.
@@ -71,23 +70,6 @@ impl Master {
         {
             self.tls.be_cautious();
         }
-    }
-
-    /// Gives a new cluster the configured mode, if its feature level allows that and it has none yet.
-    ///
-    /// # Errors
-    /// A redirect to the leader.
-    pub(in crate::server) async fn set_first_tls_mode(&self) -> Result<(), WireError> {
-        let (level, set) = read_view(self.view().await?, |view| {
-            Ok((read::level(view)?, settings::stored(view)?))
-        })
-        .await?;
-        let mode = self.config.cluster.tls;
-        if level < LEVEL_TLS || mode == TlsMode::Off || set.values.contains_key(TLS_KEY) {
-            return Ok(());
-        }
-        let text = format!("{TLS_KEY}: {mode} (configured for the new cluster)");
-        self.propose(&change(set.version, mode, &text, None)).await.map(drop)
     }
 
     /// Answers an operator's request for the mode.
@@ -157,7 +139,8 @@ impl Master {
         }
         if apply {
             let text = format!("{TLS_KEY}: {} -> {mode}", status.mode);
-            self.propose(&change(version, mode, &text, Some(operator))).await?;
+            let event = note_event("OPERATOR_CHANGE", &text, Some(operator));
+            self.propose(&set_tls(version, mode, event)).await?;
             if self.refresh_settings(self.view().await?).await?.tls().mode != mode {
                 let message = format!("{cannot} right now: a setting was changed at the same time");
                 return Err(WireError::new(ErrorCode::Busy, message));
@@ -179,19 +162,6 @@ fn plain_use(key: KeyInfo, now_ms: i64) -> Option<PlainKey> {
     plain
         .filter(|used| used.ago_ms < RECENT_MS)
         .min_by_key(|used| (used.level, used.ago_ms))
-}
-
-/// Returns the command that sets `mode`, if the settings still have the version `after`.
-fn change(after: u64, mode: TlsMode, text: &str, operator: Option<&Identity>) -> Command {
-    Command::ChangeSetting {
-        update: SettingUpdate {
-            after,
-            key: TLS_KEY.to_owned(),
-            value: Some(mode.to_string()),
-            defaults: None,
-        },
-        event: note_event("OPERATOR_CHANGE", text, operator),
-    }
 }
 
 /// Refuses a change while a chunkserver cannot use TLS. Such a server exists only while the mode is `off`.

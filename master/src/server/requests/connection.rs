@@ -168,6 +168,7 @@ async fn handle(
     master.check_root(&peer.identity).await?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
+    master.check_not_suspended(&peer.identity).await?;
     if matches!(request, Request::Locks(_) | Request::Watch { .. }) {
         let limit = Arc::clone(&master.memory.requests.locks);
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
@@ -244,6 +245,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
         Request::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
         Request::Program(report) => Box::pin(master.program_report(peer, report)),
         Request::Addresses(report) => Box::pin(master.address_report(peer, *report)),
+        Request::Revocations(report) => Box::pin(master.revocation_report(report)),
         Request::Append(records) => Box::pin(master.append(identity, *records)),
         Request::Locks(request) => Box::pin(master.lock_request(identity, request)),
         Request::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),

@@ -77,6 +77,7 @@ fn kind(request: &Request) -> Kind {
         | Request::Traffic(_)
         | Request::Program(_)
         | Request::Addresses(_)
+        | Request::Revocations(_)
         | Request::Append(_) => Kind::Server,
         Request::Admin(_) => Kind::Admin,
     }

@@ -127,6 +127,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Traffic(TrafficReport { server, incarnation, read_bytes: 0, written_bytes: 0 }),
         OtherRole: Program(ProgramReport { server, incarnation, program: Program::from_level(3) }),
         OtherRole: Addresses(Box::new(AddressReport { server, incarnation, address: text(), masters: vec![] })),
+        OtherRole: Revocations(RevocationReport::Remind(RevocationList::default())),
     };
     let admins = samples! { Admin:
         OtherRole: MarkHash,

@@ -11,7 +11,7 @@ use gabion_protocol::messages::master::KeyChange;
 use super::keys;
 use crate::state::cluster::events::{self, HealthChange};
 use crate::state::commands::reply::{Outcome, Refusal};
-use crate::state::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey};
+use crate::state::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, SuspensionKey};
 use crate::state::locks::holders;
 use crate::state::rows::Rows;
 use crate::state::tx::{ApplyError, Tx, at_most};
@@ -54,6 +54,18 @@ pub(in crate::state) fn apply(
     }
     policy.version = tx.moment().0;
     tx.put(&AccessPolicyKey, &policy);
+    events::record(tx, event, &HealthChange::Nothing)
+}
+
+/// Ends the suspension of the client keys for the operator `by`, and stores `event` if there was one.
+pub(in crate::state) fn resume(tx: &mut Tx<'_>, by: &Identity, event: &Event) -> Result<Outcome, ApplyError> {
+    if keys::restriction(tx.rows(), by)?.is_revoked {
+        return Err(Refusal::KeyRevoked { key: by.clone() }.into());
+    }
+    if !keys::are_clients_suspended(tx.rows())? {
+        return Ok(Outcome::Done);
+    }
+    tx.delete(&SuspensionKey);
     events::record(tx, event, &HealthChange::Nothing)
 }
 

@@ -7,7 +7,9 @@ use gabion_protocol::access::Rights;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, OwnRights};
 
-use crate::state::key::{self, AccessPolicy, AccessPolicyKey, Key as _, KeyRestriction, KeyRestrictionKey, KeyUsesKey};
+use crate::state::key::{
+    self, AccessPolicy, AccessPolicyKey, Key as _, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey,
+};
 use crate::state::rows::{Rows, RowsError};
 
 /// What a key may do.
@@ -27,6 +29,14 @@ pub enum Standing {
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn policy(rows: &dyn Rows) -> Result<Option<AccessPolicy>, RowsError> {
     key::get(rows, &AccessPolicyKey)
+}
+
+/// Returns whether a restore has suspended all client keys, and no operator has resumed them yet.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn are_clients_suspended(rows: &dyn Rows) -> Result<bool, RowsError> {
+    Ok(key::get(rows, &SuspensionKey)?.is_some())
 }
 
 /// Returns the restrictions on the key of `holder`.

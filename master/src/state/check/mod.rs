@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 
-use gabion_protocol::ids::{ChunkId, Ino, StateTime};
+use gabion_protocol::ids::{ChunkId, Ino, StateTime, Timeline};
 
 use super::history::preserve;
 use super::key::*;
@@ -183,8 +183,15 @@ impl Loaded {
     /// Checks that the events are exactly those that their log counts.
     fn check_events(&self, report: &mut Report) {
         let HealthLog { expired, last, .. } = self.get(&HealthLogKey).unwrap_or_default();
-        let numbers = self.all().map(|(EventKey(number), row)| (number, row.event.number));
-        if !numbers.eq((expired..last).map(|before| (before + 1, before + 1))) {
+        // A restore makes the numbers jump to the start of its timeline.
+        let continues = |from: u64, to: u64| to == from.max(Timeline::base_of(to));
+        let newest = self
+            .all::<EventKey>()
+            .try_fold(expired, |before, (EventKey(number), row)| {
+                let is_next = number == row.event.number && continues(before, number.checked_sub(1)?);
+                is_next.then_some(number)
+            });
+        if !newest.is_some_and(|newest| continues(newest, last)) {
             let count = self.stored(EventKey::ALL).count();
             report.find(format!(
                 "the {count} stored events do not form a consecutive sequence that starts after {expired} and ends at \

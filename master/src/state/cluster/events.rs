@@ -3,9 +3,11 @@
 //! The leader words each event, so texts can change without a new feature level. An event is logged together with the
 //! change that it reports, and is dropped if that changes nothing: a leader may repeat a command whose outcome is in
 //! doubt. Old events are deleted when new ones come, so they cost an idle cluster nothing.
+//!
+//! The numbers of events are consecutive, except that a restore makes them jump to the range of its timeline.
 
 use gabion_protocol::health::{Event, EventPage, EventsFrom};
-use gabion_protocol::ids::StateTime;
+use gabion_protocol::ids::{StateTime, Timeline};
 use gabion_protocol::limits::{EVENT_KEEP_MS, EVENTS_MAX, EVENTS_PAGE, FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
@@ -98,15 +100,22 @@ fn apply_change(log: &mut HealthLog, code: &str, change: &HealthChange, now: Sta
 
 /// Deletes the oldest events while they are too many or too old. The newest one stays.
 fn expire(tx: &mut Tx<'_>, log: &mut HealthLog) -> Result<(), RowsError> {
-    for number in log.expired + 1..log.last.min(log.expired + 1 + EXPIRED_MAX) {
-        let is_surplus = log.last - log.expired > EVENTS_MAX;
-        if !is_surplus && tx.require(&EventKey(number))?.at.plus(EVENT_KEEP_MS) > tx.now() {
+    for _ in 0..EXPIRED_MAX {
+        let oldest = key::scan_after(tx.rows(), EventKey::ALL, Some(&EventKey(log.expired)), 1)?.pop();
+        let Some((EventKey(number), row)) = oldest else { break };
+        let is_surplus = consecutive(log) > EVENTS_MAX;
+        if number == log.last || (!is_surplus && row.at.plus(EVENT_KEEP_MS) > tx.now()) {
             break;
         }
         tx.delete(&EventKey(number));
         log.expired = number;
     }
     Ok(())
+}
+
+/// Returns how many events are kept from the time since the last restore.
+fn consecutive(log: &HealthLog) -> u64 {
+    log.last - log.expired.max(Timeline::base_of(log.last))
 }
 
 /// Returns the range of the events, the open findings and the mutes.
@@ -126,11 +135,18 @@ pub fn page(rows: &dyn Rows, from: EventsFrom, wall_ms: i64) -> Result<EventPage
     let read = |after: u64, limit| key::scan_after(rows, EventKey::ALL, Some(&EventKey(after.max(log.expired))), limit);
     let after = match from {
         EventsFrom::After(number) => number,
+        EventsFrom::Newest(count)
+            if u64::from(count) > consecutive(&log) && log.expired < Timeline::base_of(log.last) =>
+        {
+            let all = read(0, usize::MAX)?;
+            let before = all.iter().nth_back(count as usize);
+            before.map_or(0, |(EventKey(number), _)| *number)
+        }
         EventsFrom::Newest(count) => log.last.saturating_sub(count.into()),
         EventsFrom::Age(millis) => {
             // No bisection: the clocks of different leaders need not be in order.
             let since = wall_ms.saturating_sub_unsigned(millis);
-            let mut all = read(0, EVENTS_MAX as usize)?.into_iter();
+            let mut all = read(0, usize::MAX)?.into_iter();
             let first = all.find(|(_, row)| row.event.time_ms >= since);
             first.map_or(log.last, |(EventKey(number), _)| number - 1)
         }

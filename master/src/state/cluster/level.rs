@@ -14,7 +14,9 @@
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
-use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LEVEL_WITHOUT_SYMLINKS};
+use gabion_protocol::messages::master::{
+    LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LEVEL_SUSPENSION, LEVEL_WITHOUT_SYMLINKS,
+};
 
 use super::{deadlines, events, settings};
 use crate::state::commands::client_command::rules;
@@ -24,6 +26,7 @@ use crate::state::commands::reply::Outcome;
 use crate::state::files::compaction::{CompactionStep, GATHER_LEVEL};
 use crate::state::key::{Level, LevelKey};
 use crate::state::lookup;
+use crate::state::recovery::RecoveryStep;
 use crate::state::rows::{Rows, RowsError};
 use crate::state::tx::{ApplyError, Tx};
 /// The highest feature level this program knows, and the one a cluster begins with. The latter is the same in every
@@ -71,6 +74,7 @@ impl Command {
             Self::Merge(CompactionStep::Gather { .. }) => GATHER_LEVEL,
             Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
             Self::RecordEvent { .. } => events::LEVEL,
+            Self::Recovery(RecoveryStep::Resume { .. }) => LEVEL_SUSPENSION,
             Self::Recovery(_) => gabion_protocol::hello::LEVEL_RECOVERY,
             Self::ChangeSetting { .. } => settings::LEVEL,
         }

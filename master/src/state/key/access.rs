@@ -18,6 +18,10 @@ pub struct AccessPolicy {
     pub confined_keys: u64,
 }
 
+/// All client keys are suspended. The row exists from a restore until an operator resumes them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspension;
+
 /// The restrictions that operators have placed on a key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KeyRestriction {

@@ -39,7 +39,7 @@ mod trash;
 mod upload;
 
 pub use access::{
-    AccessPolicy, AuditCounter, AuditTrail, FormerPath, KeyRestriction, KeyUses, SessionOwner, StoredAudit,
+    AccessPolicy, AuditCounter, AuditTrail, FormerPath, KeyRestriction, KeyUses, SessionOwner, StoredAudit, Suspension,
 };
 pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};

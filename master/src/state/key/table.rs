@@ -158,6 +158,7 @@ table! {
         InitialLockScopeKey = 28 => InitialLockScope,
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
+        SuspensionKey = 41 => Suspension,
         OperatorSettingsKey = 60 => OperatorSettings,
     }
 

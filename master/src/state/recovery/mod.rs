@@ -13,16 +13,20 @@ mod missing;
 pub mod restored;
 pub mod salvage;
 
+use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
+use gabion_protocol::keys::Identity;
+use gabion_protocol::messages::master::LEVEL_SUSPENSION;
 use serde::{Deserialize, Serialize};
 
 pub use adoption::is_adoptable;
 pub use missing::missing_files;
 
+use super::cluster::events;
 use super::commands::reply::{Outcome, Refusal};
 use super::key::{
-    ChunkKey, Cluster, ClusterKey, Counters, CountersKey, ForgottenIdsKey, LastBackup, LastBackupKey, Restore,
-    RestoreKey,
+    AuditCounter, AuditCounterKey, ChunkKey, Cluster, ClusterKey, Counters, CountersKey, ForgottenIdsKey, HealthLog,
+    HealthLogKey, LastBackup, LastBackupKey, Restore, RestoreKey, Suspension, SuspensionKey,
 };
 use super::locks::holders;
 use super::replication::{chunks, repair};
@@ -52,6 +56,13 @@ pub enum RecoveryStep {
     Finish,
     /// Records that a backup is complete.
     BackedUp,
+    /// Ends the suspension of the client keys that a restore has begun.
+    Resume {
+        /// The operator's key, which must not be revoked.
+        by: Identity,
+        /// The event that reports it. It is stored unless the keys are not suspended.
+        event: Event,
+    },
 }
 
 impl RecoveryStep {
@@ -62,6 +73,7 @@ impl RecoveryStep {
             Self::Adopt { .. } => "cannot adopt replicas that were created after the backup",
             Self::Finish => "cannot finish the restore",
             Self::BackedUp => "cannot record the backup",
+            Self::Resume { .. } => "cannot resume the client keys",
         }
     }
 }
@@ -81,6 +93,7 @@ pub(super) fn run(tx: &mut Tx<'_>, step: &RecoveryStep) -> Result<Outcome, Apply
                 tx.put(&RestoreKey, &Restore { is_open, ..restore });
             }
         }
+        RecoveryStep::Resume { ref by, ref event } => return super::access::changes::resume(tx, by, event),
         RecoveryStep::BackedUp => {
             let at = tx.now();
             tx.put(&LastBackupKey, &LastBackup { at });
@@ -89,7 +102,8 @@ pub(super) fn run(tx: &mut Tx<'_>, step: &RecoveryStep) -> Result<Outcome, Apply
     Ok(Outcome::Done)
 }
 
-/// Begins `timeline`: moves every counter past what may have been issued since the rows were written, and opens the restore.
+/// Begins `timeline`: moves every counter past what may have been issued since the rows were written, opens the restore, and
+/// suspends the client keys.
 fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Option<i64>) -> Result<(), ApplyError> {
     let (cluster, counters) = (tx.world.cluster, tx.require(&CountersKey)?);
     let first = timeline.first_number();
@@ -127,6 +141,14 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
         removed_servers,
     };
     tx.put(&RestoreKey, &restore);
+    if tx.world.level >= LEVEL_SUSPENSION {
+        // Access may have been closed since the rows were written.
+        tx.put(&SuspensionKey, &Suspension);
+        // Programs that follow the audit trail or the events ask for the numbers above the last one that they have seen.
+        tx.put(&AuditCounterKey, &AuditCounter(first));
+        let log = events::health_log(tx.rows())?;
+        tx.put(&HealthLogKey, &HealthLog { last: first, ..log });
+    }
     // The restored locks may have changed hands since, and the restore may have undone what was written under them.
     holders::end_all(tx, |_| true)?;
     super::erasure::forget_encodings(tx)?;

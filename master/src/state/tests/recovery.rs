@@ -1,10 +1,15 @@
 //! A restored state issues no id twice, deletes no chunk, and learns what happened after its backup.
 
+use gabion_protocol::health::EventsFrom;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber};
+use gabion_protocol::limits::EVENT_KEEP_MS;
 use gabion_protocol::messages::master::{AdminStateChange, Damage};
 
 use super::*;
-use crate::state::key::{Chunk, ReplicaState};
+use crate::plan::events::note;
+use crate::state::access::keys::are_clients_suspended;
+use crate::state::cluster::events;
+use crate::state::key::{Chunk, Key as _, ReplicaState, Suspension, SuspensionKey, Value as _};
 use crate::state::recovery::{RecoveryStep, missing_files};
 use crate::state::replication::inventory::{ReplicaLookup, standing};
 use crate::state::replication::repair::{ReplicaDrop, ReplicationPlan};
@@ -239,4 +244,61 @@ fn files_that_lack_chunks_are_listed_wherever_they_are() {
             .unwrap();
     }
     assert_eq!(listed(&machine, true), ["/d/live false 10"]);
+}
+
+#[test]
+fn a_restore_suspends_the_client_keys_until_they_are_resumed() {
+    let (mut machine, _) = at_newest_level();
+    let resume = Command::Recovery(RecoveryStep::Resume {
+        by: super::access::identity("root"),
+        event: note("A", "b", 1),
+    });
+    let bytes = gabion_protocol::keys::hex(&resume.encode());
+    assert_eq!(bytes, "0118040304726f6f740002000141016200");
+    assert_eq!(resume.needs_level(), 4);
+    assert_eq!(
+        (&SuspensionKey.encode()[..], &Suspension.encode()[..]),
+        (&[1, 41][..], &[1][..])
+    );
+    for timeline in [TIMELINE, Timeline(TIMELINE.0 + 1)] {
+        assert!(!are_clients_suspended(&machine.rows).unwrap());
+        restore_in(&mut machine, timeline);
+        step(&mut machine, RecoveryStep::Finish);
+        assert!(are_clients_suspended(&machine.rows).unwrap());
+        machine.apply(&resume).0.unwrap();
+        machine.apply(&resume).0.unwrap();
+        let log = events::health_log(&machine.rows).unwrap();
+        assert_eq!(log.last, timeline.first_number() + 1, "a repetition is no event");
+    }
+}
+
+#[test]
+fn events_keep_their_order_and_expire_across_restores() {
+    let (mut machine, _) = at_newest_level();
+    let record = |machine: &mut Machine, code: &str| {
+        let (event, change) = (note(code, "x", 1), events::HealthChange::Nothing);
+        machine.apply(&Command::RecordEvent { event, change }).0.unwrap();
+        machine.check();
+    };
+    let codes = |machine: &Machine, from| {
+        let page = events::page(&machine.rows, from, 1).unwrap();
+        assert!(!page.more);
+        page.events.into_iter().map(|event| event.code).collect::<String>()
+    };
+    record(&mut machine, "a");
+    record(&mut machine, "b");
+    restore_in(&mut machine, TIMELINE);
+    record(&mut machine, "c");
+    restore_in(&mut machine, Timeline(TIMELINE.0 + 1));
+    record(&mut machine, "d");
+    // These followers have seen events that a restore has undone.
+    assert_eq!(codes(&machine, EventsFrom::After(500)), "cd");
+    assert_eq!(codes(&machine, EventsFrom::After(TIMELINE.first_number() + 500)), "d");
+    for (count, newest) in (0..).zip(["", "d", "cd", "bcd", "abcd", "abcd"]) {
+        assert_eq!(codes(&machine, EventsFrom::Newest(count)), newest);
+    }
+    assert_eq!(codes(&machine, EventsFrom::Age(1)), "abcd");
+    machine.tick(EVENT_KEEP_MS);
+    record(&mut machine, "e");
+    assert_eq!(codes(&machine, EventsFrom::After(0)), "e");
 }

@@ -178,7 +178,10 @@ impl Admin {
             Self::Restore(request) => *request != RestoreRequest::Finish,
             Self::Roots(request) => !matches!(request, super::RootRequest::Retire { apply: true, .. }),
             Self::Holders(request) => !matches!(request, super::HolderRequest::Evict { apply: true, .. }),
-            Self::Keys(request) => !matches!(request, super::KeyRequest::Change { apply: true, .. }),
+            Self::Keys(request) => !matches!(
+                request,
+                super::KeyRequest::Change { apply: true, .. } | super::KeyRequest::Resume { apply: true }
+            ),
             Self::Erasure(request) => matches!(
                 request,
                 super::ErasureRequest::List { .. } | super::ErasureRequest::Survey { .. }

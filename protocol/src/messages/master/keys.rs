@@ -9,6 +9,8 @@ use crate::path::FsPath;
 
 /// The first feature level at which keys can be confined and revoked, and at which the masters keep an audit trail.
 pub const LEVEL_ACCESS: u32 = 3;
+/// The first feature level at which a restore suspends all client keys.
+pub const LEVEL_SUSPENSION: u32 = 4;
 
 /// An operator's request about keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +25,12 @@ pub enum KeyRequest {
         /// The change.
         change: KeyChange,
         /// Whether to make the change. Otherwise it is only validated and described.
+        apply: bool,
+    },
+    /// Ends the suspension of all client keys that a restore of the masters has begun. Needs [`LEVEL_SUSPENSION`]. Answer:
+    /// `Response::KeyPlan`.
+    Resume {
+        /// Whether to end it. Otherwise that is only described.
         apply: bool,
     },
 }

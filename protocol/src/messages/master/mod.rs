@@ -39,6 +39,7 @@ mod record;
 mod recovery;
 mod replica;
 mod response;
+mod revocations;
 mod roots;
 mod salvage;
 mod scrub;
@@ -87,7 +88,8 @@ pub use freshness::Freshness;
 pub use inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
 pub use key_listing::{KeyPage, KeyQuery, ListedKey};
 pub use keys::{
-    ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS, OwnRights,
+    ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS,
+    LEVEL_SUSPENSION, OwnRights,
 };
 pub use links::{LEVEL_WITHOUT_SYMLINKS, LinkChange};
 pub use locks::{
@@ -118,6 +120,7 @@ pub use recovery::{
 };
 pub use replica::Replica;
 pub use response::Response;
+pub use revocations::{LEVEL_REVOCATIONS, RevocationList, RevocationReport};
 pub use roots::{HeldRoots, LEVEL_ROOTS, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use salvage::{
     ChunkLookup, ChunkStanding, FoundChunk, KnownInode, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent,
@@ -244,6 +247,9 @@ pub enum Request {
     /// A client tells the leader that a read or write keeps failing. Answer: [`Response::Done`]. Masters know it from
     /// [`LEVEL_FAILURE_REPORTS`] on.
     ReportFailure(FailureReport),
+    /// A chunkserver compares its copy of the revoked keys with the leader's. Needs [`LEVEL_REVOCATIONS`]. Answer: see
+    /// [`RevocationReport`].
+    Revocations(RevocationReport),
 }
 
 /// A command that travels with others: the same as [`Request::Command`].

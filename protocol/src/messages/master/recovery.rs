@@ -51,7 +51,7 @@ pub enum RestoreRequest {
     Finish,
 }
 
-/// The answer to a [`BackupRequest`] or a [`RestoreRequest`].
+/// The answer to a [`BackupRequest`], a [`RestoreRequest`] or a [`super::RevocationReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoveryAnswer {
     /// A page of the copy's files; `None` if the copy is not ready yet.
@@ -67,6 +67,8 @@ pub enum RecoveryAnswer {
         /// Where the next page begins; `None` after the last one.
         next: Option<Vec<u8>>,
     },
+    /// The revoked keys, for a chunkserver to store.
+    Revocations(super::RevocationList),
 }
 
 /// A page of the files of a copy of the state.

@@ -202,7 +202,7 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
     back_up(&cluster, &before);
     prepare_retirement(&mut cluster);
     let restore = |cluster: &Cluster, from: &Path| {
-        master_tool(cluster, "restore --config m1.toml --apply --from")
+        master_tool(cluster, "restore --config m1.toml --keep-access --apply --from")
             .arg(from)
             .run()
     };
