@@ -19,6 +19,14 @@ impl Client {
         let answer = self.inner.masters.command(command(edit, times)).await?;
         Ok(mutated(answer, keeps_open)?)
     }
+
+    /// Returns whether the cluster is known to be at feature level `level` or higher. The client learns the level with its first
+    /// command. This never waits, so the first call after an upgrade may still return `false`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_known_at_level(&self, level: u32) -> bool {
+        self.inner.masters.has_reached(level)
+    }
 }
 
 /// Returns the result in the answer to an edit or a mutation. `keeps_open` says whether the edit asked to keep a file open.

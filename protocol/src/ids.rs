@@ -1,7 +1,7 @@
 //! Ids: one type per concept, so that a chunk is never taken for an inode.
 //!
 //! Invariants **[format]**: ids are never used twice; their big-endian bytes sort as their numbers do; volume and
-//! timeline are part of them from the first version (one volume, 0, exists today).
+//! timeline are part of a chunk's id from the first version (one volume, 0, exists today).
 
 use std::fmt;
 use std::str::FromStr;
@@ -81,16 +81,17 @@ impl StateTime {
     }
 }
 
-/// The id of an inode: the volume in the upper 16 bits, a counter below.
+/// The id of an inode: a counter, which each restore advances to [`Timeline::first_number`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Ino(pub u64);
 
 impl Ino {
-    /// The root directory of volume 0.
+    /// The root directory.
     pub const ROOT: Self = Self(1);
 
-    /// Returns the volume that the inode belongs to.
+    /// Returns the upper 16 bits of the number.
+    #[deprecated(note = "an inode number names no volume, and after a restore its upper bits are not zero")]
     #[must_use]
     pub fn volume(self) -> VolumeId {
         VolumeId((self.0 >> 48) as u16)

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use gabion_client::terminal::people::{Names, UserNames};
 use gabion_client::{AttributeChange, AttributeUpdate, Attributes, Metadata};
-use gabion_protocol::messages::master::{FileTime, MutationTimes, SpecialFile};
+use gabion_protocol::messages::master::{FileTime, MutationTimes, SpecialFile, without_privileges};
 use nix::unistd::{getegid, geteuid};
 
 use crate::nodes::Node;
 use crate::times::{Clock, Times};
 
-pub(crate) const SETUID: u32 = 0o4000;
 pub(crate) const SETGID: u32 = 0o2000;
-const GROUP_EXECUTES: u32 = 0o010;
+/// The bit of a directory's mode that protects its entries from other users.
+pub(crate) const STICKY: u32 = 0o1000;
 /// The user and group of names that this machine does not know, as on NFS.
 const NOBODY: u32 = 65534;
 
@@ -65,7 +65,7 @@ impl Stat {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Update {
     pub(crate) mode: Option<u32>,
-    /// Changes of owner, group and extended attributes.
+    /// Changes of owner, group, extended attributes, setuid and setgid. They apply after `mode`.
     pub(crate) changes: Vec<AttributeChange>,
     pub(crate) modified: Option<FileTime>,
     pub(crate) accessed: Option<FileTime>,
@@ -79,9 +79,23 @@ impl Update {
             AttributeChange::Owner { owner, group } => {
                 is_same(owner, &file.attributes.owner) && is_same(group, &file.attributes.group)
             }
-            AttributeChange::Set { .. } | AttributeChange::Remove { .. } => false,
+            AttributeChange::DropPrivileges => without_privileges(file.entry.mode) == file.entry.mode,
+            AttributeChange::Set { .. }
+            | AttributeChange::Create { .. }
+            | AttributeChange::Replace { .. }
+            | AttributeChange::Remove { .. } => false,
         };
         self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
+    }
+
+    /// Clears setuid and setgid if the file's last known `mode` has them. Unless the cluster `has_atomic_calls`, that overwrites the
+    /// other bits too.
+    pub(crate) fn drop_privileges(&mut self, mode: u32, has_atomic_calls: bool) {
+        match without_privileges(mode) {
+            same if same == mode => {}
+            _ if has_atomic_calls => self.changes.push(AttributeChange::DropPrivileges),
+            plain => self.mode = Some(plain),
+        }
     }
 
     /// Returns the update in the form in which it is sent at this moment. There are no times below feature level 3.
@@ -159,14 +173,4 @@ impl Owners {
             group: Some(group),
         }
     }
-}
-
-/// Returns `mode` without the bits that a write or a change of owner clears, or `None` if it has none of them.
-pub(crate) fn without_privileges(mode: u32) -> Option<u32> {
-    let bits = if mode & GROUP_EXECUTES == 0 {
-        SETUID
-    } else {
-        SETUID | SETGID
-    };
-    (mode & bits != 0).then_some(mode & !bits)
 }

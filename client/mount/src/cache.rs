@@ -27,6 +27,7 @@ const YOUNG: Duration = Duration::from_secs(60);
 pub(crate) struct Guess {
     pub(crate) ino: Ino,
     pub(crate) is_directory: bool,
+    learnt: Instant,
 }
 
 #[derive(Debug)]
@@ -240,6 +241,16 @@ impl Cache {
             .is_some_and(|known| known.0 == parent && *known.1 == *name)
     }
 
+    /// Returns whether the mount has done or learnt anything that may contradict `entry`, which a listing of `directory` has shown
+    /// at `asked`. `node` is the entry's node.
+    pub(crate) fn contradicts(&self, directory: Node, entry: &Entry, node: Node, asked: Instant) -> bool {
+        let is_replaced = |guess: Guess| guess.ino != entry.ino && guess.learnt > asked;
+        let is_elsewhere = |known: &(Node, Box<str>)| known.0 != directory || *known.1 != *entry.name;
+        (self.has_changed(directory, asked) && self.has_changed(node, asked))
+            || self.name(directory, &entry.name).is_some_and(is_replaced)
+            || (entry.is_directory() && self.kernel_names.lock().peek(&node).is_some_and(is_elsewhere))
+    }
+
     /// Forgets the name under which the kernel knows `directory`, until the next lookup.
     pub(crate) fn forget_kernel_name(&self, directory: Node) {
         self.kernel_names.lock().pop(&directory);
@@ -283,6 +294,7 @@ impl Cache {
             Guess {
                 ino: entry.ino,
                 is_directory: entry.is_directory(),
+                learnt: Instant::now(),
             },
         );
     }

@@ -10,7 +10,7 @@ use gabion_client::{
 };
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
+use gabion_protocol::messages::master::{Edit, EditAction, LEVEL_ATOMIC_CALLS, Mutated};
 use tokio::sync::Semaphore;
 
 use crate::args::Arguments;
@@ -23,6 +23,7 @@ use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place, ROOT};
 use crate::recent_content::RecentContent;
 use crate::recent_listings::RecentListings;
+use crate::recent_lookups::RecentLookups;
 use crate::space::Space;
 use crate::times::Clock;
 use crate::write_back::WriteBack;
@@ -73,6 +74,7 @@ pub(crate) struct Context {
     pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
     pub(crate) recent_listings: RecentListings,
+    pub(crate) recent_lookups: RecentLookups,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) locks: Arc<Locks>,
@@ -150,6 +152,7 @@ impl Context {
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
             recent_listings: RecentListings::new(listing_bytes),
+            recent_lookups: RecentLookups::default(),
             clock,
             kernel: Kernel::default(),
             space: Space::new(arguments.cache.0),
@@ -170,6 +173,11 @@ impl Context {
     /// Returns whether the cluster has hard links, special files and the other features of level 3.
     pub(crate) fn has_posix(&self) -> bool {
         self.clock.is_exact()
+    }
+
+    /// Returns whether the masters decide the calls that depend on a file's length, mode or extended attributes. That needs level 4.
+    pub(crate) fn has_atomic_calls(&self) -> bool {
+        self.client.is_known_at_level(LEVEL_ATOMIC_CALLS)
     }
 
     /// Whether the process is about to end, and only stores what is buffered.

@@ -5,6 +5,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use fuser::{INodeNo, Notifier};
 
+use crate::errors::Errno;
 use crate::name_encoding;
 use crate::nodes::Node;
 
@@ -15,6 +16,17 @@ pub(crate) static VERSION: LazyLock<(u32, u32)> = LazyLock::new(|| {
     let mut numbers = release.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 });
+
+/// Returns the error to send for a lookup that has failed with `errno`, to a kernel of `version`.
+///
+/// Older kernels take every error but `ENOMEM` and `EINTR` to mean that the name is gone, and detach the file systems that are mounted
+/// below it. An outage must not do that. `EINTR` would make many programs try again for ever, and counts only since Linux 5.19.
+pub(crate) fn lookup_error(errno: Errno, version: (u32, u32)) -> Errno {
+    match errno {
+        Errno::EIO | Errno::EINTR if version < (7, 3) => Errno::ENOMEM,
+        other => other,
+    }
+}
 
 /// The way to the kernel, from the moment of mounting on.
 #[derive(Debug, Default)]

@@ -15,6 +15,7 @@
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
 //! | [`list_ahead`], [`files_ahead`], [`recent_content`], [`recent_listings`] | saving the queries of `stat`, the wait for small files, and repeated listings |
+//! | [`recent_lookups`] | opening a file that another client has just removed or replaced |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
@@ -44,6 +45,7 @@ mod name_encoding;
 mod nodes;
 mod recent_content;
 mod recent_listings;
+mod recent_lookups;
 mod serve;
 mod session;
 mod space;

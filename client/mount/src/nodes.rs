@@ -3,12 +3,18 @@
 //! A live node's number is its inode number, so it needs no table. An inode in a snapshot has the number of the live
 //! one, which `find` would take for a loop: those get numbers of their own, for as long as the kernel remembers them. The hard
 //! links of a file in one snapshot share a number, so that `cp -a` and `rsync -H` restore them as links.
+//!
+//! Programs see these numbers as `st_ino`, and JavaScript rounds those from 2^53 on. So the numbers in snapshots are the last ones
+//! below that limit. Inode numbers reach them only in a cluster that is restored in December 2042 or later, and then skip them.
 
 use std::collections::HashMap;
+use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::sync::Arc;
 
 use gabion_client::{FsPath, Ino, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::errors::{Errno, Result};
@@ -20,14 +26,22 @@ pub(crate) struct Node(pub(crate) u64);
 impl Node {
     /// Returns the inode number of a live file. For a file in a snapshot, it is a number that no inode has.
     pub(crate) fn ino(self) -> Ino {
-        Ino(self.0)
+        match self.0 {
+            number if number < SNAPSHOTS.start => Ino(number),
+            number if SNAPSHOTS.contains(&number) => Ino(number | (1 << 63)),
+            number => Ino(number - SNAPSHOT_NODES),
+        }
     }
 }
 
 /// The mounted directory.
 pub(crate) const ROOT: Node = Node(1);
-/// The numbers above this one are in snapshots.
-const SNAPSHOTS: u64 = 1 << 63;
+/// How many numbers there are for nodes in snapshots.
+const SNAPSHOT_NODES: u64 = 1 << 44;
+/// The numbers of the nodes in snapshots.
+const SNAPSHOTS: Range<u64> = (1 << 53) - SNAPSHOT_NODES..1 << 53;
+/// How many files with hard links keep their numbers after the kernel has forgotten them.
+const FORGOTTEN_LINKS_MAX: NonZeroUsize = NonZeroUsize::new(50_000).expect("it is not zero");
 
 /// How the masters find a node or a name: by a path that begins at a live inode.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -103,12 +117,34 @@ pub(crate) struct Nodes {
     snapshots: Mutex<SnapshotNodes>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SnapshotNodes {
     places: HashMap<Node, SnapshotNode>,
     /// The nodes by their identity.
     nodes: HashMap<Arc<Place>, Node>,
+    /// The forgotten nodes of files with hard links. A program may come to the other names much later.
+    forgotten_links: LruCache<Arc<Place>, Node>,
     issued: u64,
+}
+
+impl SnapshotNodes {
+    /// Returns the node that has `identity`, and gives it a number if it has none.
+    fn node(&mut self, identity: &Arc<Place>) -> Node {
+        if let Some(node) = self.nodes.get(identity) {
+            return *node;
+        }
+        let mut candidate = self.forgotten_links.pop(identity);
+        let node = loop {
+            // A number can be taken only after the counter has wrapped around.
+            if let Some(free) = candidate.filter(|node| !self.places.contains_key(node)) {
+                break free;
+            }
+            candidate = Some(Node(SNAPSHOTS.start + self.issued % SNAPSHOT_NODES));
+            self.issued += 1;
+        };
+        self.nodes.insert(Arc::clone(identity), node);
+        node
+    }
 }
 
 #[derive(Debug)]
@@ -125,7 +161,12 @@ impl Nodes {
     pub(crate) fn new(root: Place) -> Self {
         Self {
             root,
-            snapshots: Mutex::default(),
+            snapshots: Mutex::new(SnapshotNodes {
+                places: HashMap::new(),
+                nodes: HashMap::new(),
+                forgotten_links: LruCache::new(FORGOTTEN_LINKS_MAX),
+                issued: 0,
+            }),
         }
     }
 
@@ -133,7 +174,7 @@ impl Nodes {
     pub(crate) fn place(&self, node: Node) -> Result<Place> {
         match node {
             ROOT => Ok(self.root.clone()),
-            Node(..SNAPSHOTS) => Ok(Place::new(Ino(node.0), FsPath::root())),
+            _ if !SNAPSHOTS.contains(&node.0) => Ok(Place::new(node.ino(), FsPath::root())),
             _ => Ok(Place::clone(
                 &self.snapshots.lock().places.get(&node).ok_or(Errno::ESTALE)?.place,
             )),
@@ -142,7 +183,11 @@ impl Nodes {
 
     /// Returns the node of a live inode.
     pub(crate) fn live(&self, ino: Ino) -> Node {
-        if ino == self.root.base { ROOT } else { Node(ino.0) }
+        match ino.0 {
+            _ if ino == self.root.base => ROOT,
+            number if number < SNAPSHOTS.start => Node(number),
+            number => Node(number + SNAPSHOT_NODES),
+        }
     }
 
     /// Returns the node of what was `found` at `place`, and counts one lookup of it.
@@ -158,10 +203,7 @@ impl Nodes {
         let identity = has_links.then(|| place.snapshot()).flatten();
         let identity = identity.map_or_else(|| Arc::clone(&place), Arc::new);
         let table = &mut *self.snapshots.lock();
-        let node = *table.nodes.entry(Arc::clone(&identity)).or_insert_with(|| {
-            table.issued += 1;
-            Node(SNAPSHOTS + table.issued)
-        });
+        let node = table.node(&identity);
         let lookups = table.places.get(&node).map_or(0, |known| known.lookups) + 1;
         table.places.insert(
             node,
@@ -181,8 +223,58 @@ impl Nodes {
             known.lookups = known.lookups.saturating_sub(lookups);
             if known.lookups == 0 {
                 table.nodes.remove(&known.identity);
+                if known.identity != known.place {
+                    table.forgotten_links.put(Arc::clone(&known.identity), node);
+                }
                 table.places.remove(&node);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ids::Timeline;
+
+    use super::*;
+
+    fn nodes() -> Nodes {
+        Nodes::new(Place::new(Ino::ROOT, FsPath::root()))
+    }
+
+    #[test]
+    fn a_restore_before_december_2042_keeps_the_numbers_below_those_of_snapshots() {
+        const DECEMBER_2042_MS: i64 = 2_301_004_800_000;
+        let first = Timeline::FIRST.next_at(DECEMBER_2042_MS).first_number();
+        assert!(first + (1 << 44) < SNAPSHOTS.start);
+    }
+
+    #[test]
+    fn no_live_inode_has_a_number_of_the_snapshots() {
+        let nodes = nodes();
+        for ino in [2, SNAPSHOTS.start - 1, SNAPSHOTS.start, SNAPSHOTS.end, 1 << 56].map(Ino) {
+            let node = nodes.live(ino);
+            assert!(!SNAPSHOTS.contains(&node.0));
+            assert_eq!((node.ino(), nodes.place(node).unwrap().base), (ino, ino));
+        }
+    }
+
+    #[test]
+    fn the_counter_wraps_around_and_skips_the_numbers_in_use() {
+        let nodes = nodes();
+        let table = &mut *nodes.snapshots.lock();
+        let [old, last, new] = [2, 3, 4].map(|ino| Arc::new(Place::new(Ino(ino), FsPath::root())));
+        let in_use = table.node(&old);
+        let known = SnapshotNode {
+            place: Arc::clone(&old),
+            identity: old,
+            lookups: 1,
+        };
+        table.places.insert(in_use, known);
+        table.issued = SNAPSHOT_NODES - 1;
+        assert_eq!(
+            [table.node(&last), table.node(&new)],
+            [Node((1 << 53) - 1), Node(in_use.0 + 1)]
+        );
     }
 }

@@ -47,7 +47,7 @@ impl Masters {
 
     /// Returns whether the cluster is known to have reached `level`. It never waits: if the answer may be outdated, the masters
     /// are asked in the background.
-    pub(super) fn has_reached(&self, level: u32) -> bool {
+    pub(crate) fn has_reached(&self, level: u32) -> bool {
         if self.level.0.lock().0 >= level {
             return true;
         }

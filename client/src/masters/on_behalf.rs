@@ -64,6 +64,7 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
         | EditAction::HardLink { .. }
         | EditAction::CreateSpecial { .. }
         | EditAction::CreateUnnamed { .. }
-        | EditAction::Share(_) => false,
+        | EditAction::Share(_)
+        | EditAction::Allocate(_) => false,
     }
 }

@@ -172,6 +172,7 @@ fn golden_messages() {
     all.extend(roots::roots());
     all.extend(locks::locks());
     all.extend(posix::posix());
+    all.extend(posix::atomic_calls());
     all.extend(erasure::erasure());
     all.extend(large_fleets::large_fleets());
     all.extend(write_back::write_back());

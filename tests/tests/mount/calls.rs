@@ -92,6 +92,7 @@ fn extended_attributes_and_what_is_refused() {
         ("setxattr('f', 'user.b', bytes(65536))", "ENOSPC"),
         ("setxattr('f', 'trusted.a', b'')", "ENOTSUP"),
         ("removexattr('f', 'user.a'); getxattr('f', 'user.a')", "ENODATA"),
+        ("removexattr('f', 'user.a')", "ENODATA"),
         ("link('d', 'g')", "EPERM"),
         ("mkdir('\\ufdd0\\xff'.encode())", "EILSEQ"),
         ("mkdir(127 * b'\\xff')", "ENAMETOOLONG"),
@@ -116,6 +117,40 @@ fn snapshots_can_be_read_and_are_no_loop() {
         gabion snapshot rm /d@s; gabion snapshot create /d@s; [ $(cat $S/e/f) = newer ]; echo newest > d/e/f"#,
     );
     Mount::start(&cluster, &["/d/.snapshot/s"]).run("[ $(cat e/f) = newer ]; fails Read-only touch x");
+}
+
+#[test]
+fn inode_numbers_in_snapshots_fit_a_double_and_tell_links_from_other_files() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run("mkdir d; touch d/{a,b,c}; ln d/a d/link; gabion snapshot create /d@s; gabion snapshot create /d@t");
+    let mut program = mount.program();
+    program.run("tops = ['d', 'd/.snapshot/s', 'd/.snapshot/t']");
+    program.run("numbers = [stat(f'{top}/{name}').st_ino for top in tops for name in ['.', 'a', 'b', 'c']]");
+    assert_eq!(program.run("len(set(numbers)), max(numbers) < 2 ** 53"), "(12, True)");
+    program.run("assert [stat(f'{top}/link').st_ino for top in tops] == numbers[1::4]");
+}
+
+#[test]
+fn fallocate_goes_by_the_length_that_the_masters_have() {
+    needs!("fallocate");
+    for level in [3, 4] {
+        let cluster = Cluster::plan()
+            .masters(1)
+            .master_tables(&format!("[cluster]\nlevel = {level}\n"))
+            .start();
+        let mount = Mount::start(&cluster, &["--cache", "1h"]);
+        let mut program = mount.program();
+        program.run("f = open('f', O_CREAT | O_RDWR); g = open('f', O_RDONLY); fstat(f)");
+        mount.run("printf abc | gabion append - /f");
+        program.run("posix_fallocate(f, 4, 1); posix_fallocate(f, 0, 2)");
+        assert_eq!(program.run("pread(g, 9, 0)"), r"b'abc\x00\x00'");
+        // The hole replaces more extents than one command may.
+        program.run("[pwrite(f, b'x', 2 * n) for n in range(2500)]; fsync(f)");
+        mount.run("fallocate --punch-hole --offset 1 --length 1T f");
+        program.run("assert Path('f').read_bytes() == b'x' + bytes(4998)");
+    }
 }
 
 #[test]

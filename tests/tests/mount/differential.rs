@@ -1,4 +1,5 @@
-//! Random calls through two mounts, the command line and S3, compared with a local file system by `differential.py`.
+//! Random calls through two mounts, the command line and S3, compared with a local file system by `differential.py`. In the
+//! concurrent mode, `at_once.py`, two mounts act at the same moment.
 
 use std::time::Instant;
 
@@ -60,6 +61,49 @@ fn all_clients_agree_with_write_back() {
     needs!();
     let cluster = Cluster::plan().start();
     Clients::start(&cluster, &["--write-back"]).compare(scaled(8, 300), 250);
+}
+
+/// Lets every pair of calls in `groups` meet `rounds` times.
+fn compare_at_once(cluster: &Cluster, options: &[&str], rounds: u64, groups: &str) {
+    let mounts = [&[&["--cache", "1h"], options].concat(), options].map(|options| Mount::start(cluster, options));
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/at_once.py");
+    let shell = mounts[0].shell(&format!(
+        r#"python3 -I "$SCRIPT" "$M" "$OTHER" "$L" 1 {rounds} {groups}"#
+    ));
+    shell.env("SCRIPT", script).env("OTHER", mounts[1].path()).run().ok();
+}
+
+#[test]
+fn changes_of_a_file_at_the_same_moment_happen_one_after_the_other() {
+    needs!();
+    compare_at_once(&Cluster::borrowed(), &[], scaled(4, 60), "content xattrs modes");
+}
+
+#[test]
+fn changes_of_names_at_the_same_moment_happen_one_after_the_other() {
+    needs!();
+    compare_at_once(&Cluster::borrowed(), &[], scaled(4, 60), "names");
+}
+
+#[test]
+fn calls_at_the_same_moment_happen_one_after_the_other_with_write_back() {
+    needs!();
+    compare_at_once(
+        &Cluster::borrowed(),
+        &["--write-back"],
+        scaled(1, 20),
+        "content xattrs modes names",
+    );
+}
+
+#[test]
+fn changes_of_content_at_the_same_moment_happen_one_after_the_other_at_level_3() {
+    needs!();
+    let cluster = Cluster::plan()
+        .masters(1)
+        .master_tables("[cluster]\nlevel = 3\n")
+        .start();
+    compare_at_once(&cluster, &[], scaled(3, 60), "content");
 }
 
 /// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.

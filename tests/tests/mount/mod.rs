@@ -25,6 +25,7 @@ mod notices;
 mod paths;
 mod posix;
 mod programs;
+mod removed_files;
 mod restarts;
 mod sharing;
 mod write_back;

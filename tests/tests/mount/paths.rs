@@ -74,6 +74,36 @@ fn a_listing_shows_the_names_that_the_directory_has_now() {
 }
 
 #[test]
+fn a_slow_listing_does_not_undo_a_rename() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let [mount, other] = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    // The kernel takes these entries in several requests, and the mount has fetched them all with the first.
+    mount.run("mkdir $L/queue; cd $L/queue; set +x; touch $(seq -f %0200.0f 300); gabion upload -qr $L/queue /queue");
+    let [mut lister, mut worker] = [(); 2].map(|()| mount.program());
+    worker.run("top = getcwd(); mkdir('running')");
+    for (mover, change, job, listed) in [
+        (&mount, "mv queue/job running", "running/job", 300),
+        (&other, "mv queue/job running", "running/job", 300),
+        (&mount, "mv queue/job queue/done", "queue/done", 300),
+        (&mount, "mv queue/job running; mkdir queue/job", "running/job", 301),
+        (&other, "rmdir queue/job; mkdir queue/job", "queue/job", 301),
+    ] {
+        lister.run("mkdir('queue/job'); listing = scandir('queue'); next(listing)");
+        mover.run(change);
+        worker.run(&format!("chdir('{job}')"));
+        assert_eq!(lister.run("1 + len(list(listing))"), listed.to_string(), "{change}");
+        assert_eq!(worker.run("getcwd().removeprefix(top)"), format!("/{job}"), "{change}");
+        worker.run("chdir(top)");
+        mount.run("rm -rf queue/job queue/done running/job");
+    }
+    // Nearly all the rest of the listing has gone, but not its end.
+    lister.run("mkdir('queue/job'); listing = scandir('queue'); next(listing)");
+    mount.run("set +x; rm queue/0*");
+    assert_eq!(lister.run("list(listing)[-1].name"), "job");
+}
+
+#[test]
 fn a_hard_link_does_not_keep_a_name_of_a_replaced_snapshot_alive() {
     needs!();
     run_on_two_machines(

@@ -74,6 +74,29 @@ fn appends_stay_whole_and_tail_follows_them() {
     mounts[0].run("soon 'grep -q never log'");
 }
 
+/// The mount is told that pages have 64 KiB. The kernel then allows as many pages in a request as it would with such pages.
+#[test]
+fn an_append_from_many_buffers_is_one_request_with_large_pages() {
+    needs!("cc");
+    let cluster = Cluster::borrowed();
+    let mount = Mount::prepare(&cluster);
+    mount.run(
+        r#"cd $L; cat > pages.c <<< '#define _GNU_SOURCE
+            #include <dlfcn.h>
+            #include <unistd.h>
+            long sysconf(int name) {
+                return name == _SC_PAGESIZE ? 1 << 16 : ((long (*)(int)) dlsym(RTLD_NEXT, "sysconf"))(name);
+            }'
+        cc -shared -fPIC -o pages.so pages.c -ldl; LD_PRELOAD=$L/pages.so gabion-mount / $M"#,
+    );
+    // Each request of a synchronous append adds an extent.
+    mount
+        .program()
+        .run("writev(open('log', O_CREAT | O_WRONLY | O_APPEND | O_DSYNC), [bytes([n]) for n in range(256)])");
+    let entry = cluster.stat("/log").unwrap();
+    assert_eq!((entry.length, entry.children), (256, 1));
+}
+
 #[test]
 fn readers_that_race_with_a_growing_file_get_no_zeros() {
     needs!();

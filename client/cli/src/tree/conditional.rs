@@ -71,7 +71,11 @@ impl<'a> Current<'a> {
         if self.entry.target().is_some() {
             let owners = update.changes.into_iter().find_map(|change| match change {
                 AttributeChange::Owner { owner, group } => Some((owner, group)),
-                AttributeChange::Set { .. } | AttributeChange::Remove { .. } => None,
+                AttributeChange::Set { .. }
+                | AttributeChange::Create { .. }
+                | AttributeChange::Replace { .. }
+                | AttributeChange::Remove { .. }
+                | AttributeChange::DropPrivileges => None,
             });
             let (owner, group) = owners.unwrap_or_default();
             let attributes = LinkAttributes {

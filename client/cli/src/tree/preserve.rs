@@ -276,7 +276,11 @@ async fn store(
     for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
         let what = match &change {
             AttributeChange::Owner { .. } => "owner".to_owned(),
-            AttributeChange::Set { name, .. } | AttributeChange::Remove { name } => format!("attribute {name}"),
+            AttributeChange::DropPrivileges => "mode".to_owned(),
+            AttributeChange::Set { name, .. }
+            | AttributeChange::Create { name, .. }
+            | AttributeChange::Replace { name, .. }
+            | AttributeChange::Remove { name } => format!("attribute {name}"),
         };
         let update = AttributeUpdate {
             changes: vec![change],

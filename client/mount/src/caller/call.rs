@@ -49,6 +49,15 @@ const WALKS_ONE_PATH: &[(c_long, usize)] = &[
     (libc::SYS_chmod, 0),
 ];
 
+/// The calls that rename or exchange.
+const RENAMES: &[c_long] = &[
+    libc::SYS_renameat2,
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    libc::SYS_renameat,
+    #[cfg(target_arch = "x86_64")]
+    libc::SYS_rename,
+];
+
 /// A call that removes a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Removal {
@@ -82,6 +91,15 @@ impl Call {
     /// Returns whether the call only reports attributes.
     pub(crate) fn reads_attributes(&self) -> bool {
         READS_ATTRIBUTES.contains(&self.number)
+    }
+
+    pub(crate) fn renames(&self) -> bool {
+        RENAMES.contains(&self.number)
+    }
+
+    /// Returns whether the call waits for an `fcntl` lock that belongs to the process, and not to an open file description.
+    pub(crate) fn waits_for_process_lock(&self) -> bool {
+        (self.number, self.registers[1] as c_int) == (libc::SYS_fcntl, libc::F_SETLKW)
     }
 
     /// Returns what the call removes, if anything.

@@ -22,6 +22,13 @@ impl<T> ThreadNotes<T> {
         self.0.lock().pop(&thread)
     }
 
+    pub(crate) fn has(&self, thread: u32, note: &T) -> bool
+    where
+        T: PartialEq,
+    {
+        self.0.lock().peek(&thread) == Some(note)
+    }
+
     pub(crate) fn keep(&self, thread: u32, note: T) {
         self.0.lock().put(thread, note);
     }

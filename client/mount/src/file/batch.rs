@@ -5,10 +5,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Ino, Metadata, Precondition, RangeWrite};
-use gabion_protocol::messages::master::{FileTime, MutationTimes};
+use gabion_client::{
+    AttributeChange, AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Ino, Metadata, Precondition, RangeWrite,
+};
+use gabion_protocol::messages::master::{Allocation, FileTime, MutationTimes};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::allocation::Allocator;
 use super::write_buffer::WriteBuffer;
 use crate::attributes::Update;
 use crate::context::Context;
@@ -33,13 +36,15 @@ pub(crate) enum Edit {
     Append(Bytes),
     Zero(Range<u64>),
     Truncate(u64),
+    /// Its effect is not known before it is stored, so it must not be buffered.
+    Allocate(Allocation),
 }
 
 impl Edit {
     pub(super) fn data_bytes(&self) -> usize {
         match self {
             Self::Write { bytes, .. } | Self::Append(bytes) => bytes.len(),
-            Self::Zero(_) | Self::Truncate(_) => 0,
+            Self::Zero(_) | Self::Truncate(_) | Self::Allocate(_) => 0,
         }
     }
 
@@ -48,21 +53,23 @@ impl Edit {
         match self {
             Self::Write { offset, bytes } => length.max(offset + bytes.len() as u64),
             Self::Append(bytes) => length + bytes.len() as u64,
-            Self::Zero(range) => length.max(range.end),
+            Self::Zero(Range { end, .. }) | Self::Allocate(Allocation::Extend { length: end }) => length.max(*end),
+            Self::Allocate(Allocation::Punch { .. }) => length,
             Self::Truncate(new) => *new,
         }
     }
 
     /// Returns how many bytes of memory it takes in a batch.
     pub(crate) fn memory(&self) -> u32 {
-        u32::try_from(self.data_bytes() + EDIT_BYTES).expect("the kernel writes a megabyte at most")
+        u32::try_from(self.data_bytes() + EDIT_BYTES).expect("an edit has a megabyte at most")
     }
 }
 
-/// Either appends, or other edits.
+/// Appends, or one allocation, or other edits.
 #[derive(Debug)]
 pub(super) struct Batch {
     appended: Vec<u8>,
+    allocation: Option<Allocation>,
     pub(super) ranges: WriteBuffer,
     /// Set in the same step as `ranges`.
     pub(super) attributes: Update,
@@ -89,6 +96,7 @@ impl Batch {
     pub(super) fn new() -> Self {
         Self {
             appended: Vec::new(),
+            allocation: None,
             ranges: WriteBuffer::default(),
             attributes: Update::default(),
             is_acknowledged: false,
@@ -106,14 +114,26 @@ impl Batch {
 
     /// Whether `edit` is of the same kind, and the batch has at most `bytes_max` bytes with it.
     pub(super) fn takes(&self, edit: &Edit, bytes_max: u64) -> bool {
-        self.is_append() == matches!(edit, Edit::Append(_)) && self.bytes + edit.data_bytes() as u64 <= bytes_max
+        let is_same_kind = !matches!(edit, Edit::Allocate(_)) && self.is_append() == matches!(edit, Edit::Append(_));
+        is_same_kind && self.bytes + edit.data_bytes() as u64 <= bytes_max
+    }
+
+    /// Returns a range outside of which it changes none of the bytes that the file has.
+    pub(super) fn span(&self) -> Range<u64> {
+        match self.allocation {
+            Some(Allocation::Punch { start, end }) => start..end,
+            Some(Allocation::Extend { .. }) | None => self.ranges.span(),
+        }
     }
 
     /// Adds attributes that `author` sets after the edits so far.
     pub(super) fn update(&mut self, update: Update, author: Author) {
         author.join(&mut self.authors);
         let own = &mut self.attributes;
-        own.mode = update.mode.or(own.mode);
+        if update.mode.is_some() {
+            own.mode = update.mode;
+            own.changes.retain(|change| *change != AttributeChange::DropPrivileges);
+        }
         own.modified = update.modified.or(own.modified);
         own.accessed = update.accessed.or(own.accessed);
         // A program may repeat a change any number of times.
@@ -132,6 +152,7 @@ impl Batch {
             Edit::Append(bytes) => self.appended.extend_from_slice(&bytes),
             Edit::Zero(range) => self.ranges.write(range, None),
             Edit::Truncate(length) => self.ranges.truncate(length),
+            Edit::Allocate(allocation) => self.allocation = Some(allocation),
         }
         match &mut self.memory {
             Some(held) => held.merge(memory),
@@ -164,7 +185,23 @@ impl Batch {
             attributes,
             times,
         };
-        let attempt = |clients: Clients| changes.store(file(&clients), turn.clone());
+        let attempt = |clients: Clients| {
+            let (changes, file, turn, allocation) = (&changes, file(&clients), turn.clone(), self.allocation);
+            async move {
+                let Some(allocation) = allocation else {
+                    return changes.store(file, turn).await;
+                };
+                turn.await?;
+                let allocator = Allocator {
+                    context,
+                    client: &clients.names,
+                    file: ino,
+                    attributes: &changes.attributes,
+                    times: changes.times,
+                };
+                Box::pin(allocator.store(allocation)).await.map(Stored::Ranges)
+            }
+        };
         let Some(write_back) = &context.write_back else {
             return context.locks.change(&self.authors, attempt).await;
         };

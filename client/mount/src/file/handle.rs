@@ -178,7 +178,7 @@ impl Handle {
         {
             let mut state = self.state.lock();
             state.appends |= is_append;
-            state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_));
+            state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_) | Edit::Allocate(_));
         }
         if is_durable {
             // Earlier edits are acknowledged, and must not fail with this one. If they fail, the edit says so.

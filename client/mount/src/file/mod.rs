@@ -5,11 +5,13 @@
 //! | [`write_buffer`] | pure: the changed ranges of a file |
 //! | [`view`] | pure: what the file looks like here, and whether the kernel's pages agree |
 //! | [`batch`] | the changes that go to the cluster together |
+//! | [`allocation`] | the change that `fallocate` makes |
 //! | [`open`] | what all handles of a file share: its view, and its queue of batches |
 //! | [`read_ahead`] | fetching what a program will probably read next |
 //! | [`handle`] | one `open` of a program |
 //! | [`handle_counts`] | how many handles of each kind a file has |
 
+mod allocation;
 mod batch;
 mod handle;
 mod handle_counts;

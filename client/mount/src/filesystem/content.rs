@@ -1,22 +1,18 @@
-//! Opening, reading and changing files.
+//! Reading and changing files.
 
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_client::{AttributeFilter, Right};
-use nix::fcntl::OFlag;
+use gabion_protocol::messages::master::Allocation;
 
 use super::tables::Filesystem;
-use super::walking::Answer;
-use crate::attributes::{Stat, Update, without_privileges};
-use crate::caller::Caller;
-use crate::errors::{Errno, Result, by_inode};
+use crate::attributes::Update;
+use crate::errors::{Errno, Result};
 use crate::file::{Edit, Handle, OpenFile};
 use crate::locks::Author;
-use crate::nodes::Node;
 use crate::space;
 
 /// How long a write waits for memory before all buffers are flushed for it.
@@ -36,116 +32,7 @@ pub(crate) struct EditOptions {
     pub(crate) writer: Option<u32>,
 }
 
-impl EditOptions {
-    fn buffered(drops_privileges: bool) -> Self {
-        Self {
-            drops_privileges,
-            ..Self::default()
-        }
-    }
-}
-
 impl Filesystem {
-    /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
-    pub(crate) async fn open(
-        &self,
-        node: Node,
-        flags: OFlag,
-        caller: Caller,
-        drops_privileges: bool,
-    ) -> Result<Handle> {
-        let looked_up = self.last_answer_of_call(caller).await;
-        let handle = self
-            .handle(node, flags, caller.user.unwrap_or_default(), looked_up)
-            .await?;
-        if handle.file.is_length_uncertain() {
-            // A failure is reported to the writers.
-            let _ = handle.file.flush().await;
-            self.stat(node).await?;
-        }
-        handle.file.drop_stale_pages().await;
-        if flags.contains(OFlag::O_TRUNC) {
-            // It waits for the first flush, so that others see the old content or the new one.
-            self.edit(&handle, Edit::Truncate(0), EditOptions::buffered(drops_privileges))
-                .await?;
-            if !handle.may_write {
-                handle.sync().await?;
-            }
-        }
-        Ok(handle)
-    }
-
-    /// Returns a handle of `node`, after at most one round trip. What the same call has `looked_up` may save that. Fails with
-    /// `EACCES` if it is for writing and the key may not write, because a buffered write would be denied only at `close`.
-    pub(super) async fn handle(
-        &self,
-        node: Node,
-        flags: OFlag,
-        user: u32,
-        looked_up: Option<Answer>,
-    ) -> Result<Handle> {
-        let mut place = self.context.nodes.place(node)?;
-        let will_write = flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC);
-        if will_write {
-            place = place.writable()?;
-        }
-        let _not_removed = self.removal(node).read().await;
-        let open = self.files.get(node);
-        let asked = Instant::now();
-        let finding = async {
-            // A reader would have to wait for the queue, and the mount probably still has the content.
-            let is_queued = self
-                .context
-                .write_back_says(|write_back| write_back.is_pending(node.ino()));
-            let is_at_hand = is_queued || self.context.recent_content.contains(node);
-            if is_at_hand || flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-                if let Some((found, asked)) = looked_up.and_then(|answer| answer.about(&self.context, node)) {
-                    return Ok((None, found, asked));
-                }
-                return Ok((
-                    None,
-                    self.context.stat(&place, AttributeFilter::for_stat()).await?,
-                    asked,
-                ));
-            }
-            let (reader, found) = self.context.open(&place).await?;
-            Ok((Some(reader), found, asked))
-        };
-        let checking = async {
-            // Only a key that may write gets a delegation.
-            if !will_write
-                || self
-                    .context
-                    .write_back_says(|write_back| write_back.knows(place.base, &place.path))
-            {
-                return Ok(());
-            }
-            let client = &self.context.client;
-            match client.check_right(place.base, &place.path, Right::Write).await {
-                // The file may be kept open without a name. The other query tells whether it still exists.
-                Err(error) if error.is_not_found() => Ok(()),
-                checked => checked,
-            }
-        };
-        let ((reader, found, asked), ()) = tokio::try_join!(finding, checking).map_err(by_inode)?;
-        if found.parent.is_none() && !place.is_in_snapshot() && !open.as_ref().is_some_and(|file| file.is_kept()) {
-            // Another client has removed it, and its name may lead to another file.
-            return Err(Errno::ESTALE);
-        }
-        let file = self.files.open(&self.context, node, &found, asked)?;
-        file.learn(&found, asked, reader);
-        Ok(Handle::new(file, flags, user))
-    }
-
-    /// Opens a file that this mount has just made, without a query.
-    pub(crate) fn open_new(&self, made: &Stat, flags: OFlag, user: u32) -> Result<Handle> {
-        self.context.cache.keep_pages(made.node, made.metadata.generation);
-        let file = self
-            .files
-            .open(&self.context, made.node, &made.metadata, Instant::now())?;
-        Ok(Handle::new(file, flags, user))
-    }
-
     /// Returns the bytes of `range`, or fewer at the end of the file.
     pub(crate) async fn read(&self, handle: &Handle, range: Range<u64>) -> Result<Bytes> {
         if handle.is_direct {
@@ -194,16 +81,10 @@ impl Filesystem {
 
     /// Clears setuid and setgid, as a change of content by an unprivileged user must.
     pub(super) async fn drop_privileges(&self, file: &Arc<OpenFile>, author: Author) -> Result<()> {
-        let mode = without_privileges(file.stat().metadata.entry.mode);
-        if mode.is_some() {
-            file.update(
-                author,
-                Update {
-                    mode,
-                    ..Update::default()
-                },
-            )
-            .await?;
+        let mut update = Update::default();
+        update.drop_privileges(file.stat().metadata.entry.mode, self.context.has_atomic_calls());
+        if update != Update::default() {
+            file.update(author, update).await?;
             self.context.kernel.drop_attributes(file.node);
         }
         Ok(())
@@ -250,20 +131,18 @@ impl Filesystem {
         keeps_length: bool,
         drops_privileges: bool,
     ) -> Result<()> {
-        if !zeroes && keeps_length {
-            return Err(Errno::EOPNOTSUPP);
-        }
-        // With an outdated length, zeros would replace what another client has added.
-        handle.file.expire();
-        let length = self.stat(handle.file.node).await?.metadata.entry.length;
-        let start = if zeroes { range.start } else { length };
-        let end = if keeps_length { range.end.min(length) } else { range.end };
-        if start >= end {
-            return Ok(());
-        }
-        self.edit(handle, Edit::Zero(start..end), EditOptions::buffered(drops_privileges))
-            .await?;
-        // Programs call it to learn early that a quota is too small.
-        handle.sync().await
+        let Range { start, end } = range;
+        let edit = match (zeroes, keeps_length) {
+            (false, false) => Edit::Allocate(Allocation::Extend { length: end }),
+            (false, true) => return Err(Errno::EOPNOTSUPP),
+            (true, false) => Edit::Zero(start..end),
+            (true, true) => Edit::Allocate(Allocation::Punch { start, end }),
+        };
+        let options = EditOptions {
+            drops_privileges,
+            is_durable: true,
+            writer: None,
+        };
+        self.edit(handle, edit, options).await
     }
 }

@@ -104,25 +104,49 @@ impl Filesystem {
                 }
             }
         }
-        let position = position.max(FIRST);
+        let mut position = position.max(FIRST);
         // An answer never spans two pages, because the kernel may ask again for any part of it.
-        let (start, page, asked) = self.page_at((directory, &place), &mut listing, position).await?;
-        for (metadata, next) in page
-            .entries
-            .iter()
-            .skip((position - start) as usize)
-            .zip(position + 1..)
-        {
-            let name = &metadata.entry.name;
-            let found = self
-                .found(directory, &place.child(name)?, metadata.clone(), *asked)
-                .await;
-            if !add(next, name, &found) {
-                self.context.nodes.forget(found.stat.node, 1);
-                break;
+        loop {
+            let (start, page, asked) = self.page_at((directory, &place), &mut listing, position).await?;
+            let mut is_answered = !page.more || page.entries.is_empty();
+            for metadata in page.entries.iter().skip((position - start) as usize) {
+                position += 1;
+                let Some(found) = self.listed((directory, &place), metadata, *asked).await? else {
+                    continue;
+                };
+                if !add(position, &metadata.entry.name, &found) {
+                    self.context.nodes.forget(found.stat.node, 1);
+                    return Ok(());
+                }
+                is_answered = true;
+            }
+            // The kernel would take an empty answer for the end of the directory.
+            if is_answered {
+                return Ok(());
             }
         }
-        Ok(())
+    }
+
+    /// Returns what to tell the kernel about an entry of a page that was asked for at `asked`, or `None` if its name is gone.
+    ///
+    /// The kernel treats each entry like the answer to a lookup. An outdated one would undo a rename in the kernel's cache, from which
+    /// `getcwd` is answered. So the masters are asked again about an entry that may have moved.
+    async fn listed(
+        &self,
+        (directory, above): (Node, &Place),
+        metadata: &Metadata,
+        asked: Instant,
+    ) -> Result<Option<Found>> {
+        let (entry, context) = (&metadata.entry, &self.context);
+        let (place, node) = (above.child(&entry.name)?, context.nodes.live(entry.ino));
+        if place.is_in_snapshot() || !context.cache.contradicts(directory, entry, node, asked) {
+            return Ok(Some(self.found(directory, &place, metadata.clone(), asked).await));
+        }
+        let asked = Instant::now();
+        match self.find(&place).await {
+            Err(Errno::ENOENT) => Ok(None),
+            current => Ok(Some(self.found(directory, &place, current?, asked).await)),
+        }
     }
 
     /// Returns the page that holds `position`, or else the last one.

@@ -2,37 +2,94 @@
 //! refreshed when a lock comes from another machine. NFS does the same.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 
 use super::tables::Filesystem;
-use crate::errors::{Result, by_inode};
+use crate::caller::Caller;
+use crate::errors::{Errno, Result, by_inode};
 use crate::file::OpenFile;
-use crate::locks::LockCall;
+use crate::locks::{LockCall, wal};
 
 impl Filesystem {
     /// Locks a range of `file`. If someone else is in the way, it `waits` or fails with `EAGAIN`.
-    pub(crate) async fn lock(&self, file: &Arc<OpenFile>, call: &LockCall, waits: bool) -> Result<()> {
+    pub(crate) async fn lock(&self, file: &Arc<OpenFile>, call: &LockCall, waits: bool, caller: Caller) -> Result<()> {
         let locks = &self.context.locks;
         self.make_known(call).await?;
         match (
             locks.strongest(call.target, call.locker.owner, call.range),
             call.range.is_exclusive,
         ) {
-            (Some(true), false) => self.store(file).await?,
+            (Some(true), false) => self.store(file, call.range).await?,
             // As on Linux, `flock` gives up a shared lock before it tries to get an exclusive one.
             (Some(false), true) if call.target.class == LockClass::Flock => self.unlock(file, call).await?,
             // The truncation of `open` must not erase what the current holder writes while this call waits.
             _ if file.has_buffered_truncation() => drop(file.flush().await),
             _ => {}
         }
-        locks.lock(call, waits, || self.refresh(file)).await
+        let refresh = || async move {
+            if call.is_wal_connection {
+                for other in self.database_files(file) {
+                    self.refresh(&other).await?;
+                }
+            }
+            self.refresh(file).await
+        };
+        locks
+            .lock(call, waits, refresh, || self.belongs_to_process(call, caller))
+            .await
     }
 
-    /// Returns a lock that is in the way of `call`, and the process that holds it.
-    pub(crate) async fn test_lock(&self, call: &LockCall) -> Result<Option<(LockRange, u32)>> {
+    /// Ends once the lock for which `caller` waits is known to belong to a process. FUSE does not say that, and a lock of an open file
+    /// description must never fail with `EDEADLK`, because another thread may release the lock that is in its way.
+    async fn belongs_to_process(&self, call: &LockCall, caller: Caller) {
+        if call.target.class == LockClass::Fcntl {
+            if self.closing_owners.has(caller.thread, &call.locker.owner) {
+                return;
+            }
+            // The system call shows only after the thread has gone to sleep.
+            for pause in (0..16).map(|doublings| Duration::from_millis(1 << doublings)) {
+                match self.callers.call(caller).await {
+                    Some(system_call) if system_call.waits_for_process_lock() => return,
+                    Some(_) => break,
+                    None => tokio::time::sleep(pause).await,
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Returns the open database and log that belong to `index`, if that is the index of a SQLite database in WAL mode.
+    fn database_files(&self, index: &OpenFile) -> Vec<Arc<OpenFile>> {
+        let (directory, name) = index.location();
+        let Some(database) = wal::database_of(&name) else {
+            return Vec::new();
+        };
+        let mut files = self.files.all();
+        files.retain(|file| {
+            let (other_directory, other_name) = file.location();
+            other_directory == directory && wal::belongs_to(database, &other_name)
+        });
+        files
+    }
+
+    /// Returns a lock that is in the way of `call`, and the process that holds it. That is 0 for another machine.
+    pub(crate) async fn test_lock(&self, file: &OpenFile, call: &LockCall) -> Result<Option<(LockRange, u32)>> {
         self.make_known(call).await?;
-        self.context.locks.test(call).await
+        match self.context.locks.test(call).await? {
+            // SQLite makes this test before it takes the lock. After a mere conflict, it would try again for ten seconds.
+            Some((_, None)) if call.is_wal_connection => {
+                tracing::error!(
+                    inode = file.node.0,
+                    name = file.location().1,
+                    "refused to open a SQLite database in WAL mode, because another machine has it open and commits would be \
+                     lost; close it there, or switch it to `PRAGMA journal_mode=DELETE`"
+                );
+                Err(Errno::ENOLCK)
+            }
+            conflict => Ok(conflict.map(|(range, pid)| (range, pid.unwrap_or(0)))),
+        }
     }
 
     /// Stores the queued changes of the file of `call`. The masters check the right to lock a file, so they must know it.
@@ -66,8 +123,14 @@ impl Filesystem {
         self.context.locks.unlock(call).and(stored)
     }
 
-    /// Makes the writes to `file` durable, with everything that `--write-back` has queued before.
-    async fn store(&self, file: &Arc<OpenFile>) -> Result<()> {
+    /// Makes the writes durable that a lock on `range` of `file` guards, with everything that `--write-back` has queued before.
+    async fn store(&self, file: &Arc<OpenFile>, range: LockRange) -> Result<()> {
+        // SQLite closes its index before its log, and the next machine rebuilds the index from the log.
+        if range.conflicts_with(&wal::CONNECTION_LOCK) {
+            for other in self.database_files(file) {
+                other.flush().await?;
+            }
+        }
         file.flush().await?;
         self.store_queue().await
     }
@@ -80,13 +143,14 @@ impl Filesystem {
         range: LockRange,
     ) -> Result<()> {
         match self.context.locks.strongest(target, owner, range) {
-            Some(_) => self.store(file).await,
+            Some(_) => self.store(file, range).await,
             None => Ok(()),
         }
     }
 
-    /// Does what is due when the process `owner` closes a descriptor of the handle `number`.
-    pub(crate) async fn close(&self, number: u64, owner: u64) -> Result<()> {
+    /// Does what is due when `thread` of the process `owner` closes a descriptor of the handle `number`.
+    pub(crate) async fn close(&self, number: u64, owner: u64, thread: u32) -> Result<()> {
+        self.closing_owners.keep(thread, owner);
         let handle = self.handles.get(number)?;
         let closed = handle.close().await;
         let target = LockTarget {
@@ -109,7 +173,7 @@ impl Filesystem {
         let (locks, ino) = (&self.context.locks, file.node.ino());
         if locks.has_locks(ino, number) {
             // A failure is reported to the writers.
-            let _ = self.store(&file).await;
+            let _ = self.store(&file, LockRange::whole(true)).await;
         }
         locks.release(ino, number);
     }

@@ -69,11 +69,14 @@ impl Filesystem {
 
     /// Looks a name up.
     pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
-        let earlier = self.walks.take(caller.thread);
+        let (earlier, previous) = (self.walks.take(caller.thread), self.last_lookups.take(caller.thread));
         if let Some(write_back) = &self.context.write_back {
             let (place, asked) = (self.child(directory, name)?, Instant::now());
             if write_back.knows(place.base, &place.path) {
-                return Ok(self.found(directory, &place, self.find(&place).await?, asked).await);
+                let found = self.found(directory, &place, self.find(&place).await?, asked).await;
+                self.context.recent_lookups.keep(&found.stat);
+                self.check_rename_lookup(caller, previous, place, &found.stat).await?;
+                return Ok(found);
             }
             if let Some(since) = write_back.fixed_since(place.base, &place.path)
                 && let Some(stat) = self.cached(directory, name)
@@ -117,10 +120,15 @@ impl Filesystem {
         let metadata = answer.found.map_err(by_name).inspect_err(|_| {
             self.context.cache.take_name(directory, name);
         })?;
-        if !is_cached && !place.is_in_snapshot() {
-            self.context.list_ahead.missed(directory, name, asked);
+        let found = self.found(directory, &place, metadata, asked).await;
+        if !place.is_in_snapshot() {
+            if !is_cached {
+                self.context.list_ahead.missed(directory, name, asked);
+            }
+            self.context.recent_lookups.keep(&found.stat);
+            self.check_rename_lookup(caller, previous, place, &found.stat).await?;
         }
-        Ok(self.found(directory, &place, metadata, asked).await)
+        Ok(found)
     }
 
     /// Returns what [`Self::cached`] does, after reading a page of `directory` if that is worth it.

@@ -10,7 +10,7 @@ use nix::fcntl::OFlag;
 
 use super::content::EditOptions;
 use super::tables::Filesystem;
-use crate::attributes::{Stat, Update, without_privileges};
+use crate::attributes::{Stat, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::Edit;
@@ -81,7 +81,10 @@ impl Filesystem {
             (Err(Errno::ESTALE), Some(file)) => file.outlive_removal(asked).await.map(|_| file.stat()),
             (Err(Errno::ESTALE), None) => {
                 // Scripts open a FIFO, remove it, and continue to use it. A path may also begin at a removed directory.
-                let last = self.context.cache.remains(node).ok_or(Errno::ESTALE)?;
+                let last = self.context.cache.remains(node);
+                let last = last
+                    .or_else(|| self.context.recent_lookups.get(node))
+                    .ok_or(Errno::ESTALE)?;
                 if last.entry.is_directory() && !self.is_removed_directory(node).await {
                     return Err(Errno::ESTALE);
                 }
@@ -192,10 +195,16 @@ impl Filesystem {
             accessed: new.accessed.filter(|_| self.context.has_posix()).map(storable),
             changes: Vec::new(),
         };
+        let (changes_owner, has_atomic_calls) =
+            (new.uid.is_some() || new.gid.is_some(), self.context.has_atomic_calls());
         if new.drops_privileges && new.mode.is_none() {
-            update.mode = without_privileges(self.stat(node).await?.metadata.entry.mode);
+            match changes_owner && has_atomic_calls {
+                // Another client may be setting the bits at this moment, and they must not apply to the new owner.
+                true => update.changes.push(AttributeChange::DropPrivileges),
+                false => update.drop_privileges(self.stat(node).await?.metadata.entry.mode, has_atomic_calls),
+            }
         }
-        if new.uid.is_some() || new.gid.is_some() {
+        if changes_owner {
             update.changes.push(self.context.owners.change(new.uid, new.gid));
         }
         if update == Update::default() {
@@ -249,17 +258,18 @@ impl Filesystem {
         mode: XattrMode,
         user: u32,
     ) -> Result<()> {
-        let change = AttributeChange::Set {
-            name: supported(name)?,
-            value: value.to_vec(),
-        };
-        if mode != XattrMode::Any {
-            match (mode, self.xattr(node, name).await) {
+        let (name, value) = (supported(name)?, value.to_vec());
+        let change = match (mode, self.context.has_atomic_calls()) {
+            (XattrMode::Any, _) => AttributeChange::Set { name, value },
+            (XattrMode::Create, true) => AttributeChange::Create { name, value },
+            (XattrMode::Replace, true) => AttributeChange::Replace { name, value },
+            // Below feature level 4, another client can get between the check and the change.
+            (_, false) => match (mode, self.xattr(node, &name).await) {
                 (XattrMode::Create, Ok(_)) => return Err(Errno::EEXIST),
-                (XattrMode::Create, Err(Errno::ENODATA)) | (_, Ok(_)) => {}
+                (XattrMode::Create, Err(Errno::ENODATA)) | (_, Ok(_)) => AttributeChange::Set { name, value },
                 (_, Err(errno)) => return Err(errno),
-            }
-        }
+            },
+        };
         match self.change_xattr(node, change, user).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),
             set => set,
@@ -267,18 +277,31 @@ impl Filesystem {
     }
 
     pub(crate) async fn remove_xattr(&self, node: Node, name: &str, user: u32) -> Result<()> {
-        // The masters' refusal would not tell a missing attribute from a missing file.
-        self.xattr(node, name).await?;
-        self.change_xattr(node, AttributeChange::Remove { name: name.to_owned() }, user)
-            .await
+        if name.starts_with("security.") {
+            return Err(Errno::ENODATA);
+        }
+        let name = supported(name)?;
+        self.change_xattr(node, AttributeChange::Remove { name }, user).await
     }
 
     /// Never goes with buffered edits, which a refusal would take along.
     async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
         let author = self.context.locks.admit(user).await?;
+        let is_about_existing = matches!(change, AttributeChange::Replace { .. } | AttributeChange::Remove { .. });
         let mut update = Update::default();
         update.changes.push(change);
-        self.update(author, node, update).await.map(drop)
+        match self.update(author, node, update).await {
+            // The masters give the same answer for a missing attribute as for a missing file. A file in the trash cannot be changed.
+            Err(Errno::ESTALE) if is_about_existing && self.can_be_changed(node).await => Err(Errno::ENODATA),
+            changed => changed.map(drop),
+        }
+    }
+
+    /// Returns whether `node` still has a name, or is kept open by this mount.
+    async fn can_be_changed(&self, node: Node) -> bool {
+        let is_kept = self.files.get(node).is_some_and(|file| file.is_kept());
+        let found = self.ask(node, AttributeFilter::None).await;
+        found.is_ok_and(|found| found.parent.is_some() || node == ROOT || is_kept)
     }
 
     /// Returns the room for bytes and for files: that of the cluster with its usual number of replicas, or that of a

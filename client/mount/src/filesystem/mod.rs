@@ -9,7 +9,8 @@
 //! | [`removal`] | removing |
 //! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
-//! | [`content`] | opening, reading and changing files |
+//! | [`opening`] | opening files |
+//! | [`content`] | reading and changing files |
 //! | [`fetching`] | none: small files that will probably be read next |
 //! | [`copying`] | copying a range by sharing its chunks |
 //! | [`locks`] | locking, unlocking and closing files |
@@ -27,6 +28,7 @@ mod lookup;
 mod metadata;
 mod names;
 mod notices;
+mod opening;
 mod removal;
 mod renaming;
 mod tables;
@@ -37,4 +39,5 @@ pub(crate) use copying::RangeCopy;
 pub(crate) use lookup::Found;
 pub(crate) use metadata::{NewAttributes, XattrMode};
 pub(crate) use names::{Made, NewEntry};
+pub(crate) use removal::ATTEMPTS;
 pub(crate) use tables::Filesystem;

@@ -7,18 +7,16 @@ use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::EditAction;
 
 use super::tables::Filesystem;
-use crate::attributes::Stat;
+use crate::attributes::{STICKY, Stat};
 use crate::caller::{Caller, Removal};
 use crate::context::Change;
 use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
-/// How often a removal begins again because other clients have put something else under the name.
-pub(super) const ATTEMPTS: usize = 64;
+/// How often a call begins again because other clients have put something else under its name.
+pub(crate) const ATTEMPTS: usize = 64;
 
-/// The bit of a directory's mode that protects its entries from other users.
-const STICKY: u32 = 0o1000;
 /// The bits of a directory's mode that allow its owner to remove entries.
 const OWNER_REMOVES: u32 = 0o300;
 
@@ -110,7 +108,7 @@ impl Filesystem {
         let _not_opened = self.removal(node).write().await;
         let file = self.files.get(node);
         let mut is_for_good = !self.context.uses_trash || is_directory || self.context.cache.is_young(node);
-        // A file in the trash can be read, but not written.
+        // The trash would not get what is still to be written.
         if !is_for_good && let Some(file) = &file {
             is_for_good = file.handles.is_open_for_writing().await;
         }
@@ -119,7 +117,7 @@ impl Filesystem {
         }
         let change = Change {
             precondition: Some(Precondition::Inode(ino)),
-            keep_open: is_for_good && file.is_some(),
+            keep_open: file.is_some() && (is_for_good || self.context.has_atomic_calls()),
             ..Change::new(if is_for_good {
                 EditAction::Remove
             } else {

@@ -7,12 +7,42 @@ use gabion_protocol::messages::master::EditAction;
 
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
+use crate::attributes::Stat;
+use crate::caller::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
+/// The place that a lookup has asked for, and the node that it has found there.
+pub(super) type LookedUp = (Place, Node);
+
 impl Filesystem {
+    /// Records that a lookup of `caller` has `found` a node at `place`. Fails with `ESTALE` if it is the second lookup of a rename, and
+    /// another client has moved the file there since the `previous` one.
+    ///
+    /// The kernel would take the two names for hard links, and report success without a request. Two machines that claim a file by
+    /// renaming it would then both have won. After `ESTALE`, the kernel looks both names up again.
+    pub(super) async fn check_rename_lookup(
+        &self,
+        caller: Caller,
+        previous: Option<LookedUp>,
+        place: Place,
+        found: &Stat,
+    ) -> Result<()> {
+        let has_moved = found.links == 1 && previous.is_some_and(|(other, node)| node == found.node && other != place);
+        if has_moved && self.callers.call(caller).await.is_some_and(|call| call.renames()) {
+            return Err(Errno::ESTALE);
+        }
+        self.last_lookups.keep(caller.thread, (place, found.node));
+        Ok(())
+    }
+
+    /// Records that `thread` has finished the lookups of a rename.
+    pub(crate) fn end_rename_lookups(&self, thread: u32) {
+        self.last_lookups.take(thread);
+    }
+
     /// Gives an entry another directory and name.
     pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool, user: u32) -> Result<()> {
         let author = self.context.locks.admit(user).await?;

@@ -10,6 +10,7 @@ use gabion_client::{Ino, MetadataPage};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
+use super::renaming::LookedUp;
 use super::walking::Answer;
 use crate::caller::{Callers, ThreadNotes, Walk};
 use crate::context::Context;
@@ -35,6 +36,12 @@ pub(crate) struct Filesystem {
     pub(super) walks: ThreadNotes<Walk<Answer>>,
     /// The directory that a thread's `rmdir` has found in the cache. If the kernel refuses that call, the next one needs a second attempt.
     pub(super) unchecked_directories: ThreadNotes<Ino>,
+    /// What the latest lookup of each thread has found.
+    pub(super) last_lookups: ThreadNotes<LookedUp>,
+    /// The lock owner on whose behalf each thread has last closed a file. Such an owner is a process.
+    pub(super) closing_owners: ThreadNotes<u64>,
+    /// The threads whose latest `open` has failed with `ESTALE`, so that the kernel tries it once more.
+    pub(super) repeated_opens: ThreadNotes<()>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
@@ -92,6 +99,9 @@ impl Filesystem {
             callers: Callers::new(),
             walks: ThreadNotes::default(),
             unchecked_directories: ThreadNotes::default(),
+            last_lookups: ThreadNotes::default(),
+            closing_owners: ThreadNotes::default(),
+            repeated_opens: ThreadNotes::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }
@@ -123,6 +133,8 @@ impl Filesystem {
             let handles: Vec<_> = self.handles.items.lock().values().cloned().collect();
             handles.iter().for_each(|handle| handle.sweep());
             self.context.locks.sweep();
+            // Asking makes the client learn of an upgrade before a call depends on it.
+            self.context.has_atomic_calls();
         }
     }
 

@@ -40,12 +40,14 @@ impl Locks {
     }
 
     /// Locks a range. If someone else is in the way, it `waits` or fails with `EAGAIN`. Whenever another machine may have
-    /// changed the file, `refresh` is called before the range is used.
-    pub(crate) async fn lock<F: Future<Output = Result<()>>>(
+    /// changed the file, `refresh` is called before the range is used. `belongs_to_process` ends if the lock turns out to belong to a
+    /// process. As on Linux, only such locks count towards deadlocks.
+    pub(crate) async fn lock<F: Future<Output = Result<()>>, P: Future<Output = ()>>(
         self: &Arc<Self>,
         call: &LockCall,
         waits: bool,
         refresh: impl Fn() -> F,
+        belongs_to_process: impl Fn() -> P,
     ) -> Result<()> {
         let signals = self.signals(call);
         if !waits {
@@ -58,10 +60,11 @@ impl Locks {
             match attempt {
                 Attempt::Locked => return Ok(()),
                 Attempt::Blocked if !waits => return Err(Errno::EAGAIN),
-                Attempt::Blocked => {
-                    let _waiting = self.begin_waiting(call)?;
-                    released.await;
-                }
+                Attempt::Blocked => tokio::select! {
+                    biased;
+                    () = released => {}
+                    () = self.deadlock(call, belongs_to_process()) => return Err(Errno::EDEADLK),
+                },
                 Attempt::Unconfirmed(registration) => self.await_confirmation(&registration).await?,
                 Attempt::NotGranted => {
                     if Box::pin(self.request(&signals, call, waits, &refresh)).await? {
@@ -85,7 +88,7 @@ impl Locks {
         }
         match registration {
             _ if call.is_local => {}
-            Some(registration) if locks.granted.covers(&range) && (is_new_grant || !locks.must_shrink) => {
+            Some(registration) if locks.granted.covers(&call.needed()) && (is_new_grant || !locks.must_shrink) => {
                 if !registration.holder.is_trusted() {
                     return Ok(Attempt::Unconfirmed(registration));
                 }
@@ -94,24 +97,27 @@ impl Locks {
         }
         let is_downgrade = !range.is_exclusive && locks.table.strongest(locker.owner, range) == Some(true);
         locks.table.lock(locker, range);
+        locks.is_wal_index |= call.is_wal_connection;
         if is_downgrade {
             self.pass_on(target, locks);
         }
         Ok(Attempt::Locked)
     }
 
-    /// Records that `call` waits. Fails with `EDEADLK` if it would wait for ever.
-    fn begin_waiting(&self, call: &LockCall) -> Result<Option<Waiting<'_>>> {
-        let mut state = self.state.lock();
-        if state.would_deadlock(call) {
-            return Err(Errno::EDEADLK);
-        }
-        Ok((call.target.class == LockClass::Fcntl).then(|| {
+    /// Records that `call` waits, once it is known to belong to a process. Ends only if the call would wait for ever.
+    async fn deadlock(&self, call: &LockCall, belongs_to_process: impl Future<Output = ()>) {
+        belongs_to_process.await;
+        let _waiting = {
+            let mut state = self.state.lock();
+            if state.would_deadlock(call) {
+                return;
+            }
             state.last_waiting += 1;
             let number = state.last_waiting;
             state.waiting.insert(number, *call);
             Waiting(self, number)
-        }))
+        };
+        std::future::pending().await
     }
 
     /// Asks the masters for the range once. Returns whether it is locked; if not, the caller must try again.
@@ -124,7 +130,7 @@ impl Locks {
     ) -> Result<bool> {
         let registration = self.register().await?;
         let turn = signals.turn.lock().await;
-        match self.grow(&registration, call.target, call.range, &turn).await? {
+        match self.grow(&registration, call.target, call.needed(), &turn).await? {
             Growth::Granted(ranges, version) => {
                 refresh().await?;
                 // The lock is taken within the turn, or a recall could take the range away before it is ever used.
@@ -137,7 +143,7 @@ impl Locks {
             Growth::Refused => {
                 // The other mount may be waiting for this one's grant as well.
                 drop(turn);
-                let answer = registration.holder.probe(call.target, call.range, waits).await;
+                let answer = registration.holder.probe(call.target, call.needed(), waits).await;
                 match self.answer(&registration, answer)?.flatten() {
                     Some(_) if !waits => Err(Errno::EAGAIN),
                     Some(_) | None => Ok(false),
@@ -147,8 +153,8 @@ impl Locks {
         }
     }
 
-    /// Returns a lock that would block `call`, and the id of its process. That is 0 for a lock of another machine.
-    pub(crate) async fn test(self: &Arc<Self>, call: &LockCall) -> Result<Option<(LockRange, u32)>> {
+    /// Returns a lock that would block `call`, and the id of its process. There is no id for a lock of another machine.
+    pub(crate) async fn test(self: &Arc<Self>, call: &LockCall) -> Result<Option<(LockRange, Option<u32>)>> {
         let signals = self.signals(call);
         self.await_releases(&signals, call.target, Some(call.locker.owner), call.range)
             .await;
@@ -162,14 +168,14 @@ impl Locks {
                     .is_some_and(|current| current.holder.is_trusted());
                 let locks = state.target(call.target);
                 let conflict = locks.table.conflict(call.locker.owner, call.range);
-                if conflict.is_some() || call.is_local || (is_trusted && locks.granted.covers(&call.range)) {
-                    return Ok(conflict);
+                if conflict.is_some() || call.is_local || (is_trusted && locks.granted.covers(&call.needed())) {
+                    return Ok(conflict.map(|(range, pid)| (range, Some(pid))));
                 }
             }
             let registration = self.register().await?;
-            let answer = registration.holder.probe(call.target, call.range, false).await;
+            let answer = registration.holder.probe(call.target, call.needed(), false).await;
             if let Some(conflict) = self.answer(&registration, answer)? {
-                return Ok(conflict.map(|range| (range, 0)));
+                return Ok(conflict.map(|range| (range, None)));
             }
         }
     }

@@ -218,7 +218,7 @@ impl Locks {
                 return Ok(());
             };
             let locks = state.target(target);
-            let (in_use, follows_unlock) = (locks.table.in_use(), std::mem::take(&mut locks.must_shrink));
+            let (in_use, follows_unlock) = (locks.needed(), std::mem::take(&mut locks.must_shrink));
             // If the masters cannot store so many ranges, the mount keeps the larger grant.
             if in_use != locks.granted && in_use.as_slice().len() <= LOCK_RANGES_MAX {
                 (locks.granted, locks.version) = (in_use, None);

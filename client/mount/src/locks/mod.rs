@@ -10,6 +10,7 @@
 //! | [`fence`] | lets a change through only while its author has lost no lock |
 //! | [`grants`] | registers with the masters, and enlarges and returns grants |
 //! | [`calls`] | what each lock call of a program does |
+//! | [`wal`] | pure: the lock that keeps a SQLite database in WAL mode on one machine |
 //!
 //! Invariants:
 //! * Every lock in a table is covered by the grant on its target, and the masters have recorded at least that grant.
@@ -22,6 +23,7 @@ mod grants;
 mod losses;
 mod state;
 mod table;
+pub(crate) mod wal;
 
 pub(crate) use losses::Author;
 pub(crate) use state::{Clients, LockCall, Locks, Registration};

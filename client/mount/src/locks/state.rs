@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Client, Holder, HolderId, Ino};
-use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockScope, LockTarget};
+use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::losses::Losses;
 use super::table::{Locker, Table};
+use super::wal::CONNECTION_LOCK;
 
 /// How long a handle is given to be released after one of its descriptors was closed. The kernel sends the release in the
 /// background, so a program's next call may overtake it.
@@ -77,13 +78,26 @@ pub(crate) struct LockCall {
     pub(crate) is_local: bool,
     pub(crate) locker: Locker,
     pub(crate) range: LockRange,
+    /// Whether this is the lock of a connection to a SQLite database in WAL mode.
+    pub(crate) is_wal_connection: bool,
+}
+
+impl LockCall {
+    /// Returns what the mount must be granted for this call.
+    pub(super) fn needed(&self) -> LockRange {
+        if self.is_wal_connection {
+            CONNECTION_LOCK
+        } else {
+            self.range
+        }
+    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) registration: Option<Arc<Registration>>,
     pub(super) targets: HashMap<LockTarget, TargetLocks>,
-    /// The `fcntl` calls that wait for a process of this machine, by a number of their own.
+    /// The calls that wait for a process of this machine and count towards deadlocks, by a number of their own.
     pub(super) waiting: HashMap<u64, LockCall>,
     pub(super) last_waiting: u64,
     pub(super) losses: Losses,
@@ -106,6 +120,8 @@ pub(super) struct TargetLocks {
     /// Whether such an unlock has happened. Until the grant has shrunk, no process may lock the freed ranges again.
     pub(super) must_shrink: bool,
     pub(super) is_local: bool,
+    /// Whether the file is the index of a SQLite database in WAL mode.
+    pub(super) is_wal_index: bool,
     pub(super) last_used: Instant,
     /// A task that holds a reference keeps this entry from being removed.
     pub(super) signals: Arc<Signals>,
@@ -129,9 +145,21 @@ impl Default for TargetLocks {
             is_wanted: false,
             must_shrink: false,
             is_local: false,
+            is_wal_index: false,
             last_used: Instant::now(),
             signals: Arc::default(),
         }
+    }
+}
+
+impl TargetLocks {
+    /// Returns what the mount must be granted for the locks that are held.
+    pub(super) fn needed(&self) -> LockRanges {
+        let mut ranges = self.table.in_use();
+        if self.is_wal_index && ranges.conflict(&CONNECTION_LOCK).is_some() {
+            ranges.add(CONNECTION_LOCK);
+        }
+        ranges
     }
 }
 
@@ -207,11 +235,11 @@ impl State {
         lost
     }
 
-    /// Returns whether `call` would wait for a process that itself waits for the caller, directly or through others. As on
-    /// Linux, only `fcntl` locks are checked. Waits for other machines are not known here.
+    /// Returns whether `call` would wait for a process that itself waits for the caller, directly or through others. Waits for
+    /// other machines are not known here.
     pub(super) fn would_deadlock(&self, call: &LockCall) -> bool {
         let (mut calls, mut seen) = (vec![call], HashSet::new());
-        while let Some(blocked) = calls.pop().filter(|blocked| blocked.target.class == LockClass::Fcntl) {
+        while let Some(blocked) = calls.pop() {
             let table = self.targets.get(&blocked.target).map(|locks| &locks.table);
             for blocker in table
                 .into_iter()

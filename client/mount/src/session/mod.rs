@@ -30,7 +30,7 @@ use crate::attributes::Stat;
 use crate::caller::Caller;
 use crate::file::Handle;
 use crate::filesystem::{Filesystem, Found, Made, NewEntry};
-use crate::locks::{LockCall, Locker};
+use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
 use crate::times::to_system_time;
 use crate::{errors, name_encoding, waiting};
@@ -199,6 +199,11 @@ impl Requests {
     /// Returns the handle and the call that a request about locks stands for.
     fn lock_call(&self, request: &Request, arguments: LockArguments) -> Result<(Arc<Handle>, LockCall)> {
         let (handle, (start, end)) = (self.handle(arguments.handle)?, arguments.range);
+        let range = LockRange {
+            start,
+            end,
+            is_exclusive: arguments.kind == LockType::Write,
+        };
         let call = LockCall {
             target: LockTarget {
                 file: handle.file.node.ino(),
@@ -211,11 +216,9 @@ impl Requests {
                 pid: arguments.pid,
                 users: [user(request), handle.user],
             },
-            range: LockRange {
-                start,
-                end,
-                is_exclusive: arguments.kind == LockType::Write,
-            },
+            range,
+            is_wal_connection: !handle.file.is_in_snapshot()
+                && wal::is_connection_lock(range, || handle.file.location().1),
         };
         Ok((handle, call))
     }
@@ -225,7 +228,7 @@ impl Requests {
         if arguments.kind == LockType::Unlock {
             return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
         }
-        let locking = self.fs.lock(&handle.file, &call, waits).boxed();
+        let locking = self.fs.lock(&handle.file, &call, waits, caller(request)).boxed();
         match waits {
             // Programs end such a wait with a signal, for example from a timer.
             true => {

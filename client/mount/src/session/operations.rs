@@ -25,9 +25,14 @@ use super::{
     BLOCK_BYTES, LockArguments, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user,
 };
 use crate::file::Edit;
-use crate::filesystem::{EditOptions, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
-use crate::name_encoding;
+use crate::filesystem::{ATTEMPTS, EditOptions, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
 use crate::nodes::Node;
+use crate::write_back::WriteBack;
+use crate::{errors, kernel, name_encoding};
+
+/// The most bytes of a write request. `fuser` divides this by the page size to get the most pages of a request, and each buffer of a
+/// `writev` takes a page. So this allows 256 buffers even with pages of 64 KiB. By default, the kernel allows no more than 256 pages.
+const WRITE_BYTES_MAX: u32 = 16 << 20;
 
 impl AsyncFilesystem for Requests {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
@@ -48,9 +53,7 @@ impl AsyncFilesystem for Requests {
         added.map_err(|missing| {
             io::Error::other(format!("the kernel does not support the FUSE capabilities {missing:?}"))
         })?;
-        config
-            .set_max_write(PACKET_BYTES as u32)
-            .expect("a megabyte is allowed");
+        config.set_max_write(WRITE_BYTES_MAX).expect("16 MiB are allowed");
         config.set_max_background(64).expect("any number but 0 is allowed");
         config
             .set_time_granularity(Duration::from_nanos(1))
@@ -67,7 +70,15 @@ impl AsyncFilesystem for Requests {
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
         let name = stored(name)?;
         let looking = self.fs.look_up(Node(parent.0), &name, caller(request));
-        Ok(self.entry(&self.serve(request, looking).await?))
+        match self.serve(request, looking).await {
+            Ok(found) => Ok(self.entry(&found)),
+            // This failure lasts until the mount ends, and the nested mounts end with it.
+            Err(error) if self.fs.context.write_back_says(WriteBack::has_failed) => Err(error),
+            Err(error) => Err(errno(kernel::lookup_error(
+                errors::Errno::from_raw(error.code()),
+                *kernel::VERSION,
+            ))),
+        }
     }
 
     async fn getattr(&self, request: &Request, node: INodeNo, handle: Option<FileHandle>) -> Result<AttrResponse> {
@@ -209,14 +220,25 @@ impl AsyncFilesystem for Requests {
         mode: Mode,
         _: Mode,
         flags: OpenFlags,
-        _: bool,
+        drops_privileges: bool,
         owner: Owner,
     ) -> Result<(EntryResponse, OpenResponse)> {
         let (mode, flags) = (mode.bits().into(), open_flags(flags));
-        let made = match self.make(request, parent, name, NewEntry::File { mode }, owner).await {
-            // Another client was faster. The kernel begins again, and checks the permissions of that file.
-            Err(error) if error == Errno::EEXIST && !flags.contains(OFlag::O_EXCL) => return Err(Errno::ESTALE),
-            made => made?,
+        let mut attempts = 0..ATTEMPTS;
+        let made = loop {
+            match self.make(request, parent, name, NewEntry::File { mode }, owner).await {
+                // Another client was faster.
+                Err(error) if error == Errno::EEXIST && !flags.contains(OFlag::O_EXCL) && attempts.next().is_some() => {
+                }
+                made => break made?,
+            }
+            let (name, by) = (stored(name)?, (caller(request), (owner.uid, owner.gid)));
+            let opening = self
+                .fs
+                .open_instead_of_creating((Node(parent.0), &*name), flags, by, drops_privileges);
+            if let Some((found, handle)) = self.serve(request, opening).await? {
+                return Ok((self.entry(&found), self.opened(handle)));
+            }
         };
         let handle = self
             .fs
@@ -258,6 +280,7 @@ impl AsyncFilesystem for Requests {
     ) -> Result<()> {
         let (name, new_name) = (stored(name)?, stored(new_name)?);
         let (from, to) = ((Node(parent.0), &*name), (Node(new_parent.0), &*new_name));
+        self.fs.end_rename_lookups(request.pid());
         if flags == RenameFlags::RENAME_EXCHANGE {
             return self
                 .serve_for_user(request, self.fs.exchange(from, to, user(request)))
@@ -319,11 +342,7 @@ impl AsyncFilesystem for Requests {
         _: Option<LockOwner>,
     ) -> Result<u32> {
         let (handle, flags) = (self.handle(handle)?, open_flags(flags));
-        let (written, bytes) = (data.len() as u32, Bytes::from_owner(data));
-        let edit = match flags.contains(OFlag::O_APPEND) && !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
-            true => Edit::Append(bytes),
-            false => Edit::Write { offset, bytes },
-        };
+        let is_append = flags.contains(OFlag::O_APPEND) && !how.contains(WriteFlags::FUSE_WRITE_CACHE);
         let options = EditOptions {
             drops_privileges: how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
             // After other writes the kernel sends `fsync` itself.
@@ -333,12 +352,28 @@ impl AsyncFilesystem for Requests {
         if !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
             handle.mark_in_use();
         }
-        killable(request, self.fs.edit(&handle, edit, options).boxed()).await?;
+        // With large pages, a request can have more bytes than a small mount has memory for.
+        let (mut rest, mut written) = (Bytes::from_owner(data), 0);
+        while !rest.is_empty() {
+            let bytes = rest.split_to(rest.len().min(PACKET_BYTES));
+            let (offset, length) = (offset + u64::from(written), bytes.len() as u32);
+            let edit = if is_append {
+                Edit::Append(bytes)
+            } else {
+                Edit::Write { offset, bytes }
+            };
+            match killable(request, self.fs.edit(&handle, edit, options).boxed()).await {
+                Ok(()) => written += length,
+                // The kernel would ignore a short count for pages that it writes back.
+                Err(_) if written > 0 && !how.contains(WriteFlags::FUSE_WRITE_CACHE) => break,
+                Err(error) => return Err(error),
+            }
+        }
         Ok(written)
     }
 
-    async fn flush(&self, _: &Request, _: INodeNo, handle: FileHandle, owner: LockOwner) -> Result<()> {
-        self.fs.close(handle.0, owner.0).await.map_err(errno)
+    async fn flush(&self, request: &Request, _: INodeNo, handle: FileHandle, owner: LockOwner) -> Result<()> {
+        self.fs.close(handle.0, owner.0, request.pid()).await.map_err(errno)
     }
 
     async fn getlk(
@@ -359,11 +394,13 @@ impl AsyncFilesystem for Requests {
             range: (start, end),
             kind,
         };
-        let ((_, call), locks) = (self.lock_call(request, arguments)?, &self.fs.context.locks);
+        let ((handle, call), locks) = (self.lock_call(request, arguments)?, &self.fs.context.locks);
         let found = match kind {
             // This is how `F_OFD_GETLK` asks for the caller's own locks.
             LockType::Unlock => locks.own_lock(&call).map(|range| (range, 0)),
-            LockType::Read | LockType::Write => killable(request, self.fs.test_lock(&call).boxed()).await?,
+            LockType::Read | LockType::Write => {
+                killable(request, self.fs.test_lock(&handle.file, &call).boxed()).await?
+            }
         };
         Ok(found.map(|(range, pid)| lock_response(range, pid)))
     }

@@ -14,7 +14,7 @@ use gabion_protocol::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX, SMALL_CHUNK_BYTES}
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     ChangedRange, Edit, EditAction, FileTime, Mutated, Mutation, MutationTimes, POSIX_ATTRIBUTE, PosixStat,
-    QueuedMutation, RangeChanges,
+    QueuedMutation, RangeChanges, without_privileges,
 };
 
 use super::tree::{Directory, Inode, Slot, Tree, entries_of};
@@ -160,7 +160,11 @@ impl Tree {
         let is_storable = |name: &Option<String>| name.as_ref().is_none_or(|name| name.len() <= NAME_BYTES_MAX);
         require(edit.options.attributes.changes.iter().all(|change| match change {
             AttributeChange::Owner { owner, group } => is_storable(owner) && is_storable(group),
-            AttributeChange::Set { .. } | AttributeChange::Remove { .. } => false,
+            AttributeChange::DropPrivileges => true,
+            AttributeChange::Set { .. }
+            | AttributeChange::Create { .. }
+            | AttributeChange::Replace { .. }
+            | AttributeChange::Remove { .. } => false,
         }))?;
         require(edit.options.attributes.mode.is_none_or(|mode| mode <= 0o7777))?;
         let mut entries = entries_of(edit);
@@ -476,6 +480,8 @@ fn set_attributes(metadata: &mut Metadata, update: &AttributeUpdate, times: Muta
             let stored = &mut metadata.attributes;
             owner.iter().for_each(|owner| stored.owner.clone_from(owner));
             group.iter().for_each(|group| stored.group.clone_from(group));
+        } else if *change == AttributeChange::DropPrivileges {
+            metadata.entry.mode = without_privileges(metadata.entry.mode);
         }
     }
     change_stat(metadata, times.now, |stat| {

@@ -7,8 +7,8 @@ use gabion_protocol::ids::RequestId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_WRITE_BACK, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt,
-    Stage, TrashRef, TreeCopy, WriteBack,
+    HolderCommand, LEVEL_ATOMIC_CALLS, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_WRITE_BACK, LinkChange, Logged, QuotaChange,
+    SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -83,7 +83,7 @@ impl<'a> Rules<'a> {
     }
 
     fn needs_level(mut self, level: u32) -> Self {
-        self.level = level;
+        self.level = self.level.max(level);
         self
     }
 
@@ -163,16 +163,16 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         // Permission bits and times replace a row by another one.
         Is::SetAttributes { path, .. } => on("change ", path).writes(path),
         Is::ChangeAttributes { path, change } => match change {
-            AttributeChange::Owner { .. } | AttributeChange::Set { .. } => on("change ", path).writes(path).needs_space(),
-            AttributeChange::Remove { .. } => on("change ", path).writes(path),
-        },
+            AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
+            | AttributeChange::Replace { .. } => on("change ", path).writes(path).needs_space(),
+            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges => on("change ", path).writes(path),
+        }
+        .needs_level(attribute_level(change)),
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
         Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
-        Is::Link(LinkChange::ChangeAttributes { path, change }) => match change {
-            AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Remove { .. } => {
-                on("change ", path).writes(path).needs_space().needs_level(2)
-            }
-        },
+        Is::Link(LinkChange::ChangeAttributes { path, change }) => {
+            on("change ", path).writes(path).needs_space().needs_level(2).needs_level(attribute_level(change))
+        }
         Is::ChangeFile(FileChange { file, what, .. }) => match what {
             Change::Splice { at: SpliceAt::End | SpliceAt::Offset(_), seals, .. } => {
                 on("change file ", file).needs_space().list("seals", seals.len())
@@ -189,7 +189,7 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
                 _ => on("apply a list of changes", &""),
             };
             rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
-            rules.needs_level(LEVEL_POSIX)
+            mutations.iter().map(|mutation| edit_rules(&mutation.edit).level).fold(rules, Rules::needs_level).needs_level(LEVEL_POSIX)
         }
 
         // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
@@ -207,7 +207,7 @@ pub(crate) fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             WriteBack::Store { mutations, .. } => {
                 let mut rules = on("store the queued changes", &"");
                 rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
-                rules
+                mutations.iter().map(|queued| edit_rules(&queued.mutation.edit).level).fold(rules, Rules::needs_level)
             }
         }
         .needs_level(LEVEL_WRITE_BACK),
@@ -267,6 +267,18 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
         EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
         EditAction::Share(_) => posix("copy into file ", &edit.base),
+        EditAction::Allocate(_) => on("change file ", &edit.base).needs_level(LEVEL_ATOMIC_CALLS),
     }
     .writes(&edit.path)
+    .needs_level(edit.options.attributes.changes.iter().map(attribute_level).max().unwrap_or(LEVEL_FIRST))
+}
+
+/// Returns the feature level that has introduced `change`.
+fn attribute_level(change: &AttributeChange) -> u32 {
+    match change {
+        AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Remove { .. } => LEVEL_FIRST,
+        AttributeChange::Create { .. } | AttributeChange::Replace { .. } | AttributeChange::DropPrivileges => {
+            LEVEL_ATOMIC_CALLS
+        }
+    }
 }

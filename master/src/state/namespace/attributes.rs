@@ -4,7 +4,7 @@
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::AttributeChange;
+use gabion_protocol::messages::master::{AttributeChange, without_privileges};
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
@@ -41,6 +41,10 @@ pub(in crate::state) fn change_of(
             apply(&mut attributes, path, change, level)?;
         }
     }
+    if changes.contains(&AttributeChange::DropPrivileges) {
+        let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
+        names::set_mode_and_time(tx, ino, Some(mode), None)?;
+    }
     let bytes = attributes.bytes();
     if bytes > limits::ATTRIBUTES_BYTES_MAX {
         return Err(Refusal::AttributesTooLarge { bytes: bytes as u64 }.into());
@@ -71,7 +75,17 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
                 }
             }
         }
-        AttributeChange::Set { name, value } => {
+        AttributeChange::Create { name, .. } if attributes.extended.contains_key(name) => {
+            return Err(Refusal::AttributeExists { path: path.clone() }.into());
+        }
+        AttributeChange::Replace { name, .. } if !attributes.extended.contains_key(name) => {
+            return Err(Refusal::NoAttribute { path: path.clone() }.into());
+        }
+        // The mode is stored in the inode.
+        AttributeChange::DropPrivileges => {}
+        AttributeChange::Set { name, value }
+        | AttributeChange::Create { name, value }
+        | AttributeChange::Replace { name, value } => {
             let hidden = name.strip_prefix(HIDDEN_PREFIX);
             let chosen = hidden.filter(|_| level >= LEVEL_HIDDEN_ATTRIBUTES).unwrap_or(name);
             if chosen.is_empty() || name.len() > limits::NAME_BYTES_MAX || chosen.contains('\0') {

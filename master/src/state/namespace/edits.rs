@@ -279,6 +279,12 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             ranges::write(tx, session, file, changes, wall_ms)?;
             names::answer(tx, &edit.path, file)
         }
+        EditAction::Allocate(allocation) => {
+            let file = found()?;
+            let write = allocation.as_write(names::reachable(tx, file)?.length);
+            ranges::write(tx, session, file, &write, wall_ms)?;
+            names::answer(tx, &edit.path, file)
+        }
         // A file that has a name needs no keeping.
         EditAction::KeepOpen | EditAction::Release if path.is_ok() => Ok(Outcome::Done),
         EditAction::KeepOpen => {

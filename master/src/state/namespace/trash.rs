@@ -4,7 +4,7 @@
 //! the inode holds is not changed, so that its totals remain right and count nowhere else.
 //!
 //! An inode in the trash has no name. So if a file with hard links loses one of its names, the trash gets a copy by reference,
-//! which is restored as a separate file.
+//! which is restored as a separate file. It also gets a copy of a file that a client keeps open, which can then still be changed.
 //!
 //! Invariants: a removal has three rows ([`TrashRecord`], its [`TrashPath`], and its [`KeyOnly`] with the deadline),
 //! all or none; nothing is restored after its deadline, because reclaiming may have begun.
@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
+use gabion_protocol::messages::master::{AuditAction, LEVEL_ATOMIC_CALLS, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
 use super::names;
@@ -79,6 +79,11 @@ pub(in crate::state) fn put(
     let (ino, inode) = if inode.has_name() {
         tx.put_changed(ino, &mut inode);
         hard_links::copy_for_trash(tx, ino, &inode, path)?
+    } else if stays_open(tx, ino, &inode)? {
+        let copy = hard_links::copy_for_trash(tx, ino, &inode, path)?;
+        unlinked::keep(tx, ino, &inode, Some(path))?;
+        unlinked::unname(tx, ino, inode);
+        copy
     } else {
         unlinked::stop_keeping_linked(tx, ino, &inode)?;
         (ino, inode)
@@ -95,6 +100,14 @@ pub(in crate::state) fn put(
         bytes: weight.bytes,
         keep_ms,
     })
+}
+
+/// Returns whether a client keeps the file `ino` open, and one command can copy it for the trash.
+fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
+    let can_be_copied = inode
+        .file()
+        .is_some_and(|file| file.extents <= limits::COPY_EXTENTS_MAX as u64);
+    Ok(tx.world.level >= LEVEL_ATOMIC_CALLS && can_be_copied && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
 }
 
 /// Returns the key of a removal in the index by path.

@@ -90,7 +90,8 @@ fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
         | Is::Release
         | Is::HardLink { .. }
         | Is::Exchange { .. }
-        | Is::Share(_) => Ok(false),
+        | Is::Share(_)
+        | Is::Allocate(_) => Ok(false),
     }
 }
 

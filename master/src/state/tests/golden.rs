@@ -1005,6 +1005,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.extend(posix::refusals());
     all.push(Refusal::NotEncodable { chunk: CHUNK });
     all.extend(write_back::refusals());
+    all.push(Refusal::AttributeExists { path: path("/a") });
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

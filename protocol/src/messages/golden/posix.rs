@@ -30,3 +30,16 @@ pub(super) fn posix() -> Vec<String> {
     [lines("op", &ops), lines("master response", &[Response::Mutated(Box::new(mutated))]), lines("posix stat", &stats),
      lines("metadata read", &[master::MetadataRead::Walk])].concat()
 }
+
+#[rustfmt::skip]
+pub(super) fn atomic_calls() -> Vec<String> {
+    use master::{Allocation, AttributeChange, EditAction};
+    let allocations = [Allocation::Extend { length: 300 }, Allocation::Punch { start: 4, end: 300 }];
+    covers(&allocations, 1);
+    let changes = [
+        AttributeChange::Create { name: "n".to_owned(), value: vec![7] },
+        AttributeChange::Replace { name: "n".to_owned(), value: vec![7] },
+        AttributeChange::DropPrivileges,
+    ];
+    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes)].concat()
+}

@@ -36,4 +36,21 @@ pub enum AttributeChange {
         /// The name of the attribute.
         name: String,
     },
+    /// Sets an extended attribute, or fails with [`crate::ErrorCode::Exists`] if it has a value already. This and the following
+    /// changes need feature level 4.
+    Create {
+        /// The name of the attribute, as for [`Self::Set`].
+        name: String,
+        /// The value.
+        value: Vec<u8>,
+    },
+    /// Sets an extended attribute, or fails with [`crate::ErrorCode::NotFound`] if it has no value yet.
+    Replace {
+        /// The name of the attribute.
+        name: String,
+        /// The new value.
+        value: Vec<u8>,
+    },
+    /// Clears the setuid bit, and the setgid bit if the group may execute the file. The other permission bits stay as they are.
+    DropPrivileges,
 }

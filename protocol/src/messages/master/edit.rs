@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeChange, FileVersion, Seal, SharedRange, SpecialFile, UploadOptions};
+use super::{Allocation, AttributeChange, FileVersion, Seal, SharedRange, SpecialFile, UploadOptions};
 use crate::ids::{Ino, UploadGeneration};
 use crate::path::FsPath;
 
@@ -114,6 +114,8 @@ pub enum EditAction {
     },
     /// Replaces a range of a file with a range of another, by reference.
     Share(SharedRange),
+    /// Extends a file, or punches a hole into it. This needs [`super::LEVEL_ATOMIC_CALLS`].
+    Allocate(Allocation),
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range
@@ -141,7 +143,8 @@ pub struct ChangeOptions {
     /// Attributes for what is at the place afterwards.
     pub attributes: AttributeUpdate,
     /// Whether a file that the change deletes or replaces stays, to be read and written by its inode, for
-    /// [`crate::limits::KEEP_OPEN_MS`]. It counts in no quota.
+    /// [`crate::limits::KEEP_OPEN_MS`]. It counts in no quota. From feature level 4 on, this also applies to a file that is moved
+    /// to the trash, which then gets a copy by reference. A file in more than [`crate::limits::COPY_EXTENTS_MAX`] extents is not kept.
     pub keep_open: bool,
     /// Whether a path is refused with [`crate::ErrorCode::NotDirectory`] where a symlink would be followed, so that
     /// nothing outside of what the path names is reached.

@@ -109,8 +109,8 @@ pub use overview::{
     ServerOverview, TrafficReport,
 };
 pub use posix::{
-    DeviceNumber, FileTime, LEVEL_POSIX, Mutated, Mutation, MutationTimes, POSIX_ATTRIBUTE, PosixStat, SharedRange,
-    SpecialFile,
+    Allocation, DeviceNumber, FileTime, LEVEL_ATOMIC_CALLS, LEVEL_POSIX, Mutated, Mutation, MutationTimes,
+    POSIX_ATTRIBUTE, PosixStat, SharedRange, SpecialFile, without_privileges,
 };
 pub use programs::{Program, ProgramReport, Programs, ServerProgram};
 pub use quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};

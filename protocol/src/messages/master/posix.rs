@@ -6,12 +6,18 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeFilter, ENTRIES_ATTRIBUTE, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata};
+use super::{
+    AttributeFilter, ChangedRange, ENTRIES_ATTRIBUTE, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata, RangeChanges,
+};
 use crate::ids::Ino;
 use crate::messages::decode;
 
 /// The feature level from which the masters accept a [`Mutation`] and return a [`PosixStat`].
 pub const LEVEL_POSIX: u32 = 3;
+
+/// The feature level from which the masters accept an [`Allocation`] and the conditional kinds of [`super::AttributeChange`], and can
+/// keep a file open that is moved to the trash.
+pub const LEVEL_ATOMIC_CALLS: u32 = 4;
 
 /// The name of the computed attribute that holds an encoded [`PosixStat`]. Like [`HOLES_ATTRIBUTE`], it is returned only by
 /// [`AttributeFilter::Named`].
@@ -177,6 +183,54 @@ pub struct SharedRange {
     /// The length of the range. Less is shared if the source ends before, or if the range has more than
     /// [`crate::limits::BATCH_ROWS_MAX`] extents.
     pub length: u64,
+}
+
+/// A call of `fallocate` whose effect depends on the length of the file **[format]**.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Allocation {
+    /// Extends the file with zeros, unless it is long enough already.
+    Extend {
+        /// The least length that the file has afterwards.
+        length: u64,
+    },
+    /// Replaces a range with zeros, as far as it lies within the file.
+    Punch {
+        /// The offset of the first byte.
+        start: u64,
+        /// The offset after the last byte.
+        end: u64,
+    },
+}
+
+impl Allocation {
+    /// Returns the write that has the same effect on a file of `file_length` bytes.
+    #[must_use]
+    pub fn as_write(self, file_length: u64) -> RangeChanges {
+        let (start, end) = match self {
+            Self::Extend { length } => (file_length, length),
+            Self::Punch { start, end } => (start, end.min(file_length)),
+        };
+        let hole = (start < end).then(|| ChangedRange {
+            offset: start,
+            length: end - start,
+            crc: None,
+        });
+        RangeChanges {
+            lease: None,
+            chunk: None,
+            ranges: Vec::from_iter(hole),
+            length: None,
+        }
+    }
+}
+
+/// Returns `mode` without the bits that a write or a change of owner clears: setuid, and setgid if the group may execute the file.
+#[must_use]
+pub fn without_privileges(mode: u32) -> u32 {
+    match mode & 0o010 {
+        0 => mode & !0o4000,
+        _ => mode & !0o6000,
+    }
 }
 
 #[cfg(test)]

@@ -82,6 +82,37 @@ fn a_wait_ends_with_the_lock_a_signal_or_a_deadlock() {
     assert_eq!(outcomes, [Ok("None".to_owned()), Err("EDEADLOCK".to_owned())]);
 }
 
+/// Both waits end with a signal, after the cycle has existed for a while.
+#[test]
+fn a_cycle_with_a_lock_of_an_open_file_description_is_no_deadlock() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    for commands in [
+        ["F_OFD_SETLKW", "F_OFD_SETLKW"],
+        ["F_OFD_SETLKW", "F_SETLKW"],
+        ["F_SETLKW", "F_OFD_SETLKW"],
+    ] {
+        let mut rivals = [0, 1].map(|byte| {
+            let mut rival = program_with(&mount, "f");
+            rival.run("import signal, struct; signal.signal(signal.SIGALRM, lambda *_: 1 / 0); close(dup(f))");
+            rival.run(&format!(
+                "def lock(byte): fcntl(f, {}, struct.pack('hhqqi4x', F_WRLCK, SEEK_SET, byte, 1, 0))",
+                commands[byte]
+            ));
+            rival.run(&format!("lock({byte})"));
+            rival
+        });
+        for (byte, rival) in rivals.iter_mut().enumerate() {
+            rival.begin(&format!("signal.setitimer(signal.ITIMER_REAL, 0.5); lock(1 - {byte})"));
+        }
+        for rival in &mut rivals {
+            let error = rival.finish().unwrap_err();
+            assert!(error.starts_with("ZeroDivisionError"), "{commands:?}: {error}");
+        }
+    }
+}
+
 #[test]
 fn locking_a_file_that_no_other_mount_uses_costs_no_log_entry_for_each_call() {
     needs!();

@@ -5,6 +5,7 @@ mod calls;
 mod contention;
 mod eviction;
 mod scope;
+mod wal;
 
 use gabion_tests::Cluster;
 use gabion_tests::command::Outcome;

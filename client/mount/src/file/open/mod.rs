@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, Shared};
-use gabion_client::{File, FileReader, HolderId, KeptOpen, Metadata};
+use gabion_client::{File, FileReader, HolderId, Ino, KeptOpen, Metadata};
 use gabion_protocol::messages::master::EditAction;
 use parking_lot::Mutex;
 
@@ -305,6 +305,12 @@ impl OpenFile {
     /// Returns whether the edits that are not stored yet include a truncation.
     pub(crate) fn has_buffered_truncation(&self) -> bool {
         self.state.lock().view.is_truncated()
+    }
+
+    /// Returns the directory and the name that the file was last known to have.
+    pub(crate) fn location(&self) -> (Option<Ino>, String) {
+        let known = &self.state.lock().view.known;
+        (known.parent, known.entry.name.clone())
     }
 
     pub(crate) fn is_in_snapshot(&self) -> bool {

@@ -80,7 +80,7 @@ impl OpenFile {
     }
 
     /// Makes the masters keep the file for reading, even if another client removes it.
-    pub(in crate::file) fn keep_readable(&self) {
+    pub(crate) fn keep_readable(&self) {
         let state = &mut *self.state.lock();
         if state.anchor.is_none() && self.writer.is_some() {
             state.anchor = Some(self.context.client.reader(&state.view.known));

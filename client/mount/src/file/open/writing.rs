@@ -134,7 +134,7 @@ impl OpenFile {
         let Some(batch) = state.batch.take() else {
             return previous;
         };
-        let (span, is_acknowledged) = (batch.ranges.span(), batch.is_acknowledged);
+        let (span, is_acknowledged) = (batch.span(), batch.is_acknowledged);
         let task = tokio::spawn(Arc::clone(self).store(batch, previous));
         let done = task.map(|ended| ended.unwrap_or(Err(Errno::EIO))).boxed().shared();
         state.view.sent();

@@ -32,7 +32,7 @@ impl Refusal {
             | Self::NoPlaceToRestore { .. }
             | Self::NoAttribute { .. }
             | Self::FileGone { .. } => ErrorCode::NotFound,
-            Self::Exists { .. } | Self::PlaceTaken { .. } => ErrorCode::Exists,
+            Self::Exists { .. } | Self::PlaceTaken { .. } | Self::AttributeExists { .. } => ErrorCode::Exists,
             Self::IsDirectory { .. } => ErrorCode::IsDirectory,
             Self::NotDirectory { .. } | Self::Symlink { .. } => ErrorCode::NotDirectory,
             Self::NotEmpty { .. } | Self::HasSnapshots { .. } => ErrorCode::NotEmpty,

@@ -183,6 +183,7 @@ impl fmt::Display for Refusal {
                 "the attribute names and values would total {bytes} bytes, but the limit is {}",
                 limits::ATTRIBUTES_BYTES_MAX
             ),
+            Self::AttributeExists { path } => write!(f, "{path} already has an attribute with that name"),
             Self::NoAttribute { path } => write!(f, "{path} has no attribute with that name"),
             Self::FileGone { file } => write!(f, "the file (inode {file}) was deleted or replaced after it was opened"),
             Self::TooManyPieces { limit } => write!(

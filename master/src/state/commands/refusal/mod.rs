@@ -460,6 +460,11 @@ pub enum Refusal {
     NotDelegable,
     /// A step of a holder's write-back does not follow from its earlier steps.
     OutOfOrder,
+    /// The file already has an extended attribute of that name.
+    AttributeExists {
+        /// The path of the file.
+        path: FsPath,
+    },
 }
 
 impl Refusal {

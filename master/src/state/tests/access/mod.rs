@@ -145,7 +145,12 @@ fn withdraw(name: &str, at: &str) -> KeyChange {
 impl Machine {
     fn with_access_control() -> Self {
         let mut machine = Self::new();
-        machine.apply(&Command::SetLevel { level: LEVEL_ACCESS }).0.unwrap();
+        machine
+            .apply(&Command::SetLevel {
+                level: gabion_protocol::hello::LEVEL_MAX,
+            })
+            .0
+            .unwrap();
         machine
     }
 

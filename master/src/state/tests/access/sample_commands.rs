@@ -148,6 +148,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: CreateUnnamed { mode: 0o644 },
         Write: Exchange { other_base: Ino::ROOT, other: own_file() },
         Write: Share(share((Ino::ROOT, own_file()), own_ino)),
+        Write: Allocate(gabion_protocol::messages::master::Allocation::Extend { length: 20 }),
     };
     let edits_from_target = [
         (Needs::Read, EditAction::Compose { sources: vec![file()] }),

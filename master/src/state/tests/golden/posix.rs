@@ -31,4 +31,5 @@ pub(super) fn all(golden: &mut Golden) {
     for (name, refusal) in ["TooManyNames", "SpecialFile", "NotMutation"].into_iter().zip(refusals()) {
         golden.reply(&format!("refused.{name}"), Err(refusal));
     }
+    golden.reply("refused.AttributeExists", Err(Refusal::AttributeExists { path: path("/a") }));
 }

@@ -5,6 +5,7 @@
 //! | `tree` | a naive file system |
 //! | `model` | random mutations, snapshots, quotas, trash and reclaiming, compared with that |
 //! | `rules` | limits, feature levels, and cases that the model would rarely reach |
+//! | `atomic_calls` | allocations, conditional changes of attributes, and open files that go to the trash |
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ use gabion_protocol::messages::master::{
 
 use super::*;
 
+mod atomic_calls;
 mod model;
 mod rules;
 mod tree;

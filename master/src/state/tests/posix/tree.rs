@@ -246,7 +246,10 @@ impl Tree {
             EditAction::KeepOpen => self.kept.get(base).map(drop)?,
             EditAction::Release if self.linked.contains(base) => self.kept.get(base).map(drop)?,
             EditAction::Release => self.kept.take(base).map(drop)?,
-            EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => return None,
+            EditAction::Commit { .. }
+            | EditAction::Compose { .. }
+            | EditAction::CopyRange(_)
+            | EditAction::Allocate(_) => return None,
         }
         if let Some(file) =
             found.filter(|ino| options.keep_open && matches!(self.nodes[ino].kind, Kind::File(_) | Kind::Fifo))

@@ -1,0 +1,136 @@
+//! Changes whose effect depends on the state that the masters find.
+
+use gabion_protocol::limits::KEEP_OPEN_MS;
+use gabion_protocol::messages::master::{Allocation, AttributeChange, LEVEL_ATOMIC_CALLS, LinkChange, TrashRef};
+
+use super::*;
+
+/// Returns a cluster at `level` with the file `/f`, which holds `abcdef`.
+fn with_file(level: u32) -> (World, Ino) {
+    let mut world = World::at_level(level);
+    let made = world.mutate(vec![mutation(Ino::ROOT, "/f", create_file())]).unwrap();
+    let (file, write) = (made.entry.unwrap().entry.ino, world.write(0, b"abcdef"));
+    world.mutate(vec![mutation(file, "/", write)]).unwrap();
+    (world, file)
+}
+
+fn changing(file: Ino, change: AttributeChange) -> Mutation {
+    let mut update = mutation(file, "/", EditAction::Update);
+    update.edit.options.attributes.changes.push(change);
+    update
+}
+
+fn create_and_replace() -> [AttributeChange; 2] {
+    let (name, value) = (|| "user.a".to_owned(), Vec::new);
+    [
+        AttributeChange::Create {
+            name: name(),
+            value: value(),
+        },
+        AttributeChange::Replace {
+            name: name(),
+            value: value(),
+        },
+    ]
+}
+
+#[test]
+fn an_allocation_changes_nothing_but_what_it_names() {
+    for (allocation, expected) in [
+        (Allocation::Extend { length: 3 }, &b"abcdef"[..]),
+        (Allocation::Extend { length: 8 }, b"abcdef\0\0"),
+        (Allocation::Punch { start: 1, end: 3 }, b"a\0\0def"),
+        (
+            Allocation::Punch {
+                start: 4,
+                end: u64::MAX,
+            },
+            b"abcd\0\0",
+        ),
+        (Allocation::Punch { start: 7, end: 9 }, b"abcdef"),
+        (Allocation::Punch { start: 3, end: 1 }, b"abcdef"),
+    ] {
+        let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+        world
+            .mutate(vec![mutation(file, "/", EditAction::Allocate(allocation))])
+            .unwrap();
+        assert_eq!(world.read(file, "/"), expected, "{allocation:?}");
+        world.machine.check();
+    }
+    let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+    let endless = EditAction::Allocate(Allocation::Extend { length: u64::MAX });
+    assert_eq!(
+        world.mutate(vec![mutation(file, "/", endless)]),
+        Err(Refusal::FileTooLong)
+    );
+}
+
+#[test]
+fn an_attribute_is_created_once_and_replaced_only_then() {
+    let ((mut world, file), [create, replace]) = (with_file(LEVEL_ATOMIC_CALLS), create_and_replace());
+    let mut run = |change: &AttributeChange| world.mutate(vec![changing(file, change.clone())]).map(drop);
+    assert_eq!(run(&replace), Err(Refusal::NoAttribute { path: path("/f") }));
+    assert_eq!(run(&create), Ok(()));
+    assert_eq!(run(&create), Err(Refusal::AttributeExists { path: path("/f") }));
+    assert_eq!(run(&replace), Ok(()));
+}
+
+#[test]
+fn dropping_privileges_keeps_the_other_bits() {
+    let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+    for (before, after) in [(0o7750, 0o1750), (0o6640, 0o2640), (0o600, 0o600)] {
+        let mut chmod = mutation(file, "/", EditAction::Update);
+        chmod.edit.options.attributes.mode = Some(before);
+        world
+            .mutate(vec![chmod, changing(file, AttributeChange::DropPrivileges)])
+            .unwrap();
+        assert_eq!(world.stat(file, "/").unwrap().entry.mode, after);
+    }
+}
+
+#[test]
+fn no_command_carries_them_below_level_4() {
+    let (mut world, file) = with_file(LEVEL_POSIX);
+    let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
+    let (mut mutations, mut commands) = (vec![allocation], Vec::new());
+    for change in create_and_replace()
+        .into_iter()
+        .chain([AttributeChange::DropPrivileges])
+    {
+        mutations.push(changing(file, change.clone()));
+        commands.push(ClientCommand::ChangeAttributes {
+            path: path("/f"),
+            change: change.clone(),
+        });
+        commands.push(ClientCommand::Link(LinkChange::ChangeAttributes {
+            path: path("/f"),
+            change,
+        }));
+    }
+    for new in mutations {
+        commands.push(ClientCommand::Edit(Box::new(new.edit.clone())));
+        commands.push(ClientCommand::Mutate(vec![mutation(file, "/", truncate(1)), new]));
+    }
+    for command in commands {
+        assert_eq!(world.run(command), Err(Refusal::Level { needs: 4, level: 3 }));
+    }
+}
+
+#[test]
+fn the_trash_restores_an_open_file_as_it_was_when_it_was_removed() {
+    for (level, stays_open) in [(LEVEL_POSIX, false), (LEVEL_ATOMIC_CALLS, true)] {
+        let (mut world, file) = with_file(level);
+        let mut removal = mutation(Ino::ROOT, "/f", EditAction::MoveToTrash);
+        removal.edit.options.keep_open = true;
+        assert_eq!(world.mutate(vec![removal]).unwrap().is_kept_open, stays_open);
+        assert_eq!(world.mutate(vec![mutation(file, "/", truncate(2))]).is_ok(), stays_open);
+        world.machine.check();
+        let (what, to) = (TrashRef::Path(path("/f")), None);
+        world.run(ClientCommand::Restore { what, to }).unwrap();
+        world.machine.tick(KEEP_OPEN_MS);
+        world.machine.settle();
+        assert_eq!(world.stat(file, "/").is_none(), stays_open);
+        assert_eq!(world.read(Ino::ROOT, "/f"), b"abcdef");
+        world.machine.check();
+    }
+}
