@@ -53,6 +53,11 @@ impl Retries {
         let pause = before.map_or(PAUSE_FIRST, |(_, pause)| *pause * PAUSE_FACTOR);
         self.pauses.insert(chunk, (self.now + pause, pause));
     }
+
+    /// Forgets `chunk` because an attempt has succeeded, and returns whether it was remembered.
+    pub fn forget(&mut self, chunk: ChunkId) -> bool {
+        self.pauses.remove(&chunk).is_some()
+    }
 }
 
 /// The chunks whose other replicas are re-read before a damaged one is dropped to make room.
@@ -102,7 +107,7 @@ mod tests {
     use gabion_protocol::ids::ServerId;
 
     use super::*;
-    use crate::plan::repair::tests::{POLICY, server, view};
+    use crate::plan::repair::tests::{POLICY, server, silent, view};
     use crate::plan::repair::{Plan, Progress, plan};
 
     /// Plans for a chunk on the first three of so many `servers`, of which the first `damaged` have damaged replicas.
@@ -139,6 +144,33 @@ mod tests {
             1,
             "an intact source needs no pause"
         );
+    }
+
+    #[test]
+    fn replicas_are_mended_only_if_the_spare_server_cannot_take_a_new_one() {
+        let planned_with = |spare, damaged: u32, progress: &Progress| {
+            let mut chunk = view(3, &[1, 2, 3].map(|server| (server, ReplicaState::Live)));
+            chunk.damaged = (1..=damaged).map(ServerId).collect();
+            chunk.reported = chunk.damaged.clone();
+            let fleet = ClusterView::new(vec![server(1), server(2), server(3), spare], POLICY);
+            let plan = plan(&fleet, &[chunk], progress, 7);
+            (plan.adds.len(), plan.mends.len(), plan.drops.len())
+        };
+        let mut progress = Progress {
+            mends_left: 64,
+            ..Progress::default()
+        };
+        let mut full = server(4);
+        full.candidate.bytes_free = 0;
+        for spare in [full, silent(4, 3)] {
+            assert_eq!(planned_with(spare.clone(), 3, &progress), (0, 3, 0));
+            assert_eq!(planned_with(spare.clone(), 2, &progress), (0, 2, 0));
+            assert_eq!(planned_with(spare, 1, &progress), (0, 0, 0));
+        }
+        assert_eq!(planned_with(server(4), 3, &progress), (1, 0, 0));
+        // A server that is only busy is worth waiting for.
+        progress.targets.insert(ServerId(4), POLICY.budget.target);
+        assert_eq!(planned_with(server(4), 3, &progress), (0, 0, 0));
     }
 
     #[test]

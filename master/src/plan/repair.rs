@@ -259,8 +259,10 @@ impl Planner<'_> {
         } else if self.has_no_other_target(&taken) {
             match self.damaged_replica_to_replace(view, seen) {
                 Some(server) => self.make_room(view, seen, server),
-                None => self.mend(view, seen),
+                None => self.mend(view, seen, &taken),
             }
+        } else {
+            self.mend(view, seen, &taken);
         }
     }
 
@@ -279,10 +281,15 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans to mend the damaged replicas of a chunk in place, if they need it.
-    fn mend(&mut self, view: &ChunkView, seen: &Assessment) {
+    /// Plans to mend the damaged replicas of a chunk in place, if they need it and no server besides those `taken` can store a
+    /// new replica at present.
+    fn mend(&mut self, view: &ChunkView, seen: &Assessment, taken: &[ServerId]) {
         let replicas = self.fleet.mendable(view, seen);
         if replicas.is_empty() || replicas.len() > self.progress.mends_left || !self.progress.retries.allows(view.id) {
+            return;
+        }
+        let is_spare = |of: &Candidate| !taken.contains(&of.server) && of.has_room(view.chunk.length);
+        if self.fleet.takers().any(is_spare) {
             return;
         }
         self.progress.mends_left -= replicas.len();

@@ -65,9 +65,10 @@ fn await_intact(cluster: &Cluster) {
 
 #[test]
 fn quarantined_replicas_serve_their_intact_blocks_to_readers_and_to_repair() {
-    let cluster = Cluster::plan().masters(1).chunkservers(4).start();
-    // Repair waits for the only server that could take a new replica.
-    cluster.begin_maintenance(&["c4"]);
+    // At this level nothing is mended in place, so repair waits for the servers that could take a new replica.
+    let plan = Cluster::plan().masters(1).chunkservers(5);
+    let cluster = plan.master_tables("[cluster]\nlevel = 3\n").start();
+    cluster.begin_maintenance(&["c4", "c5"]);
     let files = [
         upload(&cluster, "/large", MIB + 5 * BLOCK + 77),
         upload(&cluster, "/small", 100_000),
@@ -80,7 +81,7 @@ fn quarantined_replicas_serve_their_intact_blocks_to_readers_and_to_repair() {
         (cluster.await_finding("REPLICAS_DAMAGED", 7)["count"] == 6).then_some(())
     });
     assert_right(&cluster, &files);
-    cluster.end_maintenance(&["c4"]);
+    cluster.end_maintenance(&["c4", "c5"]);
     await_intact(&cluster);
     assert_right(&cluster, &files);
 }
@@ -106,6 +107,16 @@ fn without_a_spare_server_the_replicas_are_mended_in_place() {
     }
     cluster.start_all();
     cluster.wait_ready();
+    assert_right(&cluster, &files);
+}
+
+#[test]
+fn replicas_are_mended_in_place_while_the_spare_server_is_in_maintenance() {
+    let cluster = Cluster::plan().masters(1).chunkservers(4).start();
+    cluster.begin_maintenance(&["c4"]);
+    let files = [upload(&cluster, "/large", MIB + 5 * BLOCK + 77)];
+    damage_large(&cluster, &files[0]);
+    await_intact(&cluster);
     assert_right(&cluster, &files);
 }
 

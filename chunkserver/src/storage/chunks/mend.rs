@@ -101,7 +101,8 @@ impl Mending {
             return Err(DiskError::Mismatch { chunk, what });
         }
         if let Some(file) = self.file.clone() {
-            disk.ask_room(0).await?;
+            // Overwriting a block takes no space, so a disk that is down to its reserve can do it too.
+            disk.check_not_failing()?;
             let (path, bytes, held) = (
                 chunk_path(&disk.dir, chunk),
                 block.bytes().clone(),
@@ -178,5 +179,52 @@ impl Mending {
         disk.count_sealed(chunk, &record);
         self.store.0.damage.lock().remove(&chunk);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ClusterId;
+    use gabion_protocol::buffer::Pool;
+    use gabion_protocol::messages::data::ReplicaCheck;
+
+    use super::*;
+    use crate::storage::testing::{self, chunk, new, open, packet};
+    use crate::storage::{DISK_TIMEOUT, StoreOptions};
+
+    #[tokio::test]
+    async fn a_replica_is_mended_on_a_disk_without_room() {
+        const LENGTH: usize = 200_001;
+        let (base, replica) = (tempfile::tempdir().unwrap(), ReplicaNumber(1));
+        let dir = base.path().join("disk");
+        let store = open(&[&dir]);
+        testing::write(&store, new(1, 1), &packet(1, LENGTH)).await;
+        let known = store.sealed(chunk(1), replica).await.unwrap().unwrap();
+        let path = chunk_path(&store.disks()[0].dir, chunk(1));
+        store.close().await;
+        drop(store);
+        let file = File::options().write(true).open(path).unwrap();
+        file.write_all_at(&[9], 70_000).unwrap();
+
+        let options = StoreOptions {
+            dirs: vec![dir],
+            cluster: ClusterId([7; 16]),
+            reserve: Some(1 << 60),
+            direct_io: true,
+            allow_shared_disks: true,
+            pool: Pool::new(4 << 20),
+            patience: DISK_TIMEOUT,
+        };
+        let store = Store::open(&options).unwrap().0;
+        let room = store.disks()[0].ask_room(0).await;
+        assert!(matches!(room, Err(DiskError::NoSpace { .. })), "{room:?}");
+        let check = store.verify(chunk(1), replica).await.unwrap();
+        assert!(matches!(check, ReplicaCheck::Damaged { .. }), "{check:?}");
+
+        let mut mending = store.begin_mending(chunk(1), replica, known).await.unwrap().unwrap();
+        mending.replace(packet(1, LENGTH)).await.unwrap();
+        mending.finish().await.unwrap();
+        let check = store.verify(chunk(1), replica).await.unwrap();
+        assert!(matches!(check, ReplicaCheck::Good { .. }), "{check:?}");
     }
 }

@@ -414,6 +414,17 @@ impl Disk {
         file.allocate(end, spare - self.headroom())
     }
 
+    /// Checks that no write to the disk has failed.
+    ///
+    /// # Errors
+    /// [`DiskError::Failed`] if one has.
+    pub(crate) fn check_not_failing(&self) -> Result<(), DiskError> {
+        if self.is_failing() {
+            return Err(self.refusal(WRITING_FAILED));
+        }
+        Ok(())
+    }
+
     /// Checks that `bytes` more can be written without touching the reserve.
     ///
     /// # Errors
@@ -429,9 +440,7 @@ impl Disk {
     /// Checks that `bytes` more leave the reserve whole with the free bytes of `space`, and returns how many bytes would. On a
     /// disk that is short of space it starts log garbage collection.
     fn check_room(&self, bytes: u64, space: Space) -> Result<u64, DiskError> {
-        if self.is_failing() {
-            return Err(self.refusal(WRITING_FAILED));
-        }
+        self.check_not_failing()?;
         if self.is_draining() {
             return Err(self.refusal("it is being drained and accepts no new chunks"));
         }

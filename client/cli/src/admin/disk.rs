@@ -158,8 +158,28 @@ fn find_disk(server: &ServerDisks, wanted: &str) -> Result<([u8; 16], DiskInfo),
     Ok((disk.disk.ok_or_else(out_of_service)?, disk.clone()))
 }
 
+/// Returns a warning if the other `servers` may have no room for the replicas on `disk` of `owner`. It is no reason to refuse the
+/// drain, because the used space of the disk also includes its reserve and the files of other programs.
+fn room_warning(servers: &[ServerDisks], owner: &ServerDisks, disk: &DiskInfo) -> Option<String> {
+    let others = servers.iter().filter(|other| other.server != owner.server);
+    let serving = others
+        .flat_map(|other| &other.disks)
+        .filter(|other| other.state == DiskState::Serving);
+    let free = serving.map(|other| other.bytes_free).fold(0, u64::saturating_add);
+    let used = disk.bytes_total.saturating_sub(disk.bytes_free);
+    (disk.copies.unwrap_or_default() > 0 && free < used).then(|| {
+        format!(
+            "warning: the disk holds up to {}, but the other chunkservers report only {} free; replicas that do not fit \
+             stay on the disk until there is room",
+            text::size(used),
+            text::size(free)
+        )
+    })
+}
+
 pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(), Failure> {
-    let server = find(&context.operator.disks().await?, &arguments.server)?;
+    let servers = context.operator.disks().await?;
+    let server = find(&servers, &arguments.server)?;
     let (number, disk) = find_disk(&server, &arguments.disk)?;
     let label = text::printable(&format!("disk {} on {}", disk.directory, server.name)).into_owned();
     let plan = if arguments.cancel {
@@ -171,6 +191,9 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
         )
     };
     context.say(&format!("plan: {plan}"));
+    if let Some(warning) = room_warning(&servers, &server, &disk).filter(|_| !arguments.cancel) {
+        context.say(&warning);
+    }
     if !arguments.apply {
         return context.not_applied();
     }
@@ -262,6 +285,20 @@ mod tests {
             name: format!("c{id}"),
             age_ms,
             disks: vec![disk],
+        }
+    }
+
+    #[test]
+    fn a_drain_warns_unless_the_serving_disks_of_other_servers_have_room() {
+        // Each disk has 6 GiB used and 4 GiB free.
+        for (third, is_short) in [(DiskState::Serving, false), (DiskState::Draining, true)] {
+            let servers = [
+                server(1, Some(5), DiskState::Serving),
+                server(2, Some(5), DiskState::Serving),
+                server(3, Some(5), third),
+            ];
+            let warning = room_warning(&servers, &servers[0], &servers[0].disks[0]);
+            assert_eq!(warning.is_some(), is_short, "{warning:?}");
         }
     }
 

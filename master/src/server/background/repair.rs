@@ -326,7 +326,7 @@ pub(in crate::server) fn replicate_orders(
 
 /// Returns the order for the replica `key`, still without sources, and the tokens to read the chunk: healthy servers come first,
 /// and `first` before others like it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells
-/// it to decode the bytes. Damaged replicas are sources only if no healthy one is left.
+/// it to decode the bytes. Damaged replicas are sources only if no healthy one is left, or if the order is to mend a replica.
 fn replicate_order(
     rows: &dyn Rows,
     key: &ReplicationKey,
@@ -341,9 +341,12 @@ fn replicate_order(
     sources.retain(|source| !source.is_proxy());
     sources.sort_by_key(|source| (!source.healthy, Some(&source.server) != first));
     let healthy = sources.iter().take_while(|source| source.healthy).count();
+    // The only healthy source of a mend may have bad blocks that nobody has found yet.
+    let is_mend = view.damaged.contains(&access.target);
     // Decoding reads the damaged replicas of a shard anyway.
-    if healthy == 0 && !view.damaged.is_empty() && !view.chunk.is_shard() {
+    if (healthy == 0 || is_mend) && !view.damaged.is_empty() && !view.chunk.is_shard() {
         sources = signer.replicas_of(view.id, &view.chunk, &[], &access.fleet)?;
+        sources.sort_by_key(|source| (!source.healthy, view.damaged.contains(&source.server)));
     }
     sources.retain(|source| source.server != access.target);
     if view.stripe.is_some() {

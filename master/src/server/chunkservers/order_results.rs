@@ -106,6 +106,9 @@ impl Master {
                 .iter()
                 .any(|found| (found.chunk, found.replica) == (*chunk, *replica))
         });
+        // A mended replica is not among these until its server has re-read it.
+        let created = made.iter().map(|replica| replica.chunk);
+        repairs.record_recovered(created.chain(intact.iter().map(|(chunk, _)| *chunk)));
         let most = BATCH_ROWS_MAX;
         let commands = batches(&removed, most, |done| Command::ReplicasDropped { server, done })
             .chain(batches(&intact, most, |intact| Command::DamageCleared {

@@ -57,6 +57,8 @@ pub(crate) struct RepairState {
     pub(crate) asked: BTreeMap<ChunkId, Duration>,
     /// Chunks for which damaged replicas were recently tried.
     pub(crate) retries: Retries,
+    /// The chunks that were removed from `retries` since the last round has taken its copy.
+    recovered_since: Vec<ChunkId>,
 }
 
 impl Repairs {
@@ -113,6 +115,17 @@ impl Repairs {
         self.mends.lock().remove(&(server, chunk, number)).is_some()
     }
 
+    /// Records that each of `chunks` has a replica that is known to be intact, so that it no longer holds up the last resort of
+    /// repair for other chunks.
+    pub(crate) fn record_recovered(&self, chunks: impl Iterator<Item = ChunkId>) {
+        for chunk in chunks {
+            let mut state = self.state.lock();
+            if state.retries.forget(chunk) {
+                state.recovered_since.push(chunk);
+            }
+        }
+    }
+
     /// Has the replica of `chunk` that `target` makes read from `source` first.
     pub(crate) fn assign(&self, chunk: ChunkId, target: ServerId, source: ServerId) {
         let mut state = self.state.lock();
@@ -149,6 +162,7 @@ impl RepairState {
     /// Returns a copy for a round to work on, and to [put back](Self::put_back).
     pub(crate) fn copy_for_round(&mut self) -> Self {
         self.assigned_since.clear();
+        self.recovered_since.clear();
         self.clone()
     }
 
@@ -157,6 +171,9 @@ impl RepairState {
     pub(crate) fn put_back(&mut self, worked_on: Self, now: Duration) {
         let came = std::mem::replace(self, worked_on);
         Arc::make_mut(&mut self.assigned).extend(came.assigned_since);
+        for chunk in came.recovered_since {
+            self.retries.forget(chunk);
+        }
         self.avoid
             .extend(came.avoid.into_iter().filter(|(_, until)| *until > now));
         self.asked
@@ -176,6 +193,23 @@ mod tests {
     use gabion_protocol::ids::{Timeline, VolumeId};
 
     use super::*;
+
+    #[test]
+    fn recovered_chunks_never_hold_up_others_even_if_they_are_reported_during_a_round() {
+        let repairs = Repairs::default();
+        for counter in 0..10_000 {
+            let chunk = ChunkId {
+                volume: VolumeId(0),
+                timeline: Timeline(1),
+                counter,
+            };
+            assert!(repairs.state.lock().retries.allows(chunk), "chunk {counter}");
+            repairs.state.lock().retries.begin(chunk);
+            let round = repairs.state.lock().copy_for_round();
+            repairs.record_recovered(std::iter::once(chunk));
+            repairs.state.lock().put_back(round, Duration::ZERO);
+        }
+    }
 
     #[test]
     fn a_source_that_balance_assigns_during_a_round_is_kept() {

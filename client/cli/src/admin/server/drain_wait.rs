@@ -61,8 +61,9 @@ fn judge(plan: &ServerPlan) -> Drain {
     }
     if is_gone && plan.last > 0 {
         let chunks = text::count(plan.last, "chunk");
-        let reason = format!("it is down, and holds the only replica of {chunks}");
-        return blocked(ErrorCode::Unreachable, reason, "start the chunkserver again");
+        let reason = format!("it is down, and no server in service has another readable replica of {chunks}");
+        let help = "start the chunkserver again, and any stopped chunkserver that is in maintenance";
+        return blocked(ErrorCode::Unreachable, reason, help);
     }
     let (others, wanted) = (plan.others.len() as u64, u64::from(plan.wanted_max));
     if others < wanted {
