@@ -30,16 +30,8 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
     if read::trash_terms(rows)?.is_some() {
         return Ok(Vec::new());
     }
-    let (level, set, cluster) = (read::level(rows)?, settings::stored(rows)?, &config.cluster);
-    let mut commands = Vec::new();
-    if level >= LEVEL_TLS && cluster.tls != TlsMode::Off && !set.values.contains_key(TLS_KEY) {
-        let text = format!("{TLS_KEY}: {} (configured for the new cluster)", cluster.tls);
-        commands.push(set_tls(
-            set.version,
-            cluster.tls,
-            note("OPERATOR_CHANGE", &text, wall_ms),
-        ));
-    }
+    let (level, cluster) = (read::level(rows)?, &config.cluster);
+    let mut commands = Vec::from_iter(initial_tls(config, rows, wall_ms)?);
     if level >= LEVEL_LOCKS {
         commands.push(Command::Locks(LockCommand::Begin(cluster.locks)));
     }
@@ -47,6 +39,20 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
     let keep_ms = cluster.trash.millis();
     commands.push(Command::BeginTrash { keep_ms });
     Ok(commands)
+}
+
+/// Returns the command that gives a new cluster the configured TLS mode, if its feature level allows that and it has none yet.
+pub(crate) fn initial_tls(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Option<Command>, RowsError> {
+    let (set, mode) = (settings::stored(rows)?, config.cluster.tls);
+    if read::level(rows)? < LEVEL_TLS || mode == TlsMode::Off || set.values.contains_key(TLS_KEY) {
+        return Ok(None);
+    }
+    let text = format!("{TLS_KEY}: {mode} (configured for the new cluster)");
+    Ok(Some(set_tls(
+        set.version,
+        mode,
+        note("OPERATOR_CHANGE", &text, wall_ms),
+    )))
 }
 
 /// Returns the command that sets the TLS mode, if the settings still have the version `after`.

@@ -14,7 +14,9 @@ use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::hello::cluster_level_for_chunkserver;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{MasterLevel, ServerProgram, UpgradeStatus};
+use gabion_protocol::process::wall_ms;
 
+use crate::first_commands;
 use crate::server::shared::{Master, just_beginning, read_view};
 use crate::state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
 use crate::timer::every;
@@ -162,7 +164,10 @@ impl Master {
         let level = self.reachable_level().await?;
         if level > self.cluster_level().await? {
             self.raise_level(level).await?;
-            self.set_first_tls_mode().await?;
+            let tls = first_commands::initial_tls(&self.config, &self.view().await?, wall_ms())?;
+            if let Some(command) = tls {
+                self.propose(&command).await?;
+            }
         }
         Ok(())
     }
