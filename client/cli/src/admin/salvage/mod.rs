@@ -29,6 +29,7 @@ use gabion_protocol::{ErrorCode, Ino};
 
 use crate::args::salvage::Salvage;
 use crate::context::Context;
+use crate::tree::remote_root::RemoteRoot;
 use found::FoundFiles;
 use rebuild::{Rebuilder, newest_by_name};
 use report::Report;
@@ -41,8 +42,11 @@ const FAILURES_MAX: u64 = 100;
 /// The memory limit of a scan that only counts.
 const COUNTING_BYTES: u64 = 256 << 20;
 
-pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut arguments: Salvage) -> Result<(), Failure> {
     check_cluster(context, &arguments).await?;
+    let remote_root = RemoteRoot::resolve(context, &arguments.to).await?;
+    arguments.to = remote_root.locate(&arguments.to)?;
+    let context = &remote_root.writer(context);
     let default_replicas = context.client.defaults().await?.replicas;
     let mut scanner = Scanner::new(&context.operator).await?;
     let (mut report, mut tally) = (Report::new(&arguments.printing), Tally::default());
