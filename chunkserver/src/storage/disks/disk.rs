@@ -386,7 +386,8 @@ impl Disk {
     /// Returns the bytes above the reserve that only small chunks may use. They are not reported as free, so the masters stop placing
     /// chunks before they are used up. A mount can then still store small writes that it has already acknowledged.
     pub(super) fn headroom(&self) -> u64 {
-        HEADROOM_MAX.min(self.reserve / 2)
+        // A small disk with a large reserve would otherwise have little space left for files.
+        HEADROOM_MAX.min(self.reserve / 2).min(self.space.last().total / 16)
     }
 
     /// Returns how much of `space` any new chunk can use.
@@ -410,8 +411,9 @@ impl Disk {
             return Ok(());
         }
         let _one_at_a_time = self.room.lock();
-        let spare = self.check_room(file.growth(end) + self.headroom(), self.space.ask()?)?;
-        file.allocate(end, spare - self.headroom())
+        let (space, headroom) = (self.space.ask()?, self.headroom());
+        let spare = self.check_room(file.growth(end) + headroom, space)?;
+        file.allocate(end, spare - headroom)
     }
 
     /// Checks that no write to the disk has failed.
