@@ -71,6 +71,9 @@ impl Tree {
         let (mut records, mut renames) = (Vec::new(), Vec::new());
         for (ino, at) in &self.live {
             let place = |tree: &Self| (tree.inodes[ino].parent.ino, tree.inodes[ino].parent.name.clone());
+            // The trash gets a copy of a file that is kept open, so the inode number does not tell.
+            let is_new_in_trash =
+                |(ino, removal): (&Ino, &TrashRecord)| removal.path == *at && !self.trash.contains_key(ino);
             let action = match after.live.get(ino) {
                 Some(to) if place(self) != place(after) => {
                     renames.push((AuditAction::Rename, at.clone(), Some(to.clone())));
@@ -78,7 +81,7 @@ impl Tree {
                 }
                 Some(_) => continue,
                 None if !after.live.contains_key(&place(self).0) => continue,
-                None if after.trash.contains_key(ino) => AuditAction::Trash,
+                None if after.trash.iter().any(is_new_in_trash) => AuditAction::Trash,
                 None if after.live.values().any(|other| other == at) => AuditAction::Replace,
                 None => AuditAction::Remove,
             };
@@ -481,6 +484,10 @@ impl Model {
         let twin = (who < 2).then(|| self.twin(who, deletes));
         let reply = self.machine.apply(&command);
         let after = Tree::of(&self.machine.rows);
+        // A copy in the trash has never had a path. It must be as well hidden as the file that it was made from.
+        for (ino, removal) in &after.trash {
+            self.last_path.entry(*ino).or_insert_with(|| removal.path.clone());
+        }
         let case = format!("seed {seed}, {:?}: {command:?}: {reply:?}", self.grants);
         assert_eq!(reply.0 == Err(Refusal::ForeignSession), is_stolen, "{case}");
         if let Some(mut twin) = twin {
