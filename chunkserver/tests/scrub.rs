@@ -107,8 +107,19 @@ async fn an_asked_pass_finds_every_damaged_replica_and_no_other() {
     assert_eq!(last.bytes, (6 * LARGE + 6 * SMALL) as u64);
     until("the damage is reported", || reported(&cluster) == bad).await;
     for number in 0..12 {
-        let got = read(&node.store, new_chunk(number)).await;
-        assert_eq!(got.is_err(), bad.contains(&number), "chunk {number}: {got:?}");
+        let sealed = node.store.sealed(chunk(number), replica(number)).await.unwrap();
+        assert_eq!(sealed.is_none(), bad.contains(&number), "chunk {number}: {sealed:?}");
+        let error = read(&node.store, new_chunk(number)).await.err();
+        assert_eq!(
+            error.is_some(),
+            [2, 4, 6].contains(&number),
+            "chunk {number}: {error:?}"
+        );
+    }
+    // A quarantined replica serves its intact blocks, but with its own CRC, which readers compare with the masters'.
+    for number in [2, 3, 8] {
+        let blocks = node.store.read(chunk(number), replica(number), 0, 1).await.unwrap();
+        assert_eq!(blocks.chunk_crc, crc(&bytes(number)), "chunk {number}");
     }
     assert!(
         data_file(&node.dir, 2).exists() && data_file(&node.dir, 8).exists(),

@@ -211,6 +211,8 @@ fn each_fault_has_its_finding_and_no_other() {
     };
     covered.extend(erasure.findings().iter().map(|finding| &finding.check().unwrap().code));
     assert_eq!(ErasureFacts::default().findings(), []);
+    covered.insert(&one_rack_finding(1).unwrap().check().unwrap().code);
+    assert_eq!(one_rack_finding(0), None);
     // These have tests of their own.
     covered.extend([&"WRITES_FAILING", &"READS_FAILING", &"TOO_FEW_MASTERS"]);
     covered.extend(OBSERVED.iter().map(|case| &case.0));

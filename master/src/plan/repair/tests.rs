@@ -404,6 +404,8 @@ struct Sim {
     machine: Machine,
     search: Search,
     assigned: Assigned,
+    /// The leader's pauses between attempts with damaged replicas. Here such an attempt fails unless a good replica comes back.
+    retries: Retries,
     /// How long each server has been silent, in seconds.
     silent: BTreeMap<u32, u64>,
     /// What each server has proved since it came back.
@@ -486,6 +488,7 @@ impl Sim {
             machine,
             search: Search::default(),
             assigned: Assigned::new(),
+            retries: Retries::default(),
             silent: (1..=servers).map(|number| (number, 0)).collect(),
             vouched: (1..=servers)
                 .map(|number| (number, VerifiedReplicas::since(ReplicaNumber(0))))
@@ -550,8 +553,13 @@ impl Sim {
             .search
             .round(&self.machine.rows, &fleet, &Hints::default(), self.now)
             .unwrap();
-        let progress = self.progress();
+        let mut progress = self.progress();
+        self.retries.advance(self.now);
+        progress.retries = self.retries.clone();
         let plan = plan(&fleet, &chunks, &progress, self.seed);
+        for chunk in &plan.last_resorts {
+            self.retries.begin(*chunk);
+        }
         let before = self.good();
         let before_sources = progress.sources.clone();
         let Plan {
@@ -730,7 +738,7 @@ impl Sim {
                 }
             }
             Event::Condition(server, change) => self.condition(*server, *change),
-            Event::NewLeader => (self.search, self.assigned) = (Search::default(), Assigned::new()),
+            Event::NewLeader => (self.search, self.assigned, self.retries) = Default::default(),
             Event::Pass(seconds) => {
                 self.now += Duration::from_secs(*seconds);
                 for silent in self.silent.values_mut().filter(|silent| **silent > 0) {
@@ -825,6 +833,18 @@ proptest! {
             prop_assert!(!copying && view.damaged.iter().all(|server| may_stay(server.0)), "{:?}", view);
         }
     }
+}
+
+#[test]
+fn repair_comes_to_rest_when_only_damaged_replicas_can_be_read() {
+    let mut sim = Sim::new(4, &[(3, false)]);
+    sim.damage(0, 0);
+    sim.damage(0, 2);
+    let before = sim.chunks().remove(0);
+    sim.silent.insert(before.chunk.replicas[1].server.0, 1000);
+    assert!(sim.round(), "the damaged replicas are tried");
+    sim.settle();
+    assert_eq!(sim.chunks()[0], before, "and they are kept");
 }
 
 #[test]
