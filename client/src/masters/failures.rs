@@ -1,9 +1,8 @@
 //! Tells the leader about reads and writes that keep failing on the chunkservers, so that the cluster's health shows them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gabion_protocol::messages::master::{FailureReport, LEVEL_FAILURE_REPORTS, Request};
-use parking_lot::Mutex;
 
 use super::Masters;
 use super::in_doubt::InDoubt;
@@ -14,22 +13,6 @@ const STALL: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time by which a report delays its operation.
 const TIMEOUT: Duration = Duration::from_secs(1);
-
-/// When this client has last sent a report.
-#[derive(Debug, Default)]
-pub(super) struct LastReport(Mutex<Option<Instant>>);
-
-impl LastReport {
-    /// Returns whether `pause` has passed since then. Only one caller is told so.
-    fn is_older_than(&self, pause: Duration) -> bool {
-        let mut last = self.0.lock();
-        let is_older = last.is_none_or(|last| last.elapsed() >= pause);
-        if is_older {
-            *last = Some(Instant::now());
-        }
-        is_older
-    }
-}
 
 impl Masters {
     /// Reports an operation that is about to fail. The caller waits for the report, because its program may exit after the error.

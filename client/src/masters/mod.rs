@@ -13,6 +13,7 @@ mod endpoint;
 mod envelope;
 mod failures;
 mod in_doubt;
+mod last_report;
 mod on_behalf;
 mod one_cluster;
 mod request;
@@ -65,7 +66,7 @@ pub(crate) struct Masters {
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
     records: Sessions,
     level: ClusterLevel,
-    last_report: failures::LastReport,
+    last_report: last_report::LastReport,
     /// Commands that wait to be sent together.
     batches: Arc<CommandBatches>,
     /// For the tasks that send them.
@@ -189,7 +190,7 @@ impl Masters {
             sessions: Sessions::default(),
             records: Sessions::default(),
             level: ClusterLevel::default(),
-            last_report: failures::LastReport::default(),
+            last_report: last_report::LastReport::default(),
             batches: Arc::default(),
             me: Weak::clone(me),
         })
