@@ -9,7 +9,7 @@ use super::*;
 use crate::plan::events::note;
 use crate::state::access::keys::are_clients_suspended;
 use crate::state::cluster::events;
-use crate::state::key::{Chunk, Key as _, ReplicaState, Suspension, SuspensionKey, Value as _};
+use crate::state::key::{Chunk, ReplicaState, Suspension, SuspensionKey, Value as _};
 use crate::state::recovery::{RecoveryStep, missing_files};
 use crate::state::replication::inventory::{ReplicaLookup, standing};
 use crate::state::replication::repair::{ReplicaDrop, ReplicationPlan};
@@ -250,7 +250,7 @@ fn files_that_lack_chunks_are_listed_wherever_they_are() {
 fn a_restore_suspends_the_client_keys_until_they_are_resumed() {
     let (mut machine, _) = at_newest_level();
     let resume = Command::Recovery(RecoveryStep::Resume {
-        by: super::access::identity("root"),
+        by: access::identity("root"),
         event: note("A", "b", 1),
     });
     let bytes = gabion_protocol::keys::hex(&resume.encode());

@@ -67,11 +67,11 @@ pub(super) fn place_responses() -> Vec<master::Response> {
 #[test]
 fn commands_without_symlinks_keep_their_bytes() {
     use master::{Op, Request, SessionCommand, UserCommand};
-    let session = crate::ids::SessionId {
-        opened: crate::ids::StateTime(1),
+    let session = SessionId {
+        opened: StateTime(1),
         random: 2,
     };
-    let request = crate::ids::RequestId { session, sequence: 7 };
+    let request = RequestId { session, sequence: 7 };
     let op = Op::Renew { uploads: Vec::new() };
     let command = SessionCommand {
         request,

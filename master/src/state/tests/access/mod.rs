@@ -170,7 +170,7 @@ impl Machine {
             Standing::Confined(rights) => read(&Confined {
                 rows: &self.rows,
                 rights: Some(&rights),
-                symlinks: crate::state::rows::Symlinks::Follow,
+                symlinks: Symlinks::Follow,
             }),
             Standing::Full => read(&self.rows),
             Standing::Revoked => panic!("{name} is revoked"),
