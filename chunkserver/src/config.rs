@@ -192,10 +192,10 @@ impl Config {
             return wrong("dirs", "is empty; list one directory for each disk");
         }
         for dir in &self.dirs {
-            // A directory that exists may hold replicas, however odd its name is.
-            if let Some(why) =
-                gabion_protocol::setup::why_not_one_directory(&dir.to_string_lossy()).filter(|_| !dir.exists())
-            {
+            // Directories that exist are meant, however odd their names are.
+            let existing = dir.ancestors().find(|above| above.exists());
+            let missing = existing.and_then(|above| dir.strip_prefix(above).ok()).unwrap_or(dir);
+            if let Some(why) = gabion_protocol::setup::why_not_one_directory(&missing.to_string_lossy()) {
                 let example = r#"["/disk1/gabion", "/disk2/gabion"]"#;
                 return wrong(
                     "dirs",
