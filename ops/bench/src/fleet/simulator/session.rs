@@ -10,7 +10,7 @@ use gabion_protocol::keys::connection_key;
 use gabion_protocol::limits::INVENTORY_DIGESTS;
 use gabion_protocol::messages::master::{
     AddressReport, BucketPage, DiskReport, Heartbeat, InventoryReport, Program, ProgramReport, Registration, Request,
-    Response, ScrubProgress, ScrubReport, TrafficReport,
+    Response, RevocationList, RevocationReport, ScrubProgress, ScrubReport, TrafficReport,
 };
 use gabion_protocol::net::{self, Acceptor, Connection};
 use gabion_protocol::{ErrorCode, Incarnation, ServerId, WireError};
@@ -29,11 +29,21 @@ const HEARTBEAT: Duration = Duration::from_millis(500);
 const QUIET_HEARTBEAT: Duration = Duration::from_secs(5);
 /// Shortest time before a heartbeat that is sent early, because all orders are done.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(50);
-/// Times between two reports of the scrub, the addresses and the disks.
-const REPORTS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(5)];
+/// Times between two reports of the scrub, the addresses, the disks and the revoked keys.
+const REPORTS: [Duration; 4] = [
+    Duration::from_secs(1),
+    Duration::from_secs(2),
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+];
 /// The highest number of a server that reports so often. The others take these times, and send eight times as many digests at a time.
 const FAST_SERVERS: u32 = 64;
-const SLOW_REPORTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(8), Duration::from_secs(5)];
+const SLOW_REPORTS: [Duration; 4] = [
+    Duration::from_secs(3),
+    Duration::from_secs(8),
+    Duration::from_secs(5),
+    Duration::from_secs(30),
+];
 const SLOW_INVENTORY: Duration = Duration::from_secs(4);
 /// Timeout for connecting, and for most answers.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -285,10 +295,10 @@ impl Session<'_> {
 
     /// Returns the reports that are due besides the inventory. `sent` says when each of [`REPORTS`] was last sent, and `written`
     /// what the last report of traffic said.
-    fn reports_due(self, sent: &mut [Option<Instant>; 3], written: &mut Option<u64>) -> Vec<Request> {
+    fn reports_due(self, sent: &mut [Option<Instant>; 4], written: &mut Option<u64>) -> Vec<Request> {
         let (server, incarnation, state) = (self.id, self.incarnation, self.server.state.lock());
         let periods = if self.is_slow() { SLOW_REPORTS } else { REPORTS };
-        let [scrub, addresses, disks] = [0, 1, 2].map(|report| {
+        let [scrub, addresses, disks, revocations] = [0, 1, 2, 3].map(|report| {
             let is_due = sent[report].is_none_or(|at| at.elapsed() >= periods[report]);
             sent[report] = if is_due { Some(Instant::now()) } else { sent[report] };
             is_due
@@ -323,6 +333,7 @@ impl Session<'_> {
             addresses.map(Box::new).map(Request::Addresses),
             disks.map(Box::new).map(Request::Disks),
             traffic.map(Request::Traffic),
+            revocations.then(|| Request::Revocations(RevocationReport::Check(RevocationList::default().mac))),
         ];
         reports.into_iter().flatten().collect()
     }
