@@ -96,7 +96,7 @@ pub struct ClusterView {
     /// Whether the servers are in more than one rack.
     pub(super) has_several_racks: bool,
     /// The servers that have reported a failed disk.
-    failed_disks: BTreeSet<ServerId>,
+    pub(super) failed_disks: BTreeSet<ServerId>,
 }
 
 impl ClusterView {

@@ -86,15 +86,18 @@ impl ClusterView {
         may_succeed && self.sources(view).is_empty() && self.decoding_sources(view).is_empty()
     }
 
-    /// Returns the damaged replicas that should be mended in place if no server can take a new one. They cannot be dropped to make
-    /// room, because the chunk has too few intact replicas. A shard needs no mending: it is rebuilt beside another shard.
+    /// Returns the damaged replicas that should be mended in place if no server can take a new one. A replica that may be on a failed
+    /// disk waits while the chunk has two others, because the disk may come back. A shard needs no mending: it is rebuilt beside
+    /// another shard.
     pub(super) fn mendable(&self, view: &ChunkView, seen: &Assessment) -> Vec<Replica> {
-        let is_short = seen.present.len() < usize::from(view.chunk.wanted).min(2) && seen.copying.is_empty();
+        let is_short = seen.present.len() < usize::from(view.chunk.wanted) && seen.copying.is_empty();
+        let can_wait = seen.present.len() >= 2;
         let is_mendable = |replica: &&Replica| {
             let server = replica.server;
             seen.damaged.contains(&server)
                 && self.standing(server) == ServerAvailability::Present
                 && self.answers(server)
+                && !(can_wait && self.failed_disks.contains(&server))
         };
         let live = view.chunk.replicas_in(ReplicaState::Live);
         let wanted = live.filter(|_| is_short && view.stripe.is_none());
@@ -131,8 +134,7 @@ mod tests {
             let mended = planned(3, damaged, &progress);
             assert_eq!((mended.mends.len(), mended.drops.len()), (damaged as usize, 0));
         }
-        let replaced = planned(3, 1, &progress);
-        assert_eq!((replaced.mends.len(), replaced.drops.len()), (0, 1));
+        assert_eq!(planned(3, 1, &progress), Plan::default());
         assert_eq!(planned(3, 3, &Progress::default()), Plan::default());
 
         progress.retries.begin(copied.last_resorts[0]);
@@ -165,7 +167,7 @@ mod tests {
         for spare in [full, silent(4, 3)] {
             assert_eq!(planned_with(spare.clone(), 3, &progress), (0, 3, 0));
             assert_eq!(planned_with(spare.clone(), 2, &progress), (0, 2, 0));
-            assert_eq!(planned_with(spare, 1, &progress), (0, 0, 0));
+            assert_eq!(planned_with(spare, 1, &progress), (0, 1, 0));
         }
         assert_eq!(planned_with(server(4), 3, &progress), (1, 0, 0));
         // A server that is only busy is worth waiting for.
@@ -176,6 +178,11 @@ mod tests {
     #[test]
     fn a_damaged_replica_makes_room_only_after_another_has_proved_intact() {
         let mut progress = Progress::default();
+        assert_eq!(
+            planned(3, 1, &progress),
+            Plan::default(),
+            "it waits for its turn to be re-read"
+        );
         progress.rereading.room = 1;
         let first = planned(3, 1, &progress);
         assert_eq!((first.rereads.len(), first.drops.len()), (2, 0));

@@ -266,18 +266,20 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans to drop the damaged replica on `server` before it has a replacement, or to re-read the other replicas first.
+    /// Plans to drop the damaged replica on `server` before it has a replacement, or to re-read the other replicas first. If too many
+    /// chunks are being re-read, this one waits.
     fn make_room(&mut self, view: &ChunkView, seen: &Assessment, server: ServerId) {
         let rereading = &mut self.progress.rereading;
         match rereading.has_intact_replica.get(&view.id).copied() {
-            Some(false) => {}
-            None if rereading.room > 0 && view.stripe.is_none() => {
+            Some(true) => self.drop(view, server),
+            _ if self.fleet.has_sound_stripe(view) => self.drop(view, server),
+            None if rereading.room > 0 => {
                 rereading.room -= 1;
                 let live = view.chunk.replicas_in(ReplicaState::Live);
                 let others = live.filter(|replica| seen.present.contains(&replica.server));
                 self.plan.rereads.extend(others.map(|replica| key_of(view, replica)));
             }
-            Some(true) | None => self.drop(view, server),
+            Some(false) | None => {}
         }
     }
 

@@ -238,9 +238,11 @@ fn a_damaged_copy_goes_when_its_replacement_is_there() {
     let four = vec![server(1), server(2), server(3), server(4)];
     let plan = planned(four.clone(), &chunk);
     assert_eq!((plan.adds[0].targets.clone(), plan.drops.len()), (chain(&[4]), 0));
-    let three = vec![server(1), server(2), server(3)];
+    let three = ClusterView::new(vec![server(1), server(2), server(3)], POLICY);
+    let mut progress = Progress::default();
+    progress.rereading.has_intact_replica.insert(chunk.id, true);
     assert_eq!(
-        planned(three, &chunk).drops[0].server,
+        super::plan(&three, std::slice::from_ref(&chunk), &progress, 7).drops[0].server,
         ServerId(3),
         "only its own place is left"
     );
@@ -556,6 +558,8 @@ impl Sim {
         let mut progress = self.progress();
         self.retries.advance(self.now);
         progress.retries = self.retries.clone();
+        // All damage is reported here, so every re-read finds an intact replica.
+        progress.rereading.has_intact_replica = chunks.iter().map(|view| (view.id, true)).collect();
         let plan = plan(&fleet, &chunks, &progress, self.seed);
         for chunk in &plan.last_resorts {
             self.retries.begin(*chunk);

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::plan::damaged::Rereading;
 use crate::state::key::ReplicationKey;
 
-/// Most chunks that are remembered. Further ones do not wait for a re-read, so that a large loss is still repaired quickly.
+/// Most chunks that are being re-read at one time. Further ones keep their damaged replicas until it is their turn.
 const CHUNKS_MAX: usize = 256;
 /// How long a chunk is remembered, whether or not its replicas have been re-read by then.
 const REMEMBERED: Duration = Duration::from_secs(60);
@@ -34,9 +34,10 @@ impl Rereads {
         let results = chunks
             .iter()
             .map(|(chunk, reread)| (*chunk, reread.replicas.is_empty()));
+        let unproved = chunks.values().filter(|reread| !reread.replicas.is_empty());
         Rereading {
             has_intact_replica: results.collect(),
-            room: CHUNKS_MAX.saturating_sub(chunks.len()),
+            room: CHUNKS_MAX.saturating_sub(unproved.count()),
         }
     }
 
