@@ -30,6 +30,15 @@ pub(crate) struct Made {
     pub(crate) without_quota_at: Option<Instant>,
 }
 
+/// Returns the error of a call that needs a free name. The masters report `EISDIR` if a directory has it, whereas POSIX has `EEXIST` for
+/// anything. The kernel reports that itself, unless another client has just taken the name.
+fn name_is_taken(errno: Errno) -> Errno {
+    match errno {
+        Errno::EISDIR => Errno::EEXIST,
+        other => other,
+    }
+}
+
 impl Filesystem {
     pub(super) fn child(&self, directory: Node, name: &str) -> Result<Place> {
         self.context.nodes.place(directory)?.child(name)
@@ -107,7 +116,8 @@ impl Filesystem {
             NewEntry::Special { kind, mode } => EditAction::CreateSpecial { kind, mode },
         };
         let (change, sent) = (Change::new(action).with(update), Instant::now());
-        let mut made = self.context.change(author, &place, change).await.map_err(by_name)?;
+        let made = self.context.change(author, &place, change).await;
+        let mut made = made.map_err(by_name).map_err(name_is_taken)?;
         let entry = made.entry.take().ok_or(Errno::EIO)?;
         match entry.posix() {
             Some(_) => self.entries_changed(&[directory], Some(&made), sent),
@@ -169,8 +179,7 @@ impl Filesystem {
                 .inspect_err(|_| self.changed(node))
                 .map_err(|errno| match errno {
                     Errno::EFBIG => Errno::EMLINK,
-                    Errno::EISDIR => Errno::EEXIST,
-                    other => other,
+                    other => name_is_taken(other),
                 })?;
             file.inspect(|file| file.stop_keeping());
             self.answered(linked.entry.ok_or(Errno::EIO)?, sent)
