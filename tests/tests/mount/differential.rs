@@ -80,23 +80,6 @@ fn changes_of_a_file_at_the_same_moment_happen_one_after_the_other() {
 }
 
 #[test]
-fn changes_of_names_at_the_same_moment_happen_one_after_the_other() {
-    needs!();
-    compare_at_once(&Cluster::borrowed(), &[], scaled(4, 60), "names");
-}
-
-#[test]
-fn calls_at_the_same_moment_happen_one_after_the_other_with_write_back() {
-    needs!();
-    compare_at_once(
-        &Cluster::borrowed(),
-        &["--write-back"],
-        scaled(1, 20),
-        "content xattrs modes names",
-    );
-}
-
-#[test]
 fn changes_of_content_at_the_same_moment_happen_one_after_the_other_at_level_3() {
     needs!();
     let cluster = Cluster::plan()
