@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+use std::os::unix::fs::FileExt as _;
+
 use gabion_protocol::limits::BLOCK_BYTES;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::files::assert_right;
@@ -116,6 +118,70 @@ fn replicas_are_mended_in_place_while_the_spare_server_is_in_maintenance() {
     cluster.begin_maintenance(&["c4"]);
     let files = [upload(&cluster, "/large", MIB + 5 * BLOCK + 77)];
     damage_large(&cluster, &files[0]);
+    await_intact(&cluster);
+    assert_right(&cluster, &files);
+    // A single damaged replica does not wait either. The report of one may arrive after the others have been mended.
+    let chunk = cluster.locate("/large").extents[0].chunk;
+    damage::flip_bit(&cluster.chunk_file("c1", chunk).unwrap(), 7);
+    await_intact(&cluster);
+    assert_right(&cluster, &files);
+}
+
+/// The first block of each chunk is intact only on c1, and the leader learns of the damage on c1 first. There are more chunks than it
+/// has re-read at one time.
+#[test]
+fn no_damaged_replica_is_dropped_while_it_has_the_last_copy_of_a_block() {
+    const CHUNKS: u64 = 300;
+    // Each block has a marker twice in a row, so that a search in steps of this length finds it.
+    const STEP: usize = 2048;
+    let (first, second) = ([b'1'; STEP], [b'2'; STEP]);
+    let cluster = Cluster::plan().masters(1).start();
+    let (tree, mut files) = (tempfile::tempdir().unwrap(), Vec::new());
+    for number in 0..CHUNKS {
+        let filler = content::bytes(number, BLOCK);
+        let bytes = [&first[..], &first[..], &filler[..], &second[..], &second[..]].concat();
+        std::fs::write(tree.path().join(number.to_string()), &bytes).unwrap();
+        files.push((format!("/tree/{number}"), bytes));
+    }
+    cluster.assert_stored(
+        cluster
+            .gabion()
+            .args(["upload", "-r"])
+            .arg(tree.path())
+            .arg("/tree")
+            .run(),
+    );
+    for (server, marker) in HOLDERS.into_iter().zip([second, first, first]) {
+        let mut damaged = 0;
+        for (log, _) in damage::log_files(&cluster.node(server).dir) {
+            let (bytes, file) = (
+                std::fs::read(&log).unwrap(),
+                std::fs::File::options().write(true).open(log).unwrap(),
+            );
+            let pieces = (0..).step_by(STEP).zip(bytes.chunks(STEP));
+            for (at, _) in pieces.filter(|(_, piece)| **piece == marker) {
+                file.write_all_at(b"?", at).unwrap();
+                damaged += 1;
+            }
+            file.sync_all().unwrap();
+        }
+        assert!(damaged >= CHUNKS, "{server} has only {damaged} of the chunks");
+    }
+    cluster
+        .operator()
+        .args(["admin", "scrub", "start", "--server", "c1"])
+        .run()
+        .ok();
+    // Nothing else reads the replicas meanwhile, so only repair can find the damage on c2 and c3.
+    until("the damage is reported", DEADLINE, || {
+        let health = cluster.operator().args(["admin", "health", "-o", "json"]).run();
+        health.json()["findings"]
+            .as_array()?
+            .iter()
+            .any(|finding| finding["code"] == "REPLICAS_DAMAGED")
+            .then_some(())
+    });
+    cluster.await_no_finding("REPLICAS_DAMAGED");
     await_intact(&cluster);
     assert_right(&cluster, &files);
 }
