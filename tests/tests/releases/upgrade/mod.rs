@@ -115,7 +115,7 @@ fn upgrade_from(release: Release) {
     upgrade.load.stop().assert_unnoticed(&cluster);
     let remove = cluster.gabion().args(["rm", "-r", "-f", "--now", "/load"]);
     remove.args(clients::DIRECTORIES).run().ok();
-    assert_same(&kept, &catalogue::all(&cluster));
+    assert_same(&kept, &without_markers(catalogue::all(&cluster)));
     sample::resume(&cluster);
     if has_level_2 {
         level2::use_objects(&cluster);
@@ -131,6 +131,16 @@ fn upgrade_from(release: Release) {
     }
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
+}
+
+/// Removes the attributes with which a gateway marks the keys and settings that it has recorded, from feature level 4 on.
+fn without_markers(mut catalogue: Value) -> Value {
+    for entry in catalogue["tree"].as_object_mut().unwrap().values_mut() {
+        if let Some(attributes) = entry.get_mut("attributes").and_then(Value::as_array_mut) {
+            attributes.retain(|attribute| !attribute["name"].as_str().unwrap().starts_with("recorded."));
+        }
+    }
+    catalogue
 }
 
 impl Upgrade {
